@@ -81,6 +81,8 @@ struct Action {
     remove: bool,
 }
 
+/// Validates a capture's name: an ASCII letter and then letters, digits, `_` or `-`, up to
+/// `NAME_CHARS_MAX` in all.
 fn capture_name(name: &str) -> Result<String, String> {
     let is_legal = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
     match name.starts_with(|first: char| first.is_ascii_alphabetic()) && name.chars().all(is_legal) {
@@ -89,6 +91,8 @@ fn capture_name(name: &str) -> Result<String, String> {
     }
 }
 
+/// Runs `ottla capture`, which starts, verifies, repairs or removes the replication of a PostgreSQL
+/// database.
 fn run(arguments: &[String]) -> Result<(), String> {
     let Options {
         source,
@@ -119,7 +123,8 @@ fn run(arguments: &[String]) -> Result<(), String> {
     start(&pipeline, commit_ms)
 }
 
-/// Sets a capture up, or goes on with one, and waits until its copies have caught up.
+/// Sets up or resumes the capture of a PostgreSQL database, and waits until its copies have caught
+/// up.
 fn start(pipeline: &Pipeline, commit_ms: Option<u32>) -> Result<(), String> {
     let (name, (mut source, mut target)) = (&pipeline.name, pipeline.open()?);
     if !pipeline.exists && source.has_slot()? {
@@ -182,7 +187,8 @@ fn start(pipeline: &Pipeline, commit_ms: Option<u32>) -> Result<(), String> {
     if failed == 0 { Ok(()) } else { Err(format!("{} could not be copied", counted(failed, "table"))) }
 }
 
-/// The slot goes last: a connector that still ran would make it again.
+/// Ends a capture, and drops its replication slot in the source database. The slot goes last, since
+/// a connector that still ran would create it again.
 fn remove(pipeline: &Pipeline) -> Result<(), String> {
     let name = &pipeline.name;
     let Some(keys) = &pipeline.source else { return Err(pipeline.unknown()) };
@@ -208,17 +214,21 @@ fn remove(pipeline: &Pipeline) -> Result<(), String> {
     Ok(())
 }
 
+/// Builds the source database's `postgres://` URL, without the password, from the connector's
+/// `database.*` settings.
 fn source_url(keys: &Keys) -> String {
     let [user, host, port, database] = ["user", "hostname", "port", "dbname"]
         .map(|name| keys.get(&format!("database.{name}")).map_or("", String::as_str));
     format!("postgres://{user}@{host}:{port}/{database}")
 }
 
+/// Formats a count with its noun in the singular or plural, such as "1 table" or "2 tables".
 fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Names and keys come from the database, and no terminal is to obey them.
+/// Escapes control characters, so that names and keys from the database cannot control the
+/// terminal.
 fn printable(text: &str) -> String {
     text.chars()
         .map(|it| if it.is_control() { it.escape_unicode().to_string() } else { it.to_string() })

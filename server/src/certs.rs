@@ -130,6 +130,7 @@ impl Folder {
         Ok(Issuer::new(authority, key))
     }
 
+    /// Generates a key and a certificate signed by `by`, and writes both to `file` as PEM.
     fn issue(&self, file: &str, mut subject: CertificateParams, by: &Issuer<'_, KeyPair>) -> Outcome<()> {
         (subject.is_ca, subject.use_authority_key_identifier_extension) = (IsCa::ExplicitNoCa, true);
         subject.key_usages = vec![KeyUsagePurpose::DigitalSignature];

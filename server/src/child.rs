@@ -24,7 +24,7 @@ pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
 /// [routes](ottla_link::link::set_routes) to the node.
 pub(crate) type Inherited = (Vec<[String; 3]>, Vec<[(String, u16); 2]>);
 
-/// How children are started.
+/// The binary, process group and log directory with which child processes are started.
 #[derive(Clone, Debug)]
 pub(crate) struct Launcher {
     pub binary: PathBuf,
@@ -85,7 +85,9 @@ pub(crate) fn is_child() -> bool {
     std::env::var_os(IS_CHILD).is_some()
 }
 
-/// Makes this process a supervised part. Returns `None` if the parent has sent no settings.
+/// Sets this process up as a child service of `ottla up` or `ottla test`: it reads its settings
+/// from standard input, and stops when that closes. Returns `None` if the parent has sent no
+/// settings.
 pub(crate) fn become_part() -> Option<()> {
     if std::env::var_os(IS_CHILD)? == HAS_SETTINGS {
         let (settings, routes): Inherited = serde_json::from_str(&io::stdin().lines().next()?.ok()?).ok()?;

@@ -34,6 +34,7 @@ if [[ $funcstack[1] == _ottla ]]; then _ottla; else compdef _ottla ottla; fi
 ";
 const FISH: &str = "complete -c ottla -f -n __fish_use_subcommand -a 'COMMANDS'\nCASES";
 
+/// Runs `ottla completions`, which prints a completion script for bash, zsh or fish.
 pub(crate) fn run(arguments: &[String]) -> ExitCode {
     let (script, case) = match arguments.join(" ").as_str() {
         "bash" => (BASH, "    NAME) words='WORDS';;\n"),

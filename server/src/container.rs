@@ -52,8 +52,8 @@ const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// How often the creation of a topic is tried. The pauses double from one second on.
 const CREATION_ATTEMPTS: u32 = 8;
 
-/// Runs a container's command. A broker, a ZooKeeper or a part is configured from the environment
-/// variables first.
+/// Runs a container's command. A broker, a ZooKeeper or a service such as Connect is configured
+/// from the environment variables first.
 pub fn run(command: &[String]) -> ExitCode {
     let lossy = |text: OsString| text.to_string_lossy().into_owned();
     let mut all: BTreeMap<_, _> =
@@ -109,6 +109,8 @@ pub fn run(command: &[String]) -> ExitCode {
     start(&variables, &path, rest, is_zookeeper)
 }
 
+/// Builds a broker's properties from the environment variables, or returns `None` if they set none.
+/// Without `has_file` it adds defaults, including a data directory.
 fn broker_properties(variables: &Variables, has_file: bool) -> Option<String> {
     // Testcontainers runs ZooKeeper in the broker's container, with a directory of its own.
     let is_taken = |path: &str| path.contains("zookeeper") && variables.has_local_zookeeper();

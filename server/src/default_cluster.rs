@@ -11,7 +11,8 @@ const BOOTSTRAP: &str = "bootstrap.servers";
 const REGISTRY: &str = "schema.registry.url";
 const CONFIG_OPTION: &str = "--command-config";
 
-/// Completes the arguments of one of Kafka's tools.
+/// Adds the address and client properties of the `OTTLA_CONFIG` cluster to a Kafka tool's
+/// arguments, unless they name a cluster already.
 pub(crate) fn of_tool(tool: &str, arguments: &[String]) -> Result<Vec<String>, String> {
     let mut addresses =
         vec!["bootstrap-server", "bootstrap-controller", "zookeeper", "authorizer-properties"];
@@ -33,7 +34,8 @@ pub(crate) fn of_tool(tool: &str, arguments: &[String]) -> Result<Vec<String>, S
     Ok(if tool == "kafka-cluster" { [arguments, &added].concat() } else { [&added, arguments].concat() })
 }
 
-/// Completes the arguments of a part's command. Those of a server stay as they are.
+/// Adds the address and client properties of the `OTTLA_CONFIG` cluster to the arguments of a
+/// command such as `lag` or `sql`. Those of a server stay as they are.
 pub(crate) fn of_part(command: &str, arguments: &[String]) -> Result<Vec<String>, String> {
     Ok(match (command, arguments) {
         ("console" | "ksql", _) if has_positional(arguments) => arguments.to_vec(),
@@ -112,7 +114,8 @@ fn with_url(
     }
 }
 
-/// Returns the file with the addresses. The command's own file takes that place if it has any.
+/// Returns the properties file with the default cluster's addresses: `own_file` if it has any, or
+/// else that of `OTTLA_CONFIG`. Returns `None` if the variable is unset or empty.
 fn path(own_file: Option<&str>) -> Option<String> {
     let default = std::env::var_os(VARIABLE).filter(|path| !path.is_empty())?;
     let is_address = |key: &str| key == BOOTSTRAP || key.starts_with("ottla.") && key.ends_with(".url");
@@ -121,7 +124,8 @@ fn path(own_file: Option<&str>) -> Option<String> {
     Some(own_file.map_or_else(|| default.to_string_lossy().into_owned(), str::to_owned))
 }
 
-/// Fails if the file lacks the key: the usual default would be the address of another cluster.
+/// Reads the address under `key` from the properties file at `path`. Fails if the file lacks the
+/// key: the usual default would be the address of another cluster.
 fn address(path: &str, key: &str) -> Result<String, String> {
     let keys = read_keys(path).map_err(|error| format!("{VARIABLE}={error}"))?;
     keys.get(key)

@@ -29,6 +29,7 @@ struct Options {
     node: NodeOptions,
 }
 
+/// Runs `ottla demo`, which asks a running node to start or remove the sample pipeline.
 fn run(arguments: &[String]) -> Result<(), String> {
     let Options { remove, node } = options::parse(DEMO.name, arguments)?;
     let node = NodeApi::new(node)?;

@@ -34,6 +34,8 @@ pub fn run_storage(arguments: &[String]) -> ExitCode {
     })
 }
 
+/// Runs a tool with a random seed from the operating system, prints its output and returns its exit
+/// code.
 fn with_seed(run: impl FnOnce(u64) -> ottla_tools::Exit) -> ExitCode {
     node::seed().map_or_else(|sentence| refuse(&sentence), |seed| end(run(seed)))
 }

@@ -248,6 +248,7 @@ fn listen(given: &mut GivenSettings, host: IpAddr, port: u16) {
     set(given, "listeners", &format!("PLAINTEXT://{}", SocketAddr::new(host, port)));
 }
 
+/// Tells whether any of `keys` is set.
 fn is_given(given: &GivenSettings, keys: &[&str]) -> bool {
     given.settings.iter().any(|(key, _)| keys.contains(&&**key))
 }

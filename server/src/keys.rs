@@ -42,7 +42,7 @@ struct Options {
     texts: Vec<String>,
 }
 
-/// A key of a node or of a part, in words.
+/// The description of one configuration key of a node or a service, as `ottla config` prints it.
 struct Entry {
     scope: &'static str,
     /// It ends in `.*` for all keys with that prefix.
@@ -85,10 +85,13 @@ pub fn run(arguments: &[String]) -> ExitCode {
     say(&text)
 }
 
+/// Returns the names that `--scope` accepts: the node's scopes of configuration keys, and the
+/// services built into this binary.
 fn scopes() -> Vec<&'static str> {
     SCOPES.iter().map(|(name, _)| *name).chain(parts::tables().map(|table| table.name)).collect()
 }
 
+/// Lists the configuration keys of the node, apart from internal ones, and those of the services.
 fn entries() -> impl Iterator<Item = Entry> {
     let of_node = SCOPES.into_iter().flat_map(|(name, scope)| {
         keys(scope).filter(|key| !key.internal).map(move |key| Entry::of_node(name, key))
@@ -97,6 +100,7 @@ fn entries() -> impl Iterator<Item = Entry> {
 }
 
 impl Entry {
+    /// Describes one of the node's own configuration keys.
     fn of_node(scope: &'static str, key: &ConfigKey) -> Self {
         Self {
             scope,
@@ -110,6 +114,8 @@ impl Entry {
         }
     }
 
+    /// Describes a configuration key of a service, such as the registry, from its row in the
+    /// service's table.
     fn of_part(table: &Table, Row { name, support, meaning, takes, default, .. }: Row) -> Self {
         let name = if name.ends_with('.') { format!("{name}*") } else { name.to_owned() };
         let (status, changes) = match support {

@@ -116,6 +116,8 @@ fn connection(keys: &Keys) -> Result<Connection, String> {
 }
 
 impl ClusterOptions {
+    /// Reads the client settings from `--command-config`, `file` and the overrides, and then
+    /// applies `--bootstrap-server`.
     fn read(&self, file: Option<String>) -> Result<Settings, String> {
         let mut settings =
             self.overrides.read(self.command_config.iter().cloned().chain(file).collect(), 1)?;

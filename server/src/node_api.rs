@@ -26,7 +26,7 @@ pub(crate) struct NodeOptions {
     overrides: Overrides,
 }
 
-/// Its errors are sentences.
+/// A blocking client of a running node's `/console/api`. Its errors are messages for the user.
 pub(crate) struct NodeApi {
     pub(crate) url: String,
     authorization: Option<String>,
@@ -50,14 +50,16 @@ impl NodeApi {
         })
     }
 
-    /// Sends JSON, or nothing for null, and returns the JSON of a success.
+    /// Sends a request to `path` below `/console/api/`, and returns the JSON of a successful
+    /// response. A null `body` sends none.
     pub(crate) fn call(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
         let mut bytes = Vec::new();
         self.stream(method, path, body, &mut |chunk| bytes.extend_from_slice(chunk))?;
         Ok(serde_json::from_slice(&bytes).unwrap_or_default())
     }
 
-    /// Gives the body of a success to `each` as it arrives.
+    /// Sends a request to `path` below `/console/api/`, and passes the body of a successful
+    /// response to `each` as it arrives.
     pub(crate) fn stream(
         &self,
         method: &str,

@@ -80,6 +80,8 @@ pub(crate) const LAKE: Part = Part {
 };
 pub(crate) const PARTS: [&Part; 4] = [&REGISTRY, &CONNECT, &SQL, &LAKE];
 
+/// Returns the commands of the services, such as the registry and Connect, that this binary was
+/// built with.
 pub(crate) fn commands() -> impl Iterator<Item = &'static Command> {
     COMMANDS.iter().copied().flatten()
 }
@@ -93,6 +95,7 @@ pub(crate) fn command(name: &str) -> Option<&'static Command> {
     commands().find(|command| command.name == name)
 }
 
+/// Runs a service's command, or prints its help for `--help` or `-h`.
 pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         let keys = tables().find(|table| table.commands.contains(&command.name)).map(help_on_keys);
@@ -110,6 +113,8 @@ pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
     ended.map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
 }
 
+/// Formats the section of `--help` that lists a service's supported configuration keys and their
+/// defaults.
 fn help_on_keys(table: &Table) -> String {
     let describe = |Row { name, default, meaning, .. }| match name.ends_with('.') {
         true => format!("  {name}*\n      {meaning}\n"),

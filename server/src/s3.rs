@@ -31,6 +31,7 @@ const SILENCE_MAX: &str = "30s";
 const CHECKSUM_REFUSALS: &[&str] = &["InvalidArgument", "InvalidRequest", "NotImplemented"];
 const PARTS_IN_FLIGHT_MAX: usize = 2;
 
+/// An S3 bucket as the object store of tiered storage.
 struct S3 {
     store: AmazonS3,
     /// A second client of the same bucket, for uploads.
@@ -40,7 +41,8 @@ struct S3 {
     runtime: Handle,
 }
 
-/// Opens the bucket that the keys name. Aiven's keys take precedence over AWS's variables.
+/// Opens the S3 bucket that the configuration names. The properties of Aiven's plugin take
+/// precedence over AWS's environment variables.
 pub(crate) fn open(keys: &Keys, runtime: Handle) -> Result<Box<dyn Objects>, String> {
     let get = |setting| keys.get(key_of(setting));
     let or_variable = |setting, names: [&str; 2]| {
@@ -97,6 +99,7 @@ pub(crate) fn open(keys: &Keys, runtime: Handle) -> Result<Box<dyn Objects>, Str
     }))
 }
 
+/// Returns the property name that Aiven's tiered storage plugin uses for an S3 setting.
 fn key_of(setting: Setting) -> &'static str {
     match setting {
         Setting::Name => "storage.s3.bucket.name",

@@ -168,7 +168,8 @@ fn check_some_key_is_known(file: &Path, keys: &[String], notices: &[Notice]) -> 
     Err(format!("{}\n{}: none of its keys is known: see ottla config", lines.join("\n"), file.display()))
 }
 
-/// Follows the references of `config.providers`.
+/// Replaces the config provider references in the settings with their values, if `config.providers`
+/// is set.
 fn expand(settings: &mut [(String, config::Setting)]) -> Result<(), String> {
     let get = |key: &str| {
         settings.iter().rev().find(|(other, _)| other == key).map(|(_, setting)| setting.value.as_str())

@@ -15,6 +15,7 @@ pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
     Some(ended.map_or_else(|error| refuse(&error.to_string()), |()| ExitCode::SUCCESS))
 }
 
+/// Runs a Streams topology, after adding the properties in each of `files` to its configuration.
 fn run_with_files(
     topology: Topology,
     mut config: StreamsConfig,

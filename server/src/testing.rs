@@ -39,6 +39,8 @@ use crate::up::children::{Children, Event};
 const NODE: &str = "node";
 const CLEANUP: &str = "cleanup";
 
+/// Runs `ottla test`, which starts a temporary cluster. In a child process it runs one of that
+/// cluster's nodes, or its cleanup.
 pub(crate) fn run(arguments: &[String]) -> ExitCode {
     let mut own = arguments.iter().take_while(|argument| *argument != "--");
     if own.any(|argument| argument == "--help" || argument == "-h") {
@@ -58,6 +60,8 @@ fn block_on(work: impl Future<Output = Result<ExitCode, String>>) -> Result<Exit
     ottla_part::process::runtime(&mut tokio::runtime::Builder::new_current_thread())?.block_on(work)
 }
 
+/// Runs one node of a test cluster from its properties file, and exits when the parent closes
+/// standard input.
 fn run_node(file: &String) -> ExitCode {
     std::thread::spawn(|| {
         child::wait_for_end_of_input();
@@ -94,7 +98,8 @@ async fn supervise(options: &Options) -> Result<ExitCode, String> {
     outcome
 }
 
-/// Starts everything, and returns the addresses once it all responds.
+/// Starts the test cluster's nodes, services and control port, and returns their addresses as JSON
+/// once they all respond.
 async fn start(
     options: &Options,
     workspace: &Workspace,
@@ -129,6 +134,8 @@ async fn start(
     Ok(addresses)
 }
 
+/// Starts the test cluster's services, such as the registry, stores their processes in `parts`, and
+/// waits until all are ready.
 async fn start_parts(launcher: &Launcher, plan: &Plan, parts: &mut Option<Children>) -> Result<(), String> {
     let (sender, mut events) = mpsc::unbounded_channel();
     *parts = Some(Children::start(

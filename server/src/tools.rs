@@ -108,6 +108,8 @@ pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -
     try_run(name, arguments, dialer, |_| Ok(())).unwrap_or_else(|sentence| crate::output::refuse(&sentence))
 }
 
+/// Runs a Kafka tool that talks to a cluster, letting `prepare` adjust it first. Without a
+/// `dialer`, the TLS and login come from the arguments.
 fn try_run(
     name: &str,
     arguments: &[String],
@@ -197,7 +199,8 @@ impl Buffered {
     }
 }
 
-/// Returns the file option that `option` is or abbreviates, if any.
+/// Returns the full name of `option` if it is, or abbreviates, one of the options whose value is a
+/// file.
 fn file_option(option: &str) -> Option<&'static str> {
     let exact = FILE_OPTIONS.iter().find(|known| **known == option);
     let long = || FILE_OPTIONS.iter().find(|known| option.len() >= PREFIX_MIN && known.starts_with(option));

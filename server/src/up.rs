@@ -45,7 +45,7 @@ struct Arguments {
     file: Option<PathBuf>,
 }
 
-/// A part to run.
+/// A service to run beside the node, such as the registry or Connect, with its settings and login.
 #[derive(Clone)]
 pub(crate) struct PlannedPart {
     pub part: &'static Part,
@@ -54,7 +54,7 @@ pub(crate) struct PlannedPart {
     login: Option<Login>,
 }
 
-/// Runs until Ctrl-C.
+/// Runs `ottla up`: a node and its services, until Ctrl-C.
 pub(crate) fn run(arguments: &[String]) -> ExitCode {
     let started = Instant::now();
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
@@ -63,6 +63,7 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
     end(ottla_part::options::parse("up", arguments).and_then(|arguments| serve(&arguments, started)))
 }
 
+/// Runs the node, with the chosen services as child processes, until it is told to stop.
 fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     logging::start(arguments.log.as_deref())?;
     let (mut given, mut wanted) = read(arguments)?;
@@ -83,7 +84,8 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     node::run_with(given.resolve(false)?.config, started, Box::new(start))
 }
 
-/// Tells the user and the console about a part, and keeps the node from being ready before it.
+/// Returns a handler that reports a service's lifecycle events to the user and the console. The
+/// node is not ready while that service is still starting, unless it is overdue.
 fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
     let mut hold = Some(console.hold_ready());
     move |event| match event {
@@ -105,7 +107,7 @@ fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
     }
 }
 
-/// Returns the node's settings, and the parts to run with their settings.
+/// Returns the node's settings, and the services to run beside it with their own settings.
 fn read(
     Arguments { without, overrides, file, join, .. }: &Arguments,
 ) -> Result<(GivenSettings, Vec<PlannedPart>), String> {
@@ -124,7 +126,8 @@ fn read(
     Ok((given, wanted))
 }
 
-/// Returns all parts, and moves the settings that begin with a part's name to it.
+/// Returns all services, such as the registry and Connect, and moves each setting prefixed with a
+/// service's name from `given` to that service.
 pub(crate) fn take_parts(given: &mut GivenSettings) -> Vec<PlannedPart> {
     let mut wanted = Vec::from(PARTS.map(|part| PlannedPart { part, keys: Keys::default(), login: None }));
     for (name, setting) in std::mem::take(&mut given.settings) {

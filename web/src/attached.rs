@@ -27,7 +27,8 @@ const LENGTH_PREFIX: usize = 4;
 /// The query by which the page starts the worker in this mode.
 pub const QUERY: &str = "?attached";
 
-/// Runs in the worker's global scope, if the page wants that; returns at once.
+/// Starts the web worker for showing a real cluster, if the worker's URL asks for that. Returns at
+/// once, with whether it has started.
 pub fn run() -> bool {
     let scope = scope();
     if scope.location().search() != QUERY {

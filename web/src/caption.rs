@@ -9,7 +9,7 @@ use crate::quorum;
 /// The time before a less important event may replace a caption, in virtual µs.
 const STAYS_US: u64 = 4_000_000;
 
-/// A sentence, and its numbers behind it.
+/// The text above the picture: a sentence, and a detail line with its figures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caption {
     pub sentence: String,
@@ -41,7 +41,7 @@ pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
     told.map(|(_, event)| event)
 }
 
-/// The lower, the more important.
+/// Returns an event's priority for the caption: the lower, the more important.
 fn rank(event: &Event) -> u8 {
     match event {
         Event::Lost(_) | Event::Notice(_) => 0,
@@ -193,7 +193,8 @@ fn of_topics(lang: Lang, view: &View, used: Option<&str>) -> (String, String) {
     (lang.fill(text, &[&name, &held]), start.unwrap_or_default())
 }
 
-/// A log that ends with a transaction. Its offsets count markers too, so no records are counted.
+/// Returns the caption for a log that ends with a transaction, if there is one. It counts no
+/// records, since the offsets include transaction markers.
 fn of_transaction(lang: Lang, view: &View) -> Option<(String, String)> {
     partitions(view).filter_map(|(_, partition)| partition.led()).find_map(|log| {
         let (sentence, numbers) = match log.fate(log.cells.last()?)? {
@@ -219,7 +220,8 @@ pub fn open_transaction(view: &View) -> Option<u8> {
     Some(found?.terminal)
 }
 
-/// A consumer of one partition without a group shows that reading removes nothing.
+/// Returns the caption for a consumer that reads one partition without a group, if there is one. It
+/// shows that reading removes no records.
 fn of_reader(lang: Lang, view: &View) -> Option<(String, String)> {
     let reader = view.clients.iter().find(|client| client.group.is_none() && client.positions.len() == 1)?;
     let at = &reader.positions[0];
@@ -242,6 +244,7 @@ pub fn written(topic: &TopicView) -> i64 {
     topic.partitions.iter().filter_map(|partition| Some(partition.led()?.log_end_offset)).sum()
 }
 
+/// Returns the partitions of all topics that are not internal, each after its topic's name.
 fn partitions(view: &View) -> impl Iterator<Item = (&str, &PartitionView)> {
     own_topics(view)
         .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.name.as_str(), partition)))

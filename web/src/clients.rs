@@ -14,7 +14,8 @@ pub fn reads(client: &ClientView) -> bool {
     !writes(client) && client.program.contains("consumer") && client.program != "kafka-consumer-groups"
 }
 
-/// Members of groups are `c1`, `c2` in the order of their terminals.
+/// Returns a client's short display name, such as `producer`. Members of groups are `c1`, `c2` and
+/// so on, in the order of their terminals.
 pub fn name(view: &View, client: &ClientView) -> String {
     let mut members = view.clients.iter().filter(|other| reads(other) && other.group.is_some());
     match members.position(|other| other.terminal == client.terminal) {
@@ -26,7 +27,8 @@ pub fn name(view: &View, client: &ClientView) -> String {
     }
 }
 
-/// A text of such names, with a producer and a consumer named in the page's language.
+/// Translates the words `producer` and `consumer` in a space-separated list of client names into
+/// the page's language.
 #[doc(hidden)]
 pub fn translated(lang: Lang, names: &str) -> String {
     let word = |word| match word {
@@ -51,7 +53,8 @@ pub fn of_topic(view: &View, topic: &str) -> String {
     }
 }
 
-/// The few words behind its name: its rate, its partitions, or its terminal.
+/// Returns the short status shown after a client's name, such as its rate, its partitions or its
+/// terminal.
 pub fn doing(lang: Lang, client: &ClientView) -> String {
     if let Some(number) = client.instance {
         return format!("{} {number}", lang.pick("인스턴스", "instance"));

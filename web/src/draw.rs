@@ -65,7 +65,8 @@ pub fn fit(text: &str, width: f64) -> &str {
     ends.find(|(_, end)| text_width(&text[..*end]) > width).map_or(text, |(at, _)| &text[..at])
 }
 
-/// The stretches of a line of labels that are taken. Important labels ask first.
+/// The occupied horizontal ranges of one line of labels, which keep them from overlapping.
+/// Important labels are placed first.
 #[derive(Clone, Debug)]
 pub struct Labels {
     width: f64,
@@ -77,7 +78,7 @@ impl Labels {
         Self { width, taken: Vec::new() }
     }
 
-    /// Keeps labels away from a mark.
+    /// Reserves the range from `from` to `to`, so that no label is placed there.
     pub fn block(&mut self, from: f64, to: f64) {
         self.taken.push((from, to));
     }
@@ -120,7 +121,7 @@ impl Hues {
         self.keys.len() != before
     }
 
-    /// 1 to 7, 0 for no key.
+    /// Returns the number of a record key's colour, from 1 to 7, or 0 for no key or an unknown one.
     pub fn hue(&self, key: Option<&str>) -> usize {
         let place = key.and_then(|key| self.keys.iter().position(|known| known == key));
         place.map_or(0, |index| index % 7 + 1)
@@ -133,7 +134,7 @@ pub fn shows_value(cell: &CellView) -> bool {
     cell.key.as_ref().is_none_or(|key| cell.transactional.is_some() && cell.value.starts_with(key.as_str()))
 }
 
-/// `A:100`, or `A:∅` for a tombstone.
+/// Formats a record's key and value as `A:100`, or as `A:∅` for a tombstone.
 pub(crate) fn pair(cell: &CellView, is_tombstone: bool) -> String {
     format!("{}:{}", cell.key.as_deref().unwrap_or_default(), if is_tombstone { "∅" } else { &cell.value })
 }
@@ -150,7 +151,7 @@ pub fn letters(key: Option<&str>) -> String {
     }
 }
 
-/// A reader's place in a partition.
+/// A consumer's position or a group's committed offset in a partition, which is drawn as a flag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flag {
     pub name: String,
@@ -201,7 +202,8 @@ pub fn readers(view: &View, topic: &str, index: i32) -> Vec<Flag> {
     flags.into_iter().map(|(_, flag)| flag).collect()
 }
 
-/// The records before the window: a bar for each of their last twelve offsets.
+/// The older records that are not drawn as cells, condensed into a bar for each of their last
+/// twelve offsets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Strip {
     pub first: i64,
@@ -293,7 +295,7 @@ impl Scale {
         Self { cell, losses: losses.to_vec(), origin, start, first, end, has_strip, shows_pairs, offsets }
     }
 
-    /// Whether an offset is not before the window.
+    /// Tells whether an offset is at or after the first one that is drawn as a cell.
     #[doc(hidden)]
     pub fn shows(&self, offset: i64) -> bool {
         offset >= self.first

@@ -71,6 +71,7 @@ struct Stretch {
     tempo: Tempo,
 }
 
+/// The web worker's state: one simulated session, its playback clock, and its reports to the page.
 struct Engine {
     scope: DedicatedWorkerGlobalScope,
     /// `None` until the page has requested a world.
@@ -267,7 +268,7 @@ impl Engine {
         }
     }
 
-    /// Stretches the time up to the next election, and as much after it.
+    /// Switches to slow motion until the next leader election, and for as long again after it.
     fn slow_down(&mut self) {
         let Some(session) = &self.session else { return };
         let now_us = session.now_us();
@@ -323,6 +324,7 @@ impl Engine {
         }
     }
 
+    /// Collects the changes that the session's commands have made to the user's files.
     fn collect_files(&mut self) {
         if let Some(session) = &self.session {
             self.files.collect(session);

@@ -2,6 +2,7 @@
 
 const LINES_MAX: usize = 200;
 
+/// The lines entered in one terminal, which the up and down keys step through.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
     lines: Vec<String>,
@@ -23,7 +24,8 @@ impl History {
         self.draft.clear();
     }
 
-    /// The line before; `current` is kept as the draft when the walk begins.
+    /// Steps back to the previous line of the history, if any. The first step keeps `current` as
+    /// the draft.
     pub fn older(&mut self, current: &str) -> Option<String> {
         let before = self.at.checked_sub(1)?;
         if self.at == self.lines.len() {
@@ -33,7 +35,8 @@ impl History {
         self.lines.get(before).cloned()
     }
 
-    /// The line after, the draft at the end.
+    /// Steps forward to the next line of the history, or after the last to the saved draft. Returns
+    /// `None` if the draft is already shown.
     pub fn newer(&mut self) -> Option<String> {
         if self.at >= self.lines.len() {
             return None;

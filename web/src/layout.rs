@@ -52,6 +52,7 @@ pub struct Room {
     pub toggled: Vec<String>,
 }
 
+/// The horizontal position and width of one broker in the cluster's picture.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Column {
     pub broker: i32,
@@ -76,6 +77,7 @@ pub struct Rail {
     pub brokers: Vec<i32>,
 }
 
+/// The positions of the brokers and partitions in the cluster's picture, and its scale.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Layout {
     pub zoom: f64,
@@ -97,7 +99,7 @@ impl Layout {
         Self::without(view, room, &[])
     }
 
-    /// The `spare` brokers get no column.
+    /// Lays out the cluster's picture, giving no column to the brokers in `spare`.
     pub(crate) fn without(view: &View, room: &Room, spare: &[i32]) -> Self {
         let mut layout = Self { is_stacked: room.width < NARROW, foot: TOP, ..Self::default() };
         for internal in [false, true].into_iter().take(1 + usize::from(room.shows_all)) {

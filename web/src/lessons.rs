@@ -36,7 +36,7 @@ const LESSONS: &[(u8, Text, &str, &str)] = &[
     (28, Text::ChapterMore, "Python으로 커밋하기", "Committing in Python"),
 ];
 
-/// Numbers and titles.
+/// Lists the number and title of each built-in lesson, in the order in which they are taught.
 pub fn all(lang: Lang) -> impl Iterator<Item = (u8, &'static str)> {
     LESSONS.iter().map(move |(number, _, ko, en)| (*number, if lang == Lang::Ko { *ko } else { *en }))
 }
@@ -79,13 +79,14 @@ pub struct Step {
 }
 
 impl Step {
-    /// Seconds, if the step is a wait.
+    /// Returns the seconds to wait if the step is a pause, which is written as `+N`.
     pub fn wait(&self) -> Option<u8> {
         self.line.strip_prefix('+')?.parse().ok()
     }
 }
 
-/// The whole solution, or its part for one goal; a file that has no parts gives none.
+/// Returns the steps of a lesson's solution, or only those for `goal`. A solution that is not
+/// divided by goal has none for a single goal.
 pub fn steps(lesson: &Lesson, goal: Option<usize>) -> Vec<Step> {
     let (mut steps, mut terminal) = (Vec::new(), 0);
     for (at, line) in lesson.solution.iter().enumerate() {

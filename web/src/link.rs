@@ -30,7 +30,7 @@ pub struct Looked {
     pub detail: Option<Detail>,
 }
 
-/// From the page to the engine.
+/// A message from the page to the engine's worker.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub enum Command {
     /// Begins a world in which these lines were typed; the one before it is gone.
@@ -87,7 +87,7 @@ pub enum Tempo {
     Replaying,
 }
 
-/// From the engine to the page.
+/// A message from the engine's worker to the page.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub enum Report {
     View(Box<View>),

@@ -7,7 +7,7 @@ use crate::playground::{BrokerView, Input, LineKind, LineView, TerminalView, Vie
 const PROMPT: &str = "broker1:bin$ ";
 const PORT: u16 = 9092;
 
-/// Three brokers and a terminal.
+/// Builds the placeholder view that is shown while the engine loads: three brokers and a terminal.
 pub fn view() -> View {
     let broker = |id: u8| BrokerView {
         id: id.into(),
@@ -23,7 +23,8 @@ fn terminal(id: u8) -> TerminalView {
     TerminalView { id, prompt: PROMPT.to_owned(), ..TerminalView::default() }
 }
 
-/// Echoes an input that waits for the engine.
+/// Shows a typed line or a newly opened terminal in the placeholder view, while the input waits for
+/// the engine to load.
 pub fn note(view: &mut View, input: &Input) {
     match input {
         Input::Line { terminal: id, text } => {

@@ -8,7 +8,7 @@ use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
 use crate::playground::{GroupView, View};
 
-/// The topic that the picture begins with, and the group that its tab opens on.
+/// The topic shown at the top of the cluster's picture, and the group that the groups tab opens on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Front {
     pub topic: Option<String>,
@@ -82,7 +82,7 @@ pub fn caption(lang: Lang, view: &View) -> Caption {
     Caption { sentence, numbers: format!("{} · {counts}", lang.text(Text::CrumbAttached)) }
 }
 
-/// `20,000`
+/// Formats a non-negative count with commas between thousands, as in `20,000`.
 pub fn thousands(count: i64) -> String {
     match count / 1000 {
         0 => count.to_string(),

@@ -9,12 +9,13 @@ pub const EXPONENT_MAX: f64 = 2.0;
 /// An election that comes later after a fault needs no slow motion, virtual µs.
 pub const ELECTION_US_MAX: u64 = 1_500_000;
 
-/// Converts a position on the scale to virtual seconds per second.
+/// Converts a position on the logarithmic speed slider to virtual seconds per real second.
 pub fn speed(exponent: f64) -> f64 {
     10f64.powf(exponent.clamp(EXPONENT_MIN, EXPONENT_MAX))
 }
 
-/// `0.1×`, `2.5×`, `40×`: two digits that count.
+/// Formats the speed at a position of the logarithmic slider with about two significant digits, as
+/// in `0.1×`, `2.5×` or `40×`.
 pub fn label(exponent: f64) -> String {
     times(speed(exponent))
 }
@@ -29,7 +30,8 @@ pub fn times(speed: f64) -> String {
     format!("{}×", Px((speed / unit).round().max(1.0) * unit))
 }
 
-/// `52.340`: virtual seconds to the millisecond, with minutes from one on.
+/// Formats a virtual time as seconds to the millisecond, such as `52.340`, with minutes in front
+/// from one minute on.
 pub fn clock(now_us: u64) -> String {
     let (seconds, ms) = (now_us / 1_000_000, now_us / 1_000 % 1_000);
     match seconds / 60 {
@@ -70,7 +72,7 @@ const QUICK_MS: f64 = 35.0;
 /// before the one that shows its result.
 const ATTENTIVE_MS: f64 = 1_000.0;
 
-/// Throttles the drawing of slow pictures.
+/// A throttle that pauses drawing after a picture has been slow to draw.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rest {
     until_ms: f64,
@@ -78,7 +80,8 @@ pub struct Rest {
 }
 
 impl Rest {
-    /// Ends the rest, so that the visitor sees an action's result at once.
+    /// Suspends the throttling of drawing for `ATTENTIVE_MS`, so that the user sees an action's
+    /// result at once.
     pub fn disturb(&mut self, now_ms: f64) {
         *self = Self { until_ms: 0.0, attentive_until_ms: now_ms + ATTENTIVE_MS };
     }

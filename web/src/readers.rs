@@ -2,6 +2,7 @@
 
 use crate::playground::{CellView, ClientView, Fate, PartitionView, PositionView, ReplicaView, View};
 
+/// A console consumer of a transactional log, with the records that it has received.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     pub client: &'a ClientView,
@@ -21,7 +22,8 @@ pub enum Delivery {
 }
 
 impl<'a> Reader<'a> {
-    /// `None` unless the client reads a single partition, which holds transactions.
+    /// Describes a client's progress through its partition. Returns `None` unless it reads a single
+    /// partition, which holds transactions.
     pub fn of(view: &'a View, client: &'a ClientView) -> Option<Self> {
         let (printed, position) = (client.printed.as_ref()?, client.positions.first()?);
         let topic = view.topics.iter().find(|topic| topic.name == position.topic && !topic.internal)?;
@@ -34,7 +36,8 @@ impl<'a> Reader<'a> {
         view.clients.iter().filter_map(|client| Self::of(view, client))
     }
 
-    /// `None` for a marker, and for a record from before the consumer began.
+    /// Tells whether the consumer has received a record, skips it as aborted, or still awaits it.
+    /// Returns `None` for a transaction marker, and for a record from before the consumer began.
     pub fn delivery(&self, cell: &CellView) -> Option<Delivery> {
         match cell.offset {
             _ if cell.is_marker() => None,
@@ -44,7 +47,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The aborted records that it has printed, among the newest.
+    /// Counts the aborted records that the consumer has printed, among the log's newest.
     pub fn aborted(&self) -> usize {
         self.log
             .cells

@@ -93,7 +93,7 @@ impl Reporter {
         }
     }
 
-    /// The pictures of Connect and SQL, if they have changed.
+    /// Sends the page the content of the Connect and SQL tabs, if it has changed.
     pub fn draw(&mut self, boards: Boards) {
         if boards != self.boards {
             self.boards = boards.clone();

@@ -25,7 +25,7 @@ impl Setup {
     #[doc(hidden)]
     pub const FIRST_TOPIC: &str = "orders";
 
-    /// Its name in the address.
+    /// Returns the scenario's name in the URL.
     pub fn tag(self) -> &'static str {
         match self {
             Setup::Group => "group",
@@ -54,14 +54,16 @@ impl Setup {
         }
     }
 
-    /// Its lines for a page in that language: a Korean one counts Korean words.
+    /// Returns the terminal lines that set the scenario up for a page in `lang`. For Korean, the
+    /// word count example gets Korean words.
     pub fn lines_in(self, lang: Lang) -> Vec<String> {
         let ending = |line: &str| if lang == Lang::Ko && line.ends_with("--words") { "=ko" } else { "" };
         self.lines().iter().map(|line| format!("{line}{}", ending(line))).collect()
     }
 
-    /// Returns the setup in a lesson's notation. It leaves the first terminal free, and does not
-    /// create the topic of the first steps.
+    /// Returns the terminal lines that set the scenario up; as in a lesson, `#N` switches to
+    /// terminal N. They leave the first terminal free, and do not create the topic that the first
+    /// steps use.
     pub fn lines(self) -> &'static [&'static str] {
         match self {
             Setup::Group => &[
@@ -125,7 +127,8 @@ impl Setup {
     }
 }
 
-/// The sentence and its second half for [`Setup::Acks`], by the state of its two partitions.
+/// Returns the caption's sentence and explanation for [`Setup::Acks`], by the state of its two
+/// partitions.
 pub fn acks_story(view: &View) -> (Text, Text) {
     let log = |name: &str| view.topics.iter().find(|it| it.name == name)?.partitions.first()?.led();
     let (end, committed) = log("acks-all").map_or((0, 0), |log| (log.log_end_offset, log.high_watermark));

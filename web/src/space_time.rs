@@ -18,7 +18,7 @@ const CUT: f64 = 34.0;
 /// From the picture's edges to the outermost lifelines.
 const EDGE: f64 = 110.0;
 
-/// Instants and their heights, in order.
+/// The sequence diagram's time axis, which maps instants to vertical positions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Axis {
     instants: Vec<(u64, f64)>,
@@ -68,7 +68,8 @@ impl Axis {
         self.instants.last().map_or(TOP, |(_, y)| *y) + 24.0
     }
 
-    /// Instants for the margin, apart enough to be read.
+    /// Returns the vertical position and the time in µs of each label on the axis, spaced far
+    /// enough apart to be read.
     pub fn ticks(&self) -> Vec<(f64, u64)> {
         let mut ticks: Vec<(f64, u64)> = Vec::new();
         for (at, y) in &self.instants {
@@ -94,7 +95,8 @@ pub fn places(history: &HistoryView, brokers: impl Iterator<Item = i32>) -> Vec<
     writers.into_iter().chain(brokers.map(Place::Broker)).chain(others).collect()
 }
 
-/// The middle of a lifeline.
+/// Returns the x coordinate of a client's or broker's lifeline, with `places` spread evenly over
+/// `width`, or `None` if it is not among them.
 pub fn x(places: &[Place], place: Place, width: f64) -> Option<f64> {
     let at = places.iter().position(|own| *own == place)?;
     let pitch = (width - 2.0 * EDGE) / places.len().saturating_sub(1).max(1) as f64;
@@ -116,7 +118,8 @@ impl Written {
         self.0.push((x, x + LETTER.0 * text.chars().count() as f64, y));
     }
 
-    /// The middle of a text that goes along a line, where there is room for it.
+    /// Reserves a free place for a label along a line, and returns its centre. Returns `None` if
+    /// there is no room.
     pub fn along(&mut self, text: &str, from: (f64, f64), to: (f64, f64)) -> Option<(f64, f64)> {
         let half = LETTER.0 * text.chars().count() as f64 / 2.0;
         let is_free = |&(x, y): &(f64, f64)| {

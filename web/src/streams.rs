@@ -18,6 +18,7 @@ pub fn topic<'a>(view: &'a View, name: &str) -> Option<&'a TopicView> {
     view.topics.iter().find(|topic| topic.name == name)
 }
 
+/// Returns a topic's number of partitions, or 0 if it does not exist.
 pub fn partitions(view: &View, name: &str) -> usize {
     topic(view, name).map_or(0, |topic| topic.partitions.len())
 }
@@ -27,7 +28,7 @@ pub fn cells<'a>(view: &'a View, name: &str, partition: usize) -> &'a [CellView]
     topic(view, name).and_then(|topic| topic.partitions.get(partition)?.led()).map_or(&[], |log| &log.cells)
 }
 
-/// There is one for each partition of the largest source.
+/// Returns a sub-topology's number of tasks: one for each partition of its largest source topic.
 pub fn task_count(view: &View, part: &SubtopologyView) -> usize {
     part.sources.iter().map(|name| partitions(view, name)).max().unwrap_or(0)
 }
@@ -47,7 +48,9 @@ pub fn is_between(application: &ApplicationView, topic: &String) -> bool {
     parts().any(|it| it.outputs.contains(topic)) && parts().any(|it| it.sources.contains(topic))
 }
 
-/// A record keeps its input's timestamp. `None` unless just one task has an input of that time.
+/// Finds a repartition topic's newest record and the task that wrote it, by the timestamp that a
+/// record keeps from its input. Returns `None` unless the record has a key and just one task has an
+/// input of that time.
 pub fn crossing<'a>(view: &'a View, writer: &SubtopologyView, name: &str) -> Option<Crossing<'a>> {
     let last = |to| Some((to, cells(view, name, to).iter().rfind(|cell| !cell.is_marker())?));
     let (to, cell) = (0..partitions(view, name)).filter_map(last).max_by_key(|(_, cell)| cell.timestamp)?;

@@ -23,7 +23,8 @@ const NAME_MAX: usize = 26;
 /// The end of a program after `kill -9`.
 const KILLED: &str = "exit code 137";
 
-/// Virtual time as a length: even between two moments, and folded where nothing happens.
+/// The mapping of virtual time to positions on the timeline: linear between two events, and
+/// compressed where nothing happens.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scale {
     /// Instants and their places, in order.
@@ -31,7 +32,7 @@ pub struct Scale {
     width: f64,
 }
 
-/// A stretch of quiet time, drawn.
+/// A period without events, which the timeline draws compressed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Fold {
     /// Its middle.
@@ -40,7 +41,7 @@ pub struct Fold {
     pub seconds: Option<u64>,
 }
 
-/// A moment, drawn.
+/// An event's symbol on the timeline, with its position and any label.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mark {
     pub x: f64,
@@ -50,7 +51,7 @@ pub struct Mark {
 }
 
 impl Scale {
-    /// Of a timeline that has come to `now_us`, for `width` px.
+    /// Builds the scale of a timeline that has run to `now_us`, for a width of `width` px.
     pub fn new(timeline: &TimelineView, now_us: u64, width: f64) -> Self {
         // Each stretch has its end, and its length unless it is folded.
         let (mut last_us, mut stretches) = (timeline.begins_us, Vec::new());
@@ -84,7 +85,7 @@ impl Scale {
         from.1 + (to.1 - from.1) * at_us.saturating_sub(from.0) as f64 / (to.0 - from.0).max(1) as f64
     }
 
-    /// The instant at a place.
+    /// Converts a horizontal position on the timeline to virtual time in µs.
     pub fn at_us(&self, x: f64) -> u64 {
         let (from, to) = self.around(self.knots.partition_point(|knot| knot.1 <= x));
         from.0 + ((to.0 - from.0) as f64 * (x - from.1) / (to.1 - from.1).max(f64::EPSILON)).round() as u64
@@ -95,7 +96,7 @@ impl Scale {
         (self.knots[next.saturating_sub(1)], self.knots[next.min(self.knots.len() - 1)])
     }
 
-    /// How far the branch has run.
+    /// Returns the latest virtual time that the timeline's current branch has reached, in µs.
     pub fn ends_us(&self) -> u64 {
         self.knots.last().map_or(0, |last| last.0)
     }
@@ -111,7 +112,8 @@ impl Scale {
     }
 }
 
-/// The moments, important ones first. Where marks or names meet, the more important one stays.
+/// Places the events' marks on the timeline, the important ones first. Where marks or labels would
+/// overlap, the more important one stays.
 pub fn marks(lang: Lang, moments: &[Moment], scale: &Scale) -> Vec<Mark> {
     let (mut marks, mut labels) = (Vec::<Mark>::new(), Labels::new(scale.width));
     for moment in (0..RANKS).flat_map(|wanted| moments.iter().filter(move |it| rank(it) == wanted)) {
@@ -130,7 +132,7 @@ pub fn marks(lang: Lang, moments: &[Moment], scale: &Scale) -> Vec<Mark> {
 
 const RANKS: u8 = 9;
 
-/// The lower, the more important.
+/// Returns an event's priority for a place on the timeline: the lower, the more important.
 fn rank(moment: &Moment) -> u8 {
     match moment.kind {
         MomentKind::Broken => 0,

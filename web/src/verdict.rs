@@ -16,7 +16,8 @@ pub enum Verdict {
     Stalled,
 }
 
-/// The verdict and its reason.
+/// Judges a group's progress on a partition from its lag over time, and returns the verdict with
+/// its reason. `is_owned` says whether a member has the partition.
 #[doc(hidden)]
 pub fn verdict(offset: &OffsetView, is_owned: bool, past: &GroupPast) -> (Verdict, Text) {
     if offset.lag <= 0 {

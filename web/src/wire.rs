@@ -37,7 +37,7 @@ pub struct Pill {
     shift: f64,
 }
 
-/// The end points of the wires.
+/// The positions of the clients and brokers between which connections are drawn.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ends<'a> {
     pub layout: &'a Layout,
@@ -67,7 +67,7 @@ impl Line {
         Self(corners)
     }
 
-    /// As an SVG path with round corners.
+    /// Formats the line as SVG path data with rounded corners.
     pub fn path(&self) -> String {
         let point = |(x, y): (f64, f64)| format!("{} {}", Px(x), Px(y));
         let [first, .., last] = self.0[..] else { return String::new() };
@@ -110,7 +110,9 @@ fn toward(from: (f64, f64), to: (f64, f64), length: f64) -> (f64, f64) {
 }
 
 impl<'a> Ends<'a> {
-    /// Administrative tools end within moments and would only flicker, unless `shows_tools`.
+    /// Places the clients in the picture: producers above the brokers, consumers below.
+    /// Administrative tools are left out unless `shows_tools`, since they end within moments and
+    /// would only flicker.
     pub fn new(lang: Lang, layout: &'a Layout, view: &View, shows_tools: bool) -> Self {
         let left = layout.columns.first().map_or(0.0, |first| first.x);
         let mut pills = Vec::new();
@@ -150,8 +152,8 @@ impl<'a> Ends<'a> {
         Self { layout, clients: pills }
     }
 
-    /// The way of a frame. Between brokers it is the rail of its partition, or without one the gap
-    /// between their heads.
+    /// Returns the path along which a frame is drawn. Between brokers it is the line under the
+    /// frame's partition or, without one, the gap between their headers.
     pub fn line(&self, from: Place, to: Place, partition: Option<&str>) -> Option<Line> {
         match (from, to) {
             (Place::Broker(from), Place::Broker(to)) if from != to => {
@@ -241,7 +243,8 @@ pub struct Clock {
     pub is_still: bool,
 }
 
-/// Frames with their places. `is_cut_off` says which brokers nothing comes through to.
+/// Computes where to draw the frames in flight, merging those at one place. `is_cut_off` tells
+/// which brokers are cut off from the network.
 pub fn marks(
     flights: &[&FlightView],
     ends: &Ends<'_>,

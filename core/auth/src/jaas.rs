@@ -8,8 +8,9 @@ use super::{Keys, Mechanism};
 /// The key of a JAAS line.
 pub const KEY: &str = "sasl.jaas.config";
 
-/// Returns a listener's keys, without `sasl.jaas.config` if the JAAS file has a section for it.
-/// Kafka's brokers ignore a JAAS line that names no mechanism, so it counts only without a section.
+/// Returns a listener's settings, without `sasl.jaas.config` if `section`, its section of the JAAS
+/// file, has any modules. Kafka's brokers ignore that setting when it has no mechanism prefix, so
+/// it counts only without a section.
 pub fn of_server(keys: &Keys, section: &[Module]) -> Keys {
     if section.is_empty() { keys.clone() } else { keys.without(KEY) }
 }
@@ -21,13 +22,13 @@ pub struct Module {
     options: BTreeMap<String, String>,
 }
 
-/// The sections of a file, by name.
+/// A parsed JAAS file: the login modules of each section, by section name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct File(BTreeMap<String, Vec<Module>>);
 
 impl Module {
-    /// Returns the module of a mechanism: from the JAAS line if there is one, else from a file's
-    /// section.
+    /// Returns the login module for a SASL mechanism: from `sasl.jaas.config` if that is set, else
+    /// from `section` of the JAAS file.
     pub fn find(keys: &Keys, section: &[Self], mechanism: Mechanism) -> Result<Option<Self>, String> {
         let modules = match keys.get(KEY) {
             Some(line) => Reader(line).modules().map_err(|sentence| keys.blame(KEY, sentence))?,

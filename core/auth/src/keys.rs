@@ -18,7 +18,8 @@ struct Given {
     place: String,
 }
 
-/// A node's settings, whose type this crate cannot name.
+/// A source of a node's security settings. It is a trait because this crate cannot name the type of
+/// the node's configuration.
 pub trait NodeSettings {
     /// Returns the node's security settings.
     fn security_keys(&self) -> Keys;
@@ -141,7 +142,8 @@ impl Keys {
         format!("{}: {sentence}", self.0.get(key).map_or(key, |given| &given.place))
     }
 
-    /// Refuses a plugin, unless it is one of Kafka's own, whose work is built in.
+    /// Fails if the setting `key` names a Java class other than Kafka's own security classes, whose
+    /// work is built in.
     pub fn refuse_plugin(&self, key: &str) -> Result<(), String> {
         match self.get(key).filter(|class| !class.starts_with("org.apache.kafka.common.security.")) {
             Some(class) => Err(self.blame(key, format!("Ottla cannot load the Java class {class}"))),

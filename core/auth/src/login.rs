@@ -103,6 +103,8 @@ impl Login {
     }
 }
 
+/// Fails with a message that lists the server's enabled mechanisms if the SaslHandshake response
+/// has an error.
 fn check_handshake(mechanism: Mechanism, answer: &SaslHandshakeResponse) -> Result<(), String> {
     let (name, enabled) = (mechanism.name(), answer.mechanisms.join(", "));
     match ErrorCode::from_code(answer.error_code) {
@@ -125,6 +127,7 @@ fn said(frame: Bytes) -> Result<(String, i64), String> {
     }
 }
 
+/// Decodes a SASL response from a frame that begins with its correlation id.
 fn decode<R: Response>(frame: Bytes) -> Result<R, String> {
     let mut input = Decoder::new(frame);
     input.i32().and_then(|_correlation_id| R::decode(&mut input, VERSION)).map_err(|error| error.to_string())

@@ -130,6 +130,7 @@ fn unescape(text: &str) -> Result<String, &'static str> {
     Ok(out)
 }
 
+/// Consumes the four hexadecimal digits of a `\u` escape, and returns their UTF-16 unit.
 fn four_hex_digits(chars: &mut std::str::Chars<'_>) -> Result<u16, &'static str> {
     let digits = chars.as_str().get(..4).filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit()));
     let unit =
@@ -140,6 +141,8 @@ fn four_hex_digits(chars: &mut std::str::Chars<'_>) -> Result<u16, &'static str>
     Ok(unit)
 }
 
+/// Decodes the UTF-16 units collected from `\u` escapes, appends them to `out` and clears them.
+/// Fails on an unpaired surrogate.
 fn flush_utf16(units: &mut Vec<u16>, out: &mut String) -> Result<(), &'static str> {
     if !units.is_empty() {
         out.push_str(&String::from_utf16(units).map_err(|_| "\\u gives half of a surrogate pair")?);

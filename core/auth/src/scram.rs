@@ -29,7 +29,8 @@ impl std::fmt::Debug for ScramCredential {
     }
 }
 
-/// The hash function, by its number in the metadata.
+/// The hash function of a SCRAM mechanism. The discriminant is the mechanism's number in the
+/// cluster metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scram {
     Sha256 = 1,
@@ -37,7 +38,8 @@ pub enum Scram {
 }
 
 impl Scram {
-    /// Returns the hash function of a number, which the caller has checked.
+    /// Returns the hash function for a SCRAM mechanism number: SHA-256 for 1, else SHA-512. The
+    /// caller must have validated the number.
     pub fn numbered(number: i8) -> Self {
         if number == Self::Sha256 as i8 { Self::Sha256 } else { Self::Sha512 }
     }
@@ -123,6 +125,8 @@ pub struct Hello {
 }
 
 impl Hello {
+    /// Creates the client-first message for the user `name`, or with `is_token` for the delegation
+    /// token of that id.
     pub fn new(name: &str, is_token: bool, nonce: &str) -> Self {
         let escaped = name.replace('=', "=3D").replace(',', "=2C");
         let bare = format!("n={escaped},r={nonce}{}", if is_token { ",tokenauth=true" } else { "" });

@@ -58,7 +58,8 @@ const WORDS_ABOUT: &str = "algorithm backoff buffer class column columns count e
 /// The words that make a statement secret wherever they appear.
 const WORDS: &[&str] = &["password", "secret", "jaas"];
 
-/// Tells whether the whole value of a key is secret.
+/// Tells from the name of a configuration key whether its whole value is a secret, such as a
+/// password.
 pub fn is_secret_key(key: &str) -> bool {
     let words = words_of(key);
     let last = words.last().map_or("", String::as_str);
@@ -151,7 +152,8 @@ fn is_header(before: &str, name: &str) -> bool {
         && !before.trim_end_matches(name).ends_with(['/', '@', ':'])
 }
 
-/// Returns the name with which a text ends.
+/// Returns the trailing run of ASCII letters, digits, `.`, `_` and `-` in `text`, such as the key
+/// before an `=`.
 fn name_before(text: &str) -> &str {
     text.rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter))
         .next()

@@ -41,7 +41,8 @@ impl SecurityProtocol {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 
-    /// Returns the number in registrations and in the Metadata image.
+    /// Returns Kafka's numeric id of the protocol, as used in node registrations and in the
+    /// metadata image.
     pub const fn id(self) -> i16 {
         match self {
             SecurityProtocol::Plaintext => 0,

@@ -34,7 +34,7 @@ pub fn of_bytes(bytes: &[u8]) -> String {
     text
 }
 
-/// Appends bytes to a text, as [`of_bytes`] does.
+/// Appends bytes to a text losslessly: each byte of invalid UTF-8 becomes a private-use character.
 pub fn push(text: &mut String, bytes: &[u8]) {
     for chunk in bytes.utf8_chunks() {
         match has_stand_ins(chunk.valid()) {
@@ -51,12 +51,14 @@ fn stand_in(byte: u8) -> char {
     char::from_u32(FIRST + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER)
 }
 
-/// Returns the byte that a character stands in for, if it is a stand-in.
+/// Returns the byte of invalid UTF-8 that a private-use character represents, or `None` for an
+/// ordinary character.
 fn byte(letter: char) -> Option<u8> {
     u8::try_from(u32::from(letter).checked_sub(FIRST)?).ok()
 }
 
-/// Returns the original bytes of a text, including those that are not UTF-8.
+/// Converts text back to its original bytes, restoring the invalid UTF-8 that was decoded to
+/// private-use characters.
 pub fn bytes(text: &str) -> Cow<'_, [u8]> {
     if !has_stand_ins(text) {
         return Cow::Borrowed(text.as_bytes());
@@ -71,7 +73,8 @@ pub fn bytes(text: &str) -> Cow<'_, [u8]> {
     Cow::Owned(bytes)
 }
 
-/// Tells whether a text holds bytes that are not UTF-8.
+/// Tells whether a text has any of the private-use characters that represent bytes of invalid
+/// UTF-8.
 pub fn has_stand_ins(text: &str) -> bool {
     let may_have = text.as_bytes().windows(PREFIX.len()).any(|pair| pair == PREFIX);
     may_have && text.chars().any(|letter| byte(letter).is_some())

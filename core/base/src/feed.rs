@@ -10,7 +10,7 @@ use crate::ids::NodeId;
 use crate::time::Timestamp;
 use crate::trace::TraceEvent;
 
-/// One message of a server.
+/// A message in the stream of trace events that a server sends at `/events`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub enum Feed {
     /// A survey of this node follows; what was known before counts no more.
@@ -32,7 +32,8 @@ pub enum FrameError {
     Malformed,
 }
 
-/// FNV-1a, 64 bits, over the source files that define the messages.
+/// Computes the hash that identifies a message schema: 64-bit FNV-1a over the source files that
+/// define the messages.
 pub const fn schema(sources: &[&[u8]]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut source = 0;
@@ -47,7 +48,7 @@ pub const fn schema(sources: &[&[u8]]) -> u64 {
     hash
 }
 
-/// A message behind its schema: eight bytes, little endian, then bincode.
+/// Encodes a frame: the schema hash in eight little-endian bytes, then the message in bincode.
 pub fn encode<T: Serialize>(schema: u64, message: &T) -> Vec<u8> {
     let mut frame = schema.to_le_bytes().to_vec();
     // Plain data into memory: there is nothing in it that serde could refuse.
@@ -57,7 +58,8 @@ pub fn encode<T: Serialize>(schema: u64, message: &T) -> Vec<u8> {
     frame
 }
 
-/// The message in a frame; one of another schema is recognised before anything is decoded.
+/// Decodes the message in a frame. Fails before decoding anything if the frame's schema hash is not
+/// `schema`.
 pub fn decode<T: DeserializeOwned>(schema: u64, frame: &[u8]) -> Result<T, FrameError> {
     let (hash, body) = frame.split_first_chunk::<8>().ok_or(FrameError::Malformed)?;
     if u64::from_le_bytes(*hash) != schema {

@@ -19,12 +19,13 @@ impl ConnectionId {
     /// The first of the ids under which shards ask.
     const SHARDS: u64 = 1 << 63;
 
-    /// The id under which a shard asks other machines.
+    /// Returns the reserved connection id under which a shard sends requests to other state
+    /// machines.
     pub fn of_shard(shard: ShardId) -> Self {
         Self(Self::SHARDS | u64::from(shard.0))
     }
 
-    /// The shard that asks under this id, if it is a shard's.
+    /// Returns the shard for whose own requests this connection id is reserved, if any.
     pub fn shard(self) -> Option<ShardId> {
         u16::try_from(self.0.checked_sub(Self::SHARDS)?).ok().map(ShardId)
     }
@@ -73,21 +74,22 @@ impl TopicPartition {
         Self { topic: topic.into(), partition }
     }
 
-    /// Some partitions of a topic. They share a copy of the name, and keep no frame alive.
+    /// Returns a `TopicPartition` for each index in `partitions`. They share one copy of the
+    /// topic's name, so they keep no network frame alive.
     pub fn each<'a>(topic: &Str, partitions: &'a [i32]) -> impl Iterator<Item = Self> + use<'a> {
         let topic = topic.detached();
         partitions.iter().map(move |&partition| Self { topic: topic.clone(), partition })
     }
 }
 
-/// Partitions as messages list them: each topic once, with its indexes.
+/// Groups partition indexes by topic, as Kafka's messages list them.
 pub fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> impl Iterator<Item = (Str, Vec<i32>)> {
     grouped(partitions.into_iter().map(|it| (it.topic.clone(), it.partition)))
 }
 
-/// Each key once, in order, with its values.
+/// Groups the values of `pairs` by key, in ascending key order.
 pub fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> impl Iterator<Item = (K, Vec<V>)> {
     let mut groups = std::collections::BTreeMap::<K, Vec<V>>::new();
     pairs.into_iter().for_each(|(key, value)| groups.entry(key).or_default().push(value));

@@ -214,7 +214,8 @@ fn text(rest: &mut &str) -> Option<String> {
     Some(text)
 }
 
-/// Reads four hexadecimal digits, or twice four of a surrogate pair.
+/// Decodes the character of a `\u` escape from its four hexadecimal digits, reading a second escape
+/// for a surrogate pair.
 fn escaped(letters: &mut std::str::Chars<'_>) -> Option<char> {
     let mut unit = || {
         let digits = letters.as_str().get(..4)?;

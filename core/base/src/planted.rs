@@ -1,7 +1,7 @@
 //! Planted bugs, which the simulator's checkers must catch. They exist only with the feature
 //! `mutations`; without it every check for one is a constant false.
 
-/// A planted bug.
+/// A bug that can be switched on deliberately, to test that the simulator's checkers catch it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutation {
     /// The high watermark is one past what was appended.

@@ -32,7 +32,8 @@ pub const MONTHS: [&str; 12] = [
 pub const WEEKDAYS: [&str; 7] =
     ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
-/// A piece of a pattern.
+/// An element of a Java date and time pattern: a literal, a field such as `yyyy`, or an optional
+/// section.
 #[derive(Clone, Debug)]
 pub enum Item {
     Literal(char),
@@ -97,7 +98,8 @@ fn items(
     Ok(found)
 }
 
-/// Tells whether a field is written in digits.
+/// Tells whether the date or time field given by `count` repetitions of the pattern letter is
+/// formatted in digits.
 pub fn is_number(letter: char, count: usize) -> bool {
     "yuYDdFWwHhKkmsSAnN".contains(letter) || ("MLecQq".contains(letter) && count < 3)
 }

@@ -77,7 +77,8 @@ pub enum TraceEvent {
     RecordsMayBeMissing { path: String, reason: String },
 }
 
-/// The sink that a driver lends. It always keeps faults, other events only while it has a listener.
+/// A buffer of trace events, which the driver passes to a state machine. It always keeps faults,
+/// other events only while it has a listener.
 #[derive(Clone, Debug, Default)]
 pub struct Traces {
     listening: bool,
@@ -86,17 +87,18 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// A sink that keeps everything.
+    /// Creates a sink that keeps all trace events, not only faults.
     pub fn listening() -> Self {
         Self { listening: true, ..Self::default() }
     }
 
-    /// Keeps everything from now on, or only faults.
+    /// Sets whether the sink keeps all trace events from now on, or only faults.
     pub fn listen(&mut self, listening: bool) {
         self.listening = listening;
     }
 
-    /// The same sink for a node with a planted bug.
+    /// Sets the bug that a simulation deliberately plants in this sink's node, and returns the
+    /// sink.
     #[must_use]
     pub fn with(self, planted: Planted) -> Self {
         Self { planted, ..self }
@@ -114,12 +116,12 @@ impl Traces {
         }
     }
 
-    /// Records what an operator has to hear of, listening or not.
+    /// Records a fault that the operator must see, even if the sink has no listener.
     pub fn fault(&mut self, event: TraceEvent) {
         self.events.push(event);
     }
 
-    /// What was recorded since the last call.
+    /// Removes and returns the trace events recorded since the last call.
     pub fn take(&mut self) -> Vec<TraceEvent> {
         std::mem::take(&mut self.events)
     }

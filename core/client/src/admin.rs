@@ -9,7 +9,8 @@ use ottla_protocol::{ApiKey, ErrorCode, Request, Str};
 use crate::network::{Failure, Reply, RequestId, Target};
 use crate::session::{Destination, Session};
 
-/// A session with the requests that its owner has under way.
+/// A client session that sends and retries administrative requests, and holds their replies until
+/// they are taken.
 #[derive(Clone, Debug)]
 pub struct AdminLoop {
     session: Session,
@@ -73,7 +74,8 @@ impl AdminLoop {
         &mut self.session
     }
 
-    /// Keeps the replies that have come until they are taken.
+    /// Takes the session's new replies, and stores each with its pending request until the caller
+    /// takes it.
     pub fn collect(&mut self, now: Instant) {
         for reply in self.session.take_replies(now) {
             if let Some(place) = self.requests.get_mut(&reply.id) {

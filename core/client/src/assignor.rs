@@ -7,7 +7,8 @@ use ottla_protocol::Str;
 /// A topic's partition.
 pub type TopicPartition = (Str, i32);
 
-/// A member as its leader sees it.
+/// A group member's subscribed topics and owned partitions, from which the group leader computes
+/// the assignment.
 #[derive(Clone, Debug, Default)]
 pub struct Subscription {
     /// The subscribed topics.
@@ -126,8 +127,9 @@ fn round_robin(
     }
 }
 
-/// Members keep their partitions up to their share, and the rest go to the least loaded. Then
-/// partitions move one by one until no member has two more than another subscriber of the topic.
+/// Assigns partitions so that members keep those that they own, and the rest go to the least
+/// loaded. Then moves partitions one by one until no member has two more than another subscriber of
+/// the topic.
 fn sticky(
     partitions: &BTreeMap<Str, i32>,
     members: &BTreeMap<Str, Subscription>,

@@ -130,6 +130,8 @@ impl NodeVersions {
         self.0.iter().find(|(node, _)| *node == id).map(|(_, version)| &**version)
     }
 
+    /// Reads the nodes' versions from the `version` lines of a balancer report, skipping all other
+    /// lines.
     pub fn parse(text: &str) -> Self {
         let entry = |line: &str| {
             let mut fields = line.strip_prefix("version\t")?.split('\t');

@@ -88,7 +88,8 @@ impl Default for ConsumerConfig {
     }
 }
 
-/// Further settings, for [`Consumer::with_options`].
+/// A consumer's settings beyond Kafka's own: its limit of buffered records and its backoff for
+/// coordinator lookups.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ConsumerOptions {
@@ -127,6 +128,8 @@ impl ConsumerRecord {
         ottla_base::ids::TopicPartition::new(&self.topic, self.partition)
     }
 
+    /// Builds a consumer record from a decoded record, the header of its batch, and its topic and
+    /// partition.
     pub(super) fn read((topic, partition): (&Str, i32), header: &BatchHeader, record: Record) -> Self {
         let headers = record.headers.into_iter().map(|header| (header.key, header.value));
         Self {
@@ -248,7 +251,8 @@ impl Position {
         self.buffer = Buffer::default();
     }
 
-    /// Returns whether the partition is held, is being revoked or is stuck at an unreadable batch.
+    /// Tells whether polls must not return the partition's records: the caller has stopped it with
+    /// `Consumer::hold`, it is being revoked, or it is stuck at an unreadable batch.
     fn is_withheld(&self) -> bool {
         self.is_held || self.is_revoking || self.buffer.is_unreadable()
     }
@@ -333,7 +337,8 @@ impl Consumer {
         self
     }
 
-    /// Takes further settings, before the first tick.
+    /// Sets the limit of buffered records and the backoff for coordinator lookups. Call it before
+    /// the first tick.
     #[must_use]
     pub fn with_options(mut self, options: ConsumerOptions) -> Self {
         if let Some(membership) = &mut self.membership {
@@ -465,7 +470,8 @@ impl Consumer {
         self.seek_to(partition, Offset::At(offset));
     }
 
-    /// Drops the pending `NoOffset` and `Corrupt` events of a position that the caller gives up.
+    /// Drops a partition's pending `NoOffset` and `Corrupt` events, which no longer apply once the
+    /// caller seeks or unassigns it.
     fn drop_complaints(&mut self, partition: &TopicPartition) {
         self.events.retain(
             |event| !matches!(event, ConsumerEvent::NoOffset(of) | ConsumerEvent::Corrupt(of, _) if of == partition),
@@ -621,6 +627,8 @@ impl Consumer {
         self.events.push(ConsumerEvent::Assigned(assigned));
     }
 
+    /// Passes a reply to the handler of the request that it answers, such as a fetch, an offset
+    /// lookup or a commit.
     fn take_reply(&mut self, now: Instant, reply: &Reply) {
         match self.asked.remove(&reply.id) {
             Some(Asked::Fetch(leader, partitions)) => {

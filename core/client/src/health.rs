@@ -24,7 +24,8 @@ const KEY: &str = "ottla.health.v1";
 const BROKER_RESOURCE: i8 = 4;
 const DEFAULT_CONFIG_SOURCE: i8 = 5;
 
-/// The value of the key: a cause, a tab and a sentence on each line.
+/// A broker's health problems, each a cause and a message. They travel as one value in a
+/// DescribeConfigs response, with a tab-separated line for each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BrokerHealth {
@@ -49,6 +50,7 @@ impl BrokerHealth {
             && matches!(resource.configuration_keys.as_deref(), Some([key]) if key == KEY)
     }
 
+    /// Encodes the broker's problems as the value of a single key in a DescribeConfigs response.
     pub fn response(&self, broker: i32) -> DescribeConfigsResponse {
         let line = |(cause, sentence): &(String, String)| {
             [cause, "\t", &sentence.replace(char::is_control, " "), "\n"].concat()

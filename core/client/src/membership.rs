@@ -81,6 +81,7 @@ pub enum MembershipEvent {
     Fatal(ErrorCode),
 }
 
+/// A group member's stage in finding its coordinator, joining, syncing and sending heartbeats.
 #[derive(Clone, Debug)]
 enum State {
     /// No request is sent before this time.
@@ -185,7 +186,8 @@ impl Membership {
         }
     }
 
-    /// Only finds the coordinator, for the offsets of partitions that the caller has assigned.
+    /// Creates a membership that never joins the group. It only finds the coordinator, to commit
+    /// and fetch the offsets of manually assigned partitions.
     pub(crate) fn standalone(config: MembershipConfig) -> Self {
         let config = MembershipConfig { group_instance_id: None, ..config };
         Self { is_standalone: true, ..Self::new(config, Vec::new()) }
@@ -200,8 +202,8 @@ impl Membership {
         self.coordinator_backoff_ms = ms;
     }
 
-    /// The caller takes part in rebalances: the member keeps its session while it waits for the
-    /// caller, and gives up no partition without [`MembershipEvent::Rebalancing`].
+    /// Makes rebalances wait for the caller: the member keeps its session alive meanwhile, and
+    /// gives up no partition without [`MembershipEvent::Rebalancing`].
     pub(crate) fn wait_for_caller(&mut self) {
         self.held_heartbeat.get_or_insert_default();
     }
@@ -269,6 +271,8 @@ impl Membership {
         topics
     }
 
+    /// Begins a rebalance by emitting `Rebalancing`. The JoinGroup request is held back until
+    /// `join_now` is called.
     fn rejoin(&mut self, now: Instant) {
         self.events.push(MembershipEvent::Rebalancing);
         (self.needs_join, self.is_held) = (true, true);
@@ -673,6 +677,7 @@ impl Membership {
         }
     }
 
+    /// Ends the membership for good, and reports `error` as a fatal event.
     fn give_up(&mut self, error: ErrorCode) {
         self.state = State::Left;
         self.events.push(MembershipEvent::Fatal(error));

@@ -27,11 +27,11 @@ pub fn introduction() -> ApiVersionsRequest {
     }
 }
 
-/// A connection that the shell holds for this client.
+/// The id of a connection to a broker, whose socket the I/O layer holds for this client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
-/// A request that was handed to the network.
+/// The id that matches a request sent through a `Network` with its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
@@ -66,8 +66,8 @@ impl Target {
     }
 }
 
-/// Selects one of the links to a broker, so that a group's request does not queue behind a fetch
-/// that waits for records.
+/// The kind of traffic for which a separate connection to a broker is kept, so that a group's
+/// request does not queue behind a fetch that waits for records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// The lane of most requests.
@@ -197,7 +197,7 @@ enum Phase {
     Ready(SmallMap<i16, (i16, i16)>),
 }
 
-/// A request that waits for its link. Encoding waits for the version.
+/// A request queued on a connection. It is not encoded until its API version has been negotiated.
 #[derive(Clone, Debug)]
 struct Outgoing {
     id: RequestId,
@@ -209,7 +209,8 @@ struct Outgoing {
     expects_response: bool,
 }
 
-/// A request's body at every version that may be chosen, encoded when the version is known.
+/// A closure that encodes a request's frame, given the negotiated version, the correlation id and
+/// the client id.
 #[derive(Clone)]
 struct Encode(std::sync::Arc<dyn Fn(i16, i32, &Str) -> Result<Bytes, String> + Send + Sync>);
 
@@ -371,7 +372,7 @@ impl Network {
         id
     }
 
-    /// Opens a link that has nothing to carry yet, unless there is one.
+    /// Opens a connection to `target` for `lane` ahead of any request, unless there is one.
     pub fn connect(&mut self, now: Instant, target: &Target, lane: Lane) {
         self.link_to(now, target, lane, 0);
     }
@@ -594,6 +595,8 @@ impl Network {
 }
 
 impl Link {
+    /// Returns the earliest time at which one of the connection's queued or in-flight requests
+    /// times out.
     fn deadline(&self) -> Option<Instant> {
         let in_flight = self.in_flight.iter().map(|request| request.deadline);
         in_flight.chain(self.waiting.iter().map(|request| request.deadline)).min()

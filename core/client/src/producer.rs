@@ -79,7 +79,8 @@ impl Default for ProducerConfig {
     }
 }
 
-/// Further settings, for [`Producer::with_options`]. The defaults set no bounds.
+/// A producer's optional settings, such as its partitioner and its limits on memory and requests in
+/// flight, for [`Producer::with_options`]. The defaults set no bounds.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ProducerOptions {
@@ -184,7 +185,8 @@ impl ProducerRecord {
     }
 }
 
-/// Names a record that was handed to the producer.
+/// The id that matches a record given to the producer with its delivery outcome. Ids ascend in the
+/// order of sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId(pub u64);
 
@@ -332,7 +334,8 @@ impl Producer {
         }
     }
 
-    /// Takes further settings, before the first record.
+    /// Applies the optional settings, such as the partitioner and the memory limit. Call it before
+    /// the first record.
     #[must_use]
     pub fn with_options(mut self, options: ProducerOptions) -> Self {
         // One more leaves room for a Metadata request.
@@ -349,7 +352,8 @@ impl Producer {
         &self.config
     }
 
-    /// Hands a record over; its [`Delivery`] follows.
+    /// Queues a record for sending, and returns the id under which its [`Delivery`] is later
+    /// reported.
     pub fn send(&mut self, now: Now, record: ProducerRecord) -> RecordId {
         let id = self.next_id();
         if self.takes_records() {
@@ -446,7 +450,8 @@ impl Producer {
         self.needs_tick
     }
 
-    /// Holds all batches back while the shell cannot write. With `acks=0` nothing else does.
+    /// Sets whether the sockets cannot take more writes, during which no batch is sent. With
+    /// `acks=0` this is the only backpressure.
     pub fn set_congested(&mut self, is_congested: bool) {
         self.is_congested = is_congested;
     }
@@ -529,7 +534,8 @@ impl Producer {
         self.needs_tick = true;
     }
 
-    /// Fails the first batches of the partitions that have none in flight.
+    /// Fails with `error` the batches at the front of each partition's queue, for as long as
+    /// `is_meant` selects them. Skips partitions with a batch in flight.
     fn give_up_batches(&mut self, now: Instant, error: &DeliveryError, is_meant: impl Fn(&Batch) -> bool) {
         let mut failed = Vec::new();
         for ((topic, _), queue) in self.queues.iter_mut().filter(|(_, queue)| queue.in_flight == 0) {
@@ -577,6 +583,8 @@ impl Producer {
         }
     }
 
+    /// Passes a reply to the handler of its request: InitProducerId, a transaction's request, or
+    /// Produce.
     fn take_reply(&mut self, now: Instant, compressors: &Compressors, reply: &Reply) {
         if matches!(self.identity, Identity::Asked(id) if id == reply.id) {
             self.take_identity(now, reply);
@@ -607,7 +615,8 @@ impl Producer {
         };
     }
 
-    /// Fails the batches that wait for a producer id. Later ones may get one, after a new ACL.
+    /// Fails all batches that have no sequence yet, after InitProducerId was refused. Later batches
+    /// may still get a producer id, after a new ACL.
     fn refuse_unsent(&mut self, error: ErrorCode) {
         let mut refused = Vec::new();
         for ((topic, _), queue) in &mut self.queues {

@@ -51,7 +51,8 @@ const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
 const OF_CLASSIC: [&str; 3] =
     ["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms"];
 
-/// Properties by their names.
+/// A client's configuration properties by Kafka's keys, each with the file and line that set it, if
+/// any.
 #[derive(Clone, Debug, Default)]
 pub struct Properties(SmallMap<String, Given>);
 

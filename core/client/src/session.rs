@@ -149,7 +149,8 @@ impl Session {
         Backoff::from_ms(self.config.retry_backoff_ms, self.retry_backoff_max_ms).pause_ms(earlier_failures)
     }
 
-    /// `allow.auto.create.topics=false`: no Metadata request lets a broker create a topic.
+    /// Keeps all Metadata requests from letting a broker create a topic, as
+    /// `allow.auto.create.topics=false` does.
     pub fn forbid_topic_creation(&mut self) {
         self.may_create_topics = false;
     }
@@ -164,7 +165,8 @@ impl Session {
         self.updates
     }
 
-    /// Adds a topic to those that are asked for.
+    /// Adds a topic to those whose metadata the session requests, and schedules a refresh if it is
+    /// new.
     pub(crate) fn want_topic(&mut self, now: Instant, topic: &Str) {
         if let Topics::Named(names) = &mut self.topics
             && !names.contains(topic)
@@ -309,7 +311,9 @@ impl Session {
         }
     }
 
-    /// Picks the known broker whose turn it is, or else a bootstrap or former address.
+    /// Returns the address for a request that any broker can serve: the current one in a rotation
+    /// of the known brokers, or if none is known, a bootstrap address or that of a previously known
+    /// broker.
     fn any(&self) -> Option<Target> {
         if self.cluster.brokers.is_empty() {
             let (bootstrap, (former, failures)) = (&self.config.bootstrap, &self.former);

@@ -41,7 +41,8 @@ pub struct SharedRecord {
     pub receipt: Receipt,
 }
 
-/// Names one delivery of a record.
+/// The handle with which a share consumer acknowledges a record: its partition, its offset and the
+/// broker that delivered it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Receipt {
     pub partition: TopicIdPartition,
@@ -49,6 +50,8 @@ pub struct Receipt {
     broker: i32,
 }
 
+/// An event that a share consumer reports besides its records: an acknowledgement's outcome or a
+/// fatal error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareEvent {
     /// The outcome of an acknowledgement. After an error the record may be delivered again.

@@ -14,7 +14,8 @@ use crate::{GroupStatus, INTERVAL_MS, Report, Status};
 /// incident.
 const GOOD_REPORTS: u8 = 2;
 
-/// The open incidents, as one node sees them.
+/// The open incidents as one node sees them: the ongoing periods in which a consumer group's lag
+/// status is not OK.
 #[derive(Clone, Debug)]
 pub struct Incidents {
     node: Option<i32>,
@@ -23,7 +24,8 @@ pub struct Incidents {
     open: BTreeMap<String, Incident>,
 }
 
-/// The body of a webhook's request.
+/// The body of the webhook request that announces the start or end of a consumer group's lag
+/// incident.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Notice {
@@ -53,7 +55,7 @@ pub enum Event {
     Close,
 }
 
-/// One period during which a group's status is not OK.
+/// One period during which a consumer group's lag status is not OK.
 #[derive(Clone, Debug)]
 struct Incident {
     id: String,

@@ -32,7 +32,8 @@ pub(crate) struct Log {
     growth: VecDeque<Sample>,
 }
 
-/// The time at which a record was appended, estimated from the samples alone.
+/// The time at which a record was appended, estimated from the periodic samples of its partition's
+/// log end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
     /// In the interval before this sample.

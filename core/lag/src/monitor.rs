@@ -45,7 +45,8 @@ pub struct Monitor {
     probes: Probes,
 }
 
-/// The steps of a round, in order. Each ends when its requests are answered.
+/// The steps of one polling round of the lag monitor, in order. Each ends when its requests are
+/// answered.
 #[derive(Debug)]
 enum Step {
     Rest,
@@ -153,7 +154,8 @@ impl Monitor {
         }
     }
 
-    /// Advances the current step, and returns whether it has ended.
+    /// Advances the current step of the monitor's polling round, and returns whether the step has
+    /// ended.
     fn work(&mut self, now: Now) -> bool {
         if let Step::Commits { reader, until } = &mut self.step {
             return self.offsets_topic.read(now, reader, &mut self.tracker) || *until <= now.monotonic;
@@ -177,6 +179,8 @@ impl Monitor {
         }
     }
 
+    /// Starts a polling round and schedules the next. Returns the first step, which waits for fresh
+    /// metadata.
     fn begin_round(&mut self, now: Instant) -> Step {
         // Rounds keep their pace, unless one has taken too long.
         let paced = self.next_round.plus_ms(INTERVAL_MS);
@@ -207,6 +211,8 @@ impl Monitor {
         self.asked.extend(sent.flatten().map(|id| (id, (broker, question))));
     }
 
+    /// Passes a reply to the handler of its request. A disconnect or timeout marks the broker as
+    /// unreachable for this polling round.
     fn take_reply(&mut self, now: Timestamp, reply: &Reply) {
         let Some((broker, question)) = self.asked.remove(&reply.id) else { return };
         if matches!(reply.body, Err(Failure::Disconnected(_) | Failure::TimedOut)) {

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cause, RuleSet};
 
-/// Burrow's statuses, with its numbers.
+/// The lag status of a consumer group or one of its partitions, with the names and numbers of the
+/// Burrow lag monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 #[non_exhaustive]

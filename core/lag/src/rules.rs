@@ -20,7 +20,7 @@ const PAUSE_MS: i64 = 15_000;
 /// long.
 const TREND_MS_MAX: i64 = 300_000;
 
-/// The settings of the rules.
+/// The settings by which consumer lag is evaluated: the rule set and the allowed lag.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rules {
@@ -42,7 +42,8 @@ pub enum RuleSet {
     Burrow,
 }
 
-/// The input of the rules for one group on one partition, at the time of a round.
+/// The data from which the lag rules decide one group's status on one partition: its recent
+/// commits, its members and the log's sampled offsets.
 pub(crate) struct Case<'a> {
     pub(crate) rules: Rules,
     pub(crate) now: Timestamp,
@@ -247,6 +248,7 @@ impl Case<'_> {
         self.now.saturating_sub(time).max(0)
     }
 
+    /// Tells whether lag is evaluated by exactly Burrow's rules rather than Ottla's.
     fn is_burrow(&self) -> bool {
         self.rules.set == RuleSet::Burrow
     }
@@ -271,6 +273,7 @@ pub(crate) fn never_committed(
         .then_some((lag, age_ms / 1_000))
 }
 
+/// Returns the ms since a record's estimated append time, or 0 without an estimate.
 fn age_ms(now: Timestamp, arrival: Option<Arrival>) -> i64 {
     arrival.map_or(0, |(Arrival::At(at) | Arrival::Before(at))| now.saturating_sub(at).max(0))
 }

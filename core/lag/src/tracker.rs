@@ -64,6 +64,7 @@ pub struct Owner {
     pub(crate) member: usize,
 }
 
+/// The lag tracker's state for one consumer group: its membership, recent commits and lag history.
 #[derive(Clone, Debug, Default)]
 struct Group {
     /// `None` unless a broker lists it.
@@ -81,7 +82,8 @@ struct Group {
     commit_interval_ms: i64,
 }
 
-/// A fetch that would reveal more about the oldest unread record of some groups.
+/// A planned fetch at one offset of a partition, to learn the timestamp of the oldest record that
+/// the listed groups have not read.
 #[derive(Clone, Debug)]
 pub(crate) struct WantedProbe {
     pub(crate) partition: Partition,
@@ -245,7 +247,7 @@ impl Tracker {
         self.rules.set
     }
 
-    /// Returns the partitions for which any group has a window.
+    /// Returns the partitions for which any group's recent commits are tracked.
     pub(crate) fn consumed(&self) -> BTreeSet<&Partition> {
         self.groups.values().flat_map(|group| group.windows.keys()).collect()
     }
@@ -268,7 +270,8 @@ impl Tracker {
         }
     }
 
-    /// Returns the probes to send, the most urgent last, since a round may not have time for all.
+    /// Returns the fetches needed to learn the timestamps of the groups' oldest unread records. The
+    /// most urgent comes last, since a round may not have time for all.
     pub(crate) fn wanted_probes(&self, now: Timestamp) -> Vec<WantedProbe> {
         let mut wanted: BTreeMap<(&Partition, i64), (Option<Timestamp>, Vec<String>)> = BTreeMap::new();
         for (id, group) in &self.groups {
@@ -293,7 +296,8 @@ impl Tracker {
             .collect()
     }
 
-    /// Passes a probe's result to each group that wanted it.
+    /// Stores the result of a fetch for the oldest unread record in each group for which it was
+    /// made.
     pub(crate) fn probed(&mut self, wanted: &WantedProbe, probe: Probe) {
         for id in &wanted.groups {
             if let Some(window) = self.groups.get_mut(id).and_then(|it| it.windows.get_mut(&wanted.partition))
@@ -305,8 +309,8 @@ impl Tracker {
 }
 
 impl Group {
-    /// Applies the new samples to the windows. Returns when each member last made progress in a
-    /// backlog.
+    /// Updates each partition's recent commits from the newly sampled log offsets. Returns, by
+    /// member index, when each member last made progress in a backlog.
     fn follow(
         &mut self,
         now: Timestamp,

@@ -71,6 +71,8 @@ impl Window {
         Self { is_undated: true, ..self }
     }
 
+    /// Adds an offset commit to the window. Under Ottla's rules, one that closely follows the last
+    /// entry is merged into it, unless the offset goes back.
     pub(crate) fn add(&mut self, commit: Commit, rules: RuleSet) {
         let (last, committed_at) = (self.last.commit, commit.timestamp);
         if commit.offset != last.offset {
@@ -97,8 +99,9 @@ impl Window {
         self.earlier.iter().chain([&self.last]).map(|slot| slot.commit).collect()
     }
 
-    /// Returns the known lags, the oldest first. A slot that has just opened is left out, because
-    /// so close to the previous commit its lag differs only by chance.
+    /// Returns the known lags at the window's commits, the oldest first. Ottla's rules leave out
+    /// the last if it closely follows the previous commit, because its lag then differs only by
+    /// chance.
     pub(crate) fn lags(&self, rules: RuleSet) -> Vec<i64> {
         let is_close =
             |before: &Slot| self.last.committed_at.saturating_sub(before.committed_at) < INTERVAL_MS / 2;
@@ -106,8 +109,8 @@ impl Window {
         self.earlier.iter().chain(counts.then_some(&self.last)).filter_map(|slot| slot.commit.lag).collect()
     }
 
-    /// Applies a new sample, which gives earlier commits their lag and may date the oldest unread
-    /// record.
+    /// Computes the lag at each of the window's commits from the sampled log end offsets, and notes
+    /// when the oldest unread record arrived, if they show it.
     pub(crate) fn follow(&mut self, log: &Log, rules: RuleSet) {
         if self.own_lag.is_none() {
             for Slot { commit, committed_at } in self.earlier.iter_mut().chain([&mut self.last]) {

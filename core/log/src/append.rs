@@ -246,7 +246,8 @@ impl<S: LogStore> Log<S> {
         Ok(done.unwrap_or_else(|| self.nothing_appended()))
     }
 
-    /// Applies the planted bugs that refuse a valid sequence.
+    /// Refuses a valid batch as out of sequence, if a simulation has deliberately enabled such a
+    /// bug.
     fn refuse_planted(&self, header: &BatchHeader, checked: Checked) -> Result<(), LogError> {
         let planted = self.config.planted;
         let (producer_id, first_sequence) = (header.producer_id, header.base_sequence);
@@ -398,7 +399,8 @@ impl<S: LogStore> Log<S> {
     }
 }
 
-/// Checks of several batches, each against the state that the ones before it will leave.
+/// A validator of the producer epochs and sequences in one append. It checks each batch against the
+/// producer state that the batches before it will leave.
 struct Checks<'a> {
     before: &'a ProducerState,
     after: BTreeMap<i64, ProducerState>,

@@ -106,6 +106,8 @@ pub(crate) fn write_offset<S: LogStore>(store: &mut S, path: &str, offset: i64) 
     store.write_replacing(path, format(std::iter::once(offset.to_string())).as_bytes())
 }
 
+/// Returns the text of a checkpoint file: the version 0, the number of entries, then one entry a
+/// line.
 pub(crate) fn format(entries: impl ExactSizeIterator<Item = String>) -> String {
     let mut text = format!("0\n{}\n", entries.len());
     for entry in entries {
@@ -115,6 +117,8 @@ pub(crate) fn format(entries: impl ExactSizeIterator<Item = String>) -> String {
     text
 }
 
+/// Parses a Kafka checkpoint file of version 0, converting the fields of each entry's line with
+/// `entry`.
 pub(crate) fn parse<T>(
     bytes: &[u8],
     entry: impl Fn(&[&str]) -> Option<T>,

@@ -51,19 +51,20 @@ pub struct Damage {
 
 #[doc(hidden)]
 impl<S: LogStore> Log<S> {
-    /// Lists the known damage from the log's start on.
+    /// Lists the known corrupt ranges of the log's segments that end after the log start offset.
     pub fn damage(&self) -> impl Iterator<Item = &Damage> {
         let all = self.segments.iter().flat_map(|segment| &segment.damage);
         all.filter(|damage| damage.offsets.end > self.log_start_offset)
     }
 
-    /// Tells whether a [`Repair`] has work to do.
+    /// Tells whether any segment is known or suspected to be corrupt, so that a [`Repair`] has work
+    /// to do.
     pub fn needs_repair(&self) -> bool {
         self.segments.iter().any(Segment::needs_repair)
     }
 
-    /// Has the next repair check the segment that `error` names. Returns false if the error is not
-    /// about a segment.
+    /// Marks the segment that a corruption error names, so that the next repair checks it. Returns
+    /// false if the error is not about a segment.
     pub fn suspect(&mut self, error: &LogError) -> bool {
         let LogError::Corrupt { position, .. } = error else { return false };
         let Some(segment) = self.segment_named_by(error).and_then(|index| self.segments.get_mut(index))
@@ -132,8 +133,8 @@ impl<S: LogStore> Log<S> {
         self.check_base_offsets(store, offset, read)
     }
 
-    /// Has the store load what the check of a read at `offset` will need. Returns the size of that
-    /// read, and whether its bytes are in memory already.
+    /// Asks the store to load the bytes of a read at `offset`, so that they can be checked for
+    /// corruption. Returns the size of that read, and whether its bytes are in memory already.
     pub fn prefetch(&mut self, store: &mut S, offset: i64, max_bytes: u64) -> Result<(u64, bool), LogError> {
         let start = self.offset_metadata(store, offset)?.at;
         let Some(segment) = self.segment_at(start.segment_base_offset) else { return Ok((0, true)) };
@@ -142,8 +143,10 @@ impl<S: LogStore> Log<S> {
         Ok((size, store.prefetch(&segment.log, start.position..end)))
     }
 
-    /// Stores the checksums that Kafka's formats lack, if a segment was completed or replaced since
-    /// the last call, or if the log `is_idle`, so that a start may trust its active segment too.
+    /// Writes the integrity files that Kafka's formats lack: checksums of transaction indexes and
+    /// base offsets, and the list of segments. It does so if a segment was completed or replaced
+    /// since the last call, or if the log `is_idle`, so that a restart may trust its active segment
+    /// too.
     pub fn save_checksums(&mut self, store: &mut S, is_idle: bool) -> Result<(), StoreError> {
         let segments_key = (self.layout, self.active().map_or(0, |active| active.base_offset));
         if self.checksums_key.replace(segments_key) == Some(segments_key) && !is_idle {
@@ -206,7 +209,8 @@ impl<S: LogStore> Log<S> {
         Ok(self.set_damage(index, found))
     }
 
-    /// Returns true if the damaged positions have changed.
+    /// Records the corrupt ranges that a check found in the segment at `index`, which is then no
+    /// longer suspect. Returns true if their positions have changed.
     fn set_damage(&mut self, index: usize, found: Vec<Damage>) -> bool {
         let Some(segment) = self.segments.get_mut(index) else { return false };
         segment.is_suspect = false;
@@ -224,7 +228,8 @@ impl<S: LogStore> Log<S> {
         self.high_watermark_position = None;
     }
 
-    /// Has every opening check the segments from the one that holds `offset` on.
+    /// Writes a marker file, so that every later opening of the log checks for corruption from the
+    /// segment that holds `offset` on.
     pub(crate) fn mark_damaged(&mut self, store: &mut S, offset: i64) -> Result<(), StoreError> {
         self.directory_changed = true;
         checkpoint::write_offset(store, &self.path(DAMAGED_FILE), offset)

@@ -79,7 +79,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// Completes the path of a file that was named within its directory.
+    /// Prefixes `dir` to the path of a `Corrupt` error, if that is a bare file name.
     pub(super) fn in_dir(self, dir: &str) -> Self {
         match self {
             Self::Corrupt { path, position, reason } if !path.contains('/') => {

@@ -42,7 +42,8 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         self.written.saturating_add(u32::try_from(self.tail.len()).unwrap_or(u32::MAX))
     }
 
-    /// Makes room in the tail, so that the next [`IndexFile::push`] needs no storage.
+    /// Writes the buffered entries to the file if the buffer is full, so that the next
+    /// [`IndexFile::push`] needs no I/O.
     pub fn reserve<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
         if self.tail.len().saturating_add(1).saturating_mul(N) > TAIL_BYTES_MAX {
             self.write_out(store)?;

@@ -38,12 +38,14 @@ const GROWTH_BYTES: u64 = 2 << 20;
 /// A larger append takes longer to write twice than its segment takes to sync.
 const APPEND_BYTES_MAX: u64 = 512 << 10;
 
-/// Returns the path of a log directory's journal.
+/// Returns the path of a log directory's journal, the file whose sync makes appends to many
+/// segments durable.
 pub fn path(log_dir: &str) -> String {
     format!("{log_dir}/.ottla_journal")
 }
 
-/// Batches that were appended to a segment, or none for a release.
+/// A journal entry: batches that were appended to a partition's segment, with their position. One
+/// without batches voids the partition's earlier entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Entry {
     partition: TopicIdPartition,
@@ -61,7 +63,8 @@ pub struct Append<S: LogStore> {
     slice: S::Slice,
 }
 
-/// The writing end of a journal. It never syncs: its owner does.
+/// The writer of a log directory's journal, the file whose sync makes appends to many segments
+/// durable. It never syncs: its owner does.
 #[derive(Clone, Debug)]
 pub struct Writer<F> {
     file: F,
@@ -127,18 +130,20 @@ impl<F> Writer<F> {
         &self.file
     }
 
-    /// Tells whether an append of this size is worth an entry.
+    /// Tells whether an append of `size` bytes is small enough to be copied into the journal.
     pub fn accepts(&self, size: u64) -> bool {
         size <= APPEND_BYTES_MAX.min(self.half_bytes / 2)
     }
 
-    /// Tells whether the current half has room for a further entry with so many bytes of batches.
+    /// Tells whether the half of the journal file that is in use has room for another entry with
+    /// `size` bytes of batches.
     pub fn has_room(&self, size: u64) -> bool {
         let frame_bytes = self.frame.len().saturating_add(ENTRY_HEADER_BYTES) as u64;
         self.used.saturating_add(frame_bytes).saturating_add(size) <= self.half_bytes
     }
 
-    /// Adds an append, or a release for `None`, to the next frame.
+    /// Buffers a journal entry with the batches of `append`, for the next write. With `None` the
+    /// entry voids the partition's earlier ones.
     pub fn add<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -155,7 +160,8 @@ impl<F> Writer<F> {
         Ok(())
     }
 
-    /// Writes the frame. Returns false if it has no entries.
+    /// Writes the buffered entries to the journal as one checksummed frame. Returns false if there
+    /// are none.
     pub fn write<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
         let mut frame = std::mem::replace(&mut self.frame, vec![0; FRAME_HEADER_BYTES]);
         let (header, entries) = frame.split_at_mut(FRAME_HEADER_BYTES);
@@ -168,13 +174,15 @@ impl<F> Writer<F> {
         Ok(true)
     }
 
-    /// Goes on in the other half, whose erasure must be durable. So must all frames so far.
+    /// Continues writing at the start of the journal file's other half. That half's erasure, and
+    /// all frames written so far, must be durable.
     pub fn switch_halves(&mut self) {
         self.generation = self.generation.wrapping_add(1);
         self.used = 0;
     }
 
-    /// Voids the entries of the half that is not in use. Their segments must be synced.
+    /// Voids the entries in the half of the journal file that is not in use. The segments that they
+    /// belong to must be synced first.
     pub fn erase_other_half<S: LogStore<File = F>>(&self, store: &mut S) -> Result<(), StoreError> {
         store.write_at(&self.file, self.start_of(self.generation.wrapping_add(1)), &self.frame_header(&[]))
     }
@@ -187,7 +195,8 @@ impl<F> Writer<F> {
         header
     }
 
-    /// Returns the file position of the half that the generation writes to.
+    /// Returns the position of the journal file's half that `generation` writes to: the first for
+    /// even ones, the second for odd.
     fn start_of(&self, generation: u64) -> u64 {
         HEADER_BYTES.saturating_add(self.half_bytes.saturating_mul(generation % 2))
     }

@@ -112,7 +112,7 @@ pub struct LogOffsetMetadata {
     pub at: SegmentPosition,
 }
 
-/// Files that wait for `file.delete.delay.ms`.
+/// A set of a log's files that are removed once `file.delete.delay.ms` has passed.
 #[derive(Clone, Debug)]
 pub(super) struct Removal {
     pub due: Instant,

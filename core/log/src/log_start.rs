@@ -17,7 +17,8 @@ use super::{LeaderEpochs, Log, LogError, LogStore, StoreError, checkpoint};
 /// No file that [`SavedStart::text`] has written is longer.
 const FILE_BYTES_MAX: usize = 64;
 
-/// The content of the file: the start, and the leader epoch there or −1.
+/// The log start offset as stored in a replica's own directory, with the leader epoch at that
+/// offset or −1.
 #[derive(Clone, Copy)]
 struct SavedStart {
     offset: i64,
@@ -42,7 +43,8 @@ impl SavedStart {
         entries.ok()?.pop()
     }
 
-    /// Reads the file, and corrects one flipped bit by its checksum.
+    /// Reads the log start offset stored in the partition directory `dir`, correcting one flipped
+    /// bit by its checksum. Returns `None` if the file is missing or invalid.
     fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<Option<Self>, StoreError> {
         let mut bytes = read_if_present(store, &format!("{dir}/{LOG_START_FILE}"))?;
         bytes.truncate(FILE_BYTES_MAX);
@@ -51,7 +53,8 @@ impl SavedStart {
     }
 }
 
-/// Returns the offset at which the log in `dir` starts, given its line in the checkpoint.
+/// Returns the start offset of the log in `dir`, from the log's own files and from `checkpointed`,
+/// its value in `log-start-offset-checkpoint`.
 pub fn read<S: LogStore>(store: &mut S, dir: &str, checkpointed: i64) -> Result<i64, LogError> {
     let saved = SavedStart::read(store, dir)?;
     let claimed = checkpointed.max(saved.map_or(0, |saved| saved.offset));
@@ -89,8 +92,9 @@ fn read_if_present<S: LogStore>(store: &mut S, path: &str) -> Result<Vec<u8>, St
     }
 }
 
-/// Creates an empty first segment if the file with the log's start is missing. A repair fills it.
-/// Otherwise the start would move up, and the followers would delete their copies of those records.
+/// Creates an empty first segment if the one that held the log start offset is lost, for a repair
+/// to fill. Otherwise the start would move up, and the followers would delete their copies of those
+/// records.
 pub fn keep<S: LogStore>(store: &mut S, dir: &str, start: i64) -> Result<(), LogError> {
     let path = segment_path(dir, start);
     if store.modified_ms(&path).is_some() {
@@ -105,7 +109,8 @@ pub fn keep<S: LogStore>(store: &mut S, dir: &str, start: i64) -> Result<(), Log
     Ok(())
 }
 
-/// Returns the bound that the other files set on the log's start, if they set one.
+/// Returns an upper bound on the log start offset: the start of the earliest leader epoch, or else
+/// the base offset of a sole, empty segment.
 fn highest_possible_start<S: LogStore>(store: &mut S, dir: &str) -> Result<Option<i64>, StoreError> {
     if let Some(first) = read_epochs(store, dir)?.earliest() {
         return Ok(Some(first.start_offset));
@@ -125,7 +130,8 @@ impl<S: LogStore> Log<S> {
         self.saved_start
     }
 
-    /// Has [`Log::save_start`] store the start again, unless it is `durable`.
+    /// Makes [`Log::save_start`] write the log start offset again if it is above `durable`, the
+    /// value known to be synced.
     #[doc(hidden)]
     pub fn doubt_saved_start(&mut self, durable: i64) {
         self.saved_start = self.saved_start.min(durable);

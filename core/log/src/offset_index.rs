@@ -53,7 +53,8 @@ impl<F: Clone> OffsetIndex<F> {
             >= segment_index_bytes.checked_div(OFFSET_INDEX_ENTRY_SIZE as u64).unwrap_or(0)
     }
 
-    /// Makes sure that [`OffsetIndex::push`] needs no storage.
+    /// Writes the buffered entries to the file if the buffer is full, so that the next
+    /// [`OffsetIndex::push`] needs no I/O.
     pub fn reserve<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
         self.entries.reserve(store)
     }

@@ -30,6 +30,8 @@ impl<S: LogStore> Log<S> {
     }
 }
 
+/// Encodes a producer snapshot file with an entry for each producer's last batch, or with
+/// `with_earlier_batches` for each of its recent ones.
 fn encode_entries(state: &ProducerState, with_earlier_batches: bool) -> Vec<u8> {
     let mut entries = Vec::new();
     let mut count = 0_i32;
@@ -94,7 +96,8 @@ impl fmt::Display for SnapshotError {
 
 impl std::error::Error for SnapshotError {}
 
-/// Reads a file written when the log ended at `offset`; `None` if it is broken.
+/// Decodes a producer snapshot that was taken when the log ended at `offset`; `None` if it is
+/// corrupt.
 pub fn decode(bytes: &[u8], offset: i64) -> Option<ProducerState> {
     let mut state = ProducerState::starting_at(offset);
     for (producer_id, entry) in read(bytes).ok()? {

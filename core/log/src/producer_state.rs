@@ -121,6 +121,8 @@ impl ProducerEntry {
         }
     }
 
+    /// Records a data batch as the producer's latest, and opens a transaction if the batch begins
+    /// one.
     fn append_data(&mut self, header: &BatchHeader) {
         self.set_epoch(header.producer_epoch);
         if self.batches.len() >= BATCHES_MAX {
@@ -274,8 +276,8 @@ pub struct ProducerState {
     pub(super) skipped: Option<Skipped>,
 }
 
-/// Batches that could not be read. They may hide the markers of the transactions from
-/// `undecided_from` on.
+/// A range of damaged batches that were skipped while the producer state was rebuilt. They may hide
+/// the markers of the transactions from `undecided_from` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Skipped {
     pub first_offset: i64,
@@ -380,7 +382,8 @@ impl ProducerState {
         ongoing.into_iter().chain(unreplicated).map(|(first_offset, _)| *first_offset).chain(undecided).min()
     }
 
-    /// Notes that the batches at these offsets are damaged, and are not accounted for.
+    /// Records that the damaged batches at `offsets` were not applied to this state. They may hide
+    /// the markers of the transactions from `undecided_from` on.
     pub(super) fn skip(&mut self, offsets: &Range<i64>, undecided_from: Option<i64>) {
         if offsets.end > self.map_end_offset {
             let earlier = self.skipped.and_then(|skipped| skipped.undecided_from);
@@ -409,11 +412,14 @@ impl ProducerState {
         aborted
     }
 
+    /// Tells whether damaged batches that were skipped may hide a transaction's commit or abort
+    /// marker.
     pub(super) fn has_unknown_outcomes(&self) -> bool {
         self.skipped.is_some_and(|skipped| skipped.undecided_from.is_some())
     }
 
-    /// Returns the first offset that is not accounted for because of damage.
+    /// Returns the first offset of the damaged batches that were skipped while this state was
+    /// built, if any.
     pub(super) fn skipped_offset(&self) -> Option<i64> {
         self.skipped.map(|skipped| skipped.first_offset)
     }

@@ -41,6 +41,8 @@ pub(super) struct Readers {
 }
 
 impl Readers {
+    /// Returns the remembered file position for a read at `offset`, if it was stored under the same
+    /// `layout`, which changes when a segment is cut or replaced.
     fn find(&self, offset: i64, layout: u32) -> Option<ReadHint> {
         self.hints.iter().find(|hint| hint.offset == offset && hint.layout == layout).copied()
     }
@@ -326,7 +328,8 @@ impl<S: LogStore> Log<S> {
         Some(ReadHint { offset, at, slot, layout: self.layout })
     }
 
-    /// Lists the aborted transactions of a read whose isolation level has left them out.
+    /// Returns the aborted transactions that overlap the records of `read`. Only a `read_committed`
+    /// read lists them itself.
     #[doc(hidden)]
     pub fn aborted_among(
         &self,

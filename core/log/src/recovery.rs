@@ -126,7 +126,8 @@ pub struct Recovery<S: LogStore> {
     started: Now,
 }
 
-/// The doubtful records that recovery keeps as damage, and does not cut.
+/// The options that make recovery keep doubtful parts of a log as damaged ranges instead of
+/// truncating there: corrupt unsynced records, and synced records missing at the end.
 #[derive(Clone, Copy, Debug, Default)]
 struct KeptDamage {
     unsynced_damage: bool,
@@ -336,22 +337,24 @@ impl<S: LogStore> Recovery<S> {
         })
     }
 
-    /// Keeps damage among unsynced records in a sole replica too, unless it may be a torn write.
-    /// The log's owner must be able to serve a damaged log.
+    /// Makes recovery keep a corrupt batch among unsynced records instead of truncating there, even
+    /// in a sole replica, unless it may be a torn write. The log's owner must be able to serve a
+    /// damaged log.
     #[doc(hidden)]
     pub fn keep_unsynced_damage(&mut self) {
         self.keeps.unsynced_damage = true;
     }
 
-    /// Takes synced records that are missing at the log's end for damage. A replica that may be
-    /// elected needs this, since it would not fetch them again.
+    /// Makes recovery treat synced records that are missing at the log's end as a damaged range to
+    /// repair. A replica that may be elected needs this, since it would not fetch them again.
     #[doc(hidden)]
     pub fn keep_missing_tail(&mut self) {
         self.keeps.missing_tail = true;
     }
 
-    /// Takes the cleaner's checkpoint. In a directory of Apache Kafka or an earlier release, it
-    /// alone explains the gaps of a log that is no longer compacted.
+    /// Sets the offset up to which the log was compacted, from the cleaner's checkpoint. In a
+    /// directory of Apache Kafka or an earlier release, it alone explains the offset gaps of a log
+    /// that is no longer compacted.
     #[doc(hidden)]
     pub fn set_cleaned_up_to(&mut self, offset: Option<i64>) {
         self.log.set_cleaned_up_to(offset);
@@ -407,7 +410,8 @@ impl<S: LogStore> Recovery<S> {
         self.begin_again(store, from).map(drop)
     }
 
-    /// Returns the offset that a log which was walked to its end should have reached, once.
+    /// Returns the offset up to which the log was synced, if the scan has ended short of it and
+    /// `keep_missing_tail` was called. Later calls return `None`.
     fn take_missing_end(&mut self) -> Option<i64> {
         self.synced_end.take().filter(|end| self.keeps.missing_tail && self.next_offset < *end)
     }
@@ -425,7 +429,8 @@ impl<S: LogStore> Recovery<S> {
         Ok(false)
     }
 
-    /// Tells whether a bad batch at the present position calls for a check of the segment.
+    /// Tells whether a bad batch at the scan's position may be repairable corruption rather than a
+    /// torn write, in a segment that is not yet being checked for damage.
     fn may_have_repairable_damage(&self) -> bool {
         self.checked_from.is_none_or(|first| self.current < first)
             && self.unconfirmed_from.unwrap_or(self.next_offset) < self.repairable_below

@@ -426,8 +426,9 @@ impl<F: Clone> Segment<F> {
         Ok(self.walk_tail(store)?.next_offset)
     }
 
-    /// Loads the tail, and tells whether it leads up to `end`. A torn write can zero a base offset,
-    /// which no checksum covers, so that the last batch only seems to end there.
+    /// Scans the batches from the last index entry on, and tells whether their offsets rise and end
+    /// at `end`. A torn write can zero a base offset, which no checksum covers, so that the last
+    /// batch only seems to end there.
     pub(super) fn tail_ends_at<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -614,7 +615,8 @@ impl<F: Clone> Segment<F> {
         store.slice(&self.log, range)
     }
 
-    /// Notes an aborted transaction, creating the file for the first; its name ends with `ending`.
+    /// Appends an aborted transaction to the segment's transaction index. The first one creates
+    /// that file, with `ending` added to its name.
     pub fn append_aborted<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -708,7 +710,8 @@ impl<F: Clone> Segment<F> {
     }
 }
 
-/// The batches after the last index entry.
+/// The result of scanning a segment's batches from its last index entry on: the next offset, and
+/// whether their offsets rise.
 struct Tail {
     next_offset: i64,
     /// True if each batch begins after the last offset of the one before it.

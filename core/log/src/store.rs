@@ -44,7 +44,8 @@ pub struct Volume {
     pub usable: u64,
 }
 
-/// Files and directories of one node.
+/// The file system interface through which a node reads and writes its logs, on a real or a
+/// simulated disk.
 pub trait LogStore: Debug {
     /// A logical handle: cheap, opened on demand through a bounded cache, following the file
     /// through renames.

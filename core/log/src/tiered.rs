@@ -8,7 +8,7 @@ use ottla_base::time::{Now, Timestamp};
 use super::file_names::{SNAPSHOT_SUFFIX, with_offset};
 use super::{LeaderEpochs, Log, LogError, LogStore, ProducerState, Segment, StoreError, recovery};
 
-/// A closed segment, as a remote store takes it.
+/// The records and indexes of a closed segment, ready for upload to tiered storage.
 #[derive(Clone, Debug)]
 pub struct SegmentFiles<L> {
     pub records: L,
@@ -110,8 +110,9 @@ impl<S: LogStore> Log<S> {
         Ok(ids)
     }
 
-    /// Returns the end of the segments that local retention no longer covers. It does not cover
-    /// damage that no replica can repair, since an earlier upload may have those records.
+    /// Returns the end offset of the closed segments that are past local retention, or 0. Segments
+    /// up to damage that no replica can repair count as expired, since an earlier upload may have
+    /// those records.
     pub fn locally_expired_end(&self, now: Now, retention: Retention) -> i64 {
         let damaged = self.damage().filter(|damage| damage.has_no_copy).last();
         let damaged_end = damaged.map_or(0, |damage| damage.offsets.end);
@@ -124,8 +125,8 @@ impl<S: LogStore> Log<S> {
         self.closed_segments().take(count).last().map_or(0, |(offsets, _)| offsets.end)
     }
 
-    /// Returns the offset of damage across which the producers were built, while its segment is
-    /// needed: only a repair of it can decide the transactions whose markers it hides.
+    /// Returns the first damaged offset that was skipped when the producer state was built, while
+    /// its segment must be kept: only a repair can decide the transactions whose markers it hides.
     fn pending_replay_offset(&self) -> Option<i64> {
         let is_repairable = || self.damage().any(|damage| !damage.has_no_copy);
         self.producers.skipped_offset().filter(|_| self.producers.has_unknown_outcomes() || is_repairable())

@@ -59,7 +59,8 @@ impl<F: Clone> TimeIndex<F> {
             >= segment_index_bytes.checked_div(TIME_INDEX_ENTRY_SIZE as u64).unwrap_or(0)
     }
 
-    /// Makes sure that [`TimeIndex::push`] needs no storage.
+    /// Writes the buffered entries to the file if the buffer is full, so that the next
+    /// [`TimeIndex::push`] needs no I/O.
     pub fn reserve<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
         self.entries.reserve(store)
     }

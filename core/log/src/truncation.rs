@@ -70,8 +70,9 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Returns `offset`, or the start of the damage that holds it. Reads all the headers that the
-    /// truncation will need, so that unknown damage shows before a file is changed.
+    /// Returns the offset to truncate to: `offset`, or the start of the corrupt range that holds
+    /// it. Reads all the headers that the truncation will need, so that unknown corruption shows
+    /// before a file is changed.
     fn intact_cut(&self, store: &mut S, offset: i64) -> Result<i64, LogError> {
         let Some(segment) = self.segment_index(offset).and_then(|index| self.segments.get(index)) else {
             return Ok(offset);
@@ -84,8 +85,8 @@ impl<S: LogStore> Log<S> {
         Ok(offset)
     }
 
-    /// Runs an operation that cannot wait for a repair. If it meets damage, the segment is checked
-    /// at once, and the next attempt steps over the damage.
+    /// Runs `operation`, which cannot wait for a repair. If it fails on a corrupt batch, marks that
+    /// segment's corrupt ranges at once and retries, so that they are skipped.
     fn around_damage<T>(
         &mut self,
         store: &mut S,

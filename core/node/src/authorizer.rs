@@ -49,7 +49,7 @@ pub fn authorize(
     Access { config, image, context }.allows(operation, resource)
 }
 
-/// An operation, by Kafka's number.
+/// An operation that an ACL allows or denies, with Kafka's code as its discriminant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Read = 3,

@@ -19,7 +19,8 @@ use crate::metadata::Published;
 use crate::metrics::clients::Pushed;
 use crate::metrics::{Answered, Measured, OldClient};
 
-/// All that a machine may touch while it handles one event.
+/// The context in which one of the node's state machines handles an event: clocks, storage,
+/// compressors, and the queues for its effects and traces.
 #[derive(Debug)]
 pub struct Cx<'a, S: LogStore, M> {
     /// The clocks, read once for this event.
@@ -32,7 +33,8 @@ pub struct Cx<'a, S: LogStore, M> {
     pub traces: &'a mut Traces,
 }
 
-/// An action that a machine asks its driver to perform.
+/// An action, such as a send or a sync, that a state machine asks the server or simulator driving
+/// it to perform.
 #[derive(Clone, Debug)]
 pub enum Effect<S: LogStore, M> {
     /// Put a message into another machine's mailbox, in order.
@@ -113,7 +115,8 @@ pub enum Effect<S: LogStore, M> {
     },
 }
 
-/// The identity of a sync: the machine that waits for it, and that machine's token.
+/// The address to which the outcome of a disk sync is delivered: the state machine that waits for
+/// it, and that machine's token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncCompletion {
     /// The machine that requested the sync.
@@ -122,7 +125,7 @@ pub struct SyncCompletion {
     pub token: u64,
 }
 
-/// A machine that syncs.
+/// The state machine that has requested a disk sync and waits for its outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waiter {
     /// The controller, for its metadata log.
@@ -141,7 +144,7 @@ pub enum Waiter {
     JournalUpkeep(ottla_base::ids::LogDirId),
 }
 
-/// A machine that speaks to other nodes.
+/// The state machine that owns an outgoing connection to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkOwner {
     /// The controller, to the other replicas of its log.
@@ -172,7 +175,7 @@ pub struct Frame<L> {
     pub len: usize,
 }
 
-/// The sink for effects.
+/// The queue of I/O actions and messages that a state machine asks for while it handles an event.
 #[derive(Clone, Debug)]
 pub struct Effects<S: LogStore, M>(Vec<Effect<S, M>>);
 

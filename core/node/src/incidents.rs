@@ -10,8 +10,8 @@ mod tests;
 use crate::metadata::topics::NO_LEADER;
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, Published};
 
-/// The subject of a sentence. The log limits each kind by itself, so that thousands of ISR changes
-/// cannot hide the fencing that has caused them.
+/// The category of a cluster event in the server's log. Each kind is rate-limited separately, so
+/// that thousands of ISR changes cannot hide the fencing that has caused them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum IncidentKind {
@@ -36,8 +36,9 @@ impl IncidentKind {
     }
 }
 
-/// Passes the changes between two images to `log`, which may leave a sentence unformatted. A
-/// partition is reported by the nodes of its replicas and by the active controller.
+/// Reports to `log` the changes of controller, brokers, leaders and ISRs between two metadata
+/// images. Each message is a closure, so that `log` can drop it unformatted. A partition is
+/// reported by the nodes of its replicas and by the active controller.
 pub fn between(
     node_id: i32,
     before: &Published,

@@ -27,7 +27,8 @@ use crate::remote::RemoteSegment;
 /// The most partitions or topics that one sentence names.
 const NAMED_MAX: usize = 20;
 
-/// What the directories of a stopped node hold.
+/// The metadata, voters and partition folders that `ottla recover` has read from a stopped node's
+/// directories.
 #[derive(Debug)]
 pub struct Survey<'a> {
     config: &'a BrokerConfig,
@@ -38,7 +39,8 @@ pub struct Survey<'a> {
     folders: BTreeMap<TopicIdPartition, Folder>,
 }
 
-/// The changes of a recovery, with the sentences that explain them.
+/// The file operations that `ottla recover` would carry out, with the findings, actions, losses and
+/// next steps that it shows the operator.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Plan {
@@ -136,7 +138,8 @@ impl<'a> Survey<'a> {
             .collect()
     }
 
-    /// Returns a plan that says what was found, and changes nothing.
+    /// Returns a recovery plan without any steps, which only summarises the node's partitions,
+    /// metadata and voters for the operator.
     pub fn describe(&self) -> Plan {
         let (node, folders) = (self.config.node_id, self.folders.len());
         let finding = match self.cluster_id().filter(|_| self.has_metadata()) {

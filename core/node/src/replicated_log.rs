@@ -88,7 +88,8 @@ struct Leader<C: LogFormat> {
     appended_at: Timestamp,
 }
 
-/// The effects of a decision, and the error of storage that ended it early.
+/// The result of appending a coordinator's records to the Raft log: the effects to carry out, and
+/// any storage error that ended the append early.
 #[derive(Debug)]
 pub struct Written<S: LogStore>(Vec<QuorumEffect<S>>, Option<LogError>);
 
@@ -103,7 +104,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         &self.quorum
     }
 
-    /// See [`Quorum::set_committed_before`].
+    /// Records that the log was committed up to `end_offset` before this start. The replica fails
+    /// rather than truncate below that offset.
     pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
         self.quorum.set_committed_before(end_offset);
     }
@@ -193,7 +195,9 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         self.role = Role::Follower { state, next_offset };
     }
 
-    /// Lets the leader decide; a follower does nothing.
+    /// Runs `decide` with the coordinator's runtime and an appender that writes records at
+    /// `version`, and returns the resulting effects and any storage error. Does nothing unless this
+    /// replica leads.
     pub fn decide<M>(
         &mut self,
         cx: &mut Cx<'_, S, M>,
@@ -254,8 +258,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         Ok(records)
     }
 
-    /// Returns the latest state. [`ReplicatedLog::commit`] will no longer return its uncommitted
-    /// records.
+    /// Returns the latest state, including uncommitted writes, and treats their records as already
+    /// handed to the caller: [`ReplicatedLog::commit`] will not return them.
     pub fn take_tip(&mut self) -> &C::State {
         if let Role::Leader(leader) = &mut self.role {
             leader.uncommitted.clear();
@@ -298,7 +302,8 @@ pub struct Appender<'a, S: LogStore, C: LogFormat> {
 }
 
 impl<S: LogStore, C: LogFormat> Appender<'_, S, C> {
-    /// Raises `kraft.version`, which is a record of the quorum's own.
+    /// Raises `kraft.version` by having the quorum append its control records, if all voters
+    /// support that version.
     pub fn upgrade(&mut self, kraft_version: i16) {
         if let Err(error) = self.quorum.upgrade(&mut self.cx, kraft_version) {
             self.failure = Some(match error {

@@ -73,6 +73,7 @@ fn without_quotes(mut rest: &str) -> String {
     unquoted + rest
 }
 
+/// The regex flags in effect, as set by `(?i)` and the like.
 #[derive(Clone, Copy, Default)]
 struct Flags {
     ignore_case: bool,
@@ -94,11 +95,13 @@ struct Piece {
 }
 
 impl Piece {
+    /// Creates a piece that consumes no character, such as an anchor.
     fn assertion(text: impl Into<String>) -> Self {
         Self { text: text.into(), size: 1, is_assertion: true }
     }
 }
 
+/// A parser that rewrites a Java or RE2 pattern in the syntax of Rust's regex engines.
 struct Translator<'a> {
     rest: &'a str,
     dialect: Dialect,
@@ -189,7 +192,8 @@ impl Translator<'_> {
         Ok(Some(Piece { text: format!("({kind}{})", inner.text), size: inner.size, is_assertion }))
     }
 
-    /// Registers a capturing group, and returns the text that follows its opening parenthesis.
+    /// Registers a capturing group, and returns the text to emit after its `(`: nothing for Java,
+    /// and `?:` for RE2, whose groups capture nothing here.
     fn capture(&mut self, name: String) -> &'static str {
         if !self.is_java() {
             return "?:";
@@ -198,7 +202,7 @@ impl Translator<'_> {
         ""
     }
 
-    /// Reads `name>`.
+    /// Reads the name of a capturing group, and its closing `>`.
     fn group_name(&mut self) -> Result<String, PatternError> {
         let is_name = |name: &str| {
             !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
@@ -275,7 +279,8 @@ impl Translator<'_> {
         Ok(None)
     }
 
-    /// Reads `n}`, `n,}` or `n,m}`, or nothing.
+    /// Reads the bounds of a counted repetition after its `{`: `n}`, `n,}` or `n,m}`. Consumes
+    /// nothing and returns `None` for anything else.
     fn count(&mut self) -> Option<(usize, Option<usize>)> {
         let length = self.rest.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b',').count();
         let (counts, rest) = self.rest.split_at(length);
@@ -294,12 +299,15 @@ impl Translator<'_> {
         Piece { text: if is_single { items } else { format!("[{items}]") }, size: 1, is_assertion: false }
     }
 
+    /// Wraps a translated character class as a piece, with a size estimated from the number of
+    /// Unicode properties in it.
     fn class_piece(&self, text: String, properties: usize) -> Piece {
         Piece { text, size: self.size_of(properties), is_assertion: false }
     }
 
-    /// Returns the size of a character class. RE2's bound is on time, and a class takes one step.
-    /// Java's is on memory: in UTF-8 a class needs several states, and a property hundreds.
+    /// Estimates how much a character class with this many Unicode properties counts towards the
+    /// pattern's size limit. RE2's limit is on time, and a class takes one step. Java's is on
+    /// memory: in UTF-8 a class needs several states, and a property hundreds.
     fn size_of(&self, properties: usize) -> usize {
         if self.is_java() { 8 + 400 * properties } else { 1 }
     }

@@ -13,7 +13,8 @@ use crate::{Machines, Playground, cuts};
 /// Deleted offsets that are still drawn before the start of a log.
 const DELETED_MAX: i64 = 4;
 
-/// Cut links, the segments and gaps of logs, and the diagram above the picture.
+/// The extras that the playground page draws with the cluster view: disconnected network links, log
+/// segments and gaps, and an explanatory diagram.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Annotations {
@@ -40,7 +41,8 @@ pub struct Annotations {
     pub shared_files: Vec<String>,
 }
 
-/// The marks of a partition that is compacted or trimmed, or holds a tombstone, as offsets.
+/// The offsets at which to draw gaps, tombstones, segment starts and labels, for a partition that
+/// is compacted or trimmed, or holds a tombstone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LogAnnotation {
@@ -56,7 +58,8 @@ pub struct LogAnnotation {
 }
 
 impl Playground {
-    /// The annotations of `view`, which is the present one.
+    /// Builds the extras to draw with the cluster view, such as disconnected links and log
+    /// segments. `view` must be the current view.
     #[doc(hidden)]
     pub fn annotations(&self, view: &View, sheet: Sheet) -> Annotations {
         let cuts = cuts::of(&self.world);

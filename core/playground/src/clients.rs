@@ -40,7 +40,8 @@ pub struct PositionView {
     pub next: i64,
 }
 
-/// `None` while the terminal shows its prompt.
+/// Builds the view of the program running in a terminal; `None` while the terminal shows its
+/// prompt.
 pub fn of(world: &Machines, terminal: &Terminal) -> Option<ClientView> {
     let program = world.program(terminal.process().filter(|_| !terminal.is_waiting())?)?;
     let (mut positions, mut printed) = (Vec::new(), None);

@@ -8,7 +8,8 @@ use crate::headline::{Headline, listed};
 /// The source and destination of a cut link: a broker's id, or [`CLIENTS`].
 pub type Cut = (i32, i32);
 
-/// Lists the cut links, except those of a broker that is cut off altogether.
+/// Lists the one-way network links that `sim cut` has disconnected, except those of a broker that
+/// is isolated altogether.
 pub fn of(world: &Machines) -> Vec<Cut> {
     let brokers = world.hosts().map(|(id, _)| id).filter(|id| !world.is_cut_off(*id));
     let ends: Vec<i32> = brokers.chain([CLIENTS]).collect();
@@ -16,7 +17,8 @@ pub fn of(world: &Machines) -> Vec<Cut> {
     links.filter(|(from, to)| from != to && world.is_cut(*from, *to)).collect()
 }
 
-/// `→ 2, 3` or `← clients`: the cuts that a broker's card names.
+/// Formats the label for a broker's disconnected network links, such as `→ 2, 3` or `← clients`;
+/// `None` if there is none to show.
 pub fn at_broker(cuts: &[Cut], id: i32, is_fenced: bool) -> Option<String> {
     let name = |end: i32| if end == CLIENTS { "clients".to_owned() } else { end.to_string() };
     let outgoing = listed(cuts.iter().filter(|cut| cut.0 == id).map(|cut| name(cut.1)));
@@ -29,7 +31,8 @@ pub fn at_broker(cuts: &[Cut], id: i32, is_fenced: bool) -> Option<String> {
     }
 }
 
-/// Describes a new cut, together with the earlier ones from the same source.
+/// Builds the announcement of a newly disconnected network link, which also names the earlier ones
+/// from the same source.
 pub fn headline(cuts: &[Cut], (from, to): Cut) -> Headline {
     let name = |end: i32| if end == CLIENTS { "clients".to_owned() } else { format!("broker {end}") };
     let ends = listed(cuts.iter().filter(|cut| cut.0 == from).map(|cut| name(cut.1)));

@@ -18,6 +18,8 @@ use super::{Machines, frames, view};
 /// Deliveries that are remembered; the oldest go first.
 const DELIVERIES_MAX: usize = 200;
 
+/// The recent deliveries of records to share group members and their acknowledgements, as read from
+/// network frames.
 #[derive(Clone, Debug, Default)]
 pub struct Deliveries {
     all: VecDeque<Delivery>,
@@ -47,7 +49,8 @@ impl Delivery {
         (&self.group, self.topic, self.partition) == (&other.group, other.topic, other.partition)
     }
 
-    /// Whether the broker gives the record up, unprocessed.
+    /// Tells whether the broker archives the record unprocessed: it was rejected, or released on
+    /// its last allowed delivery.
     pub fn archives(&self) -> bool {
         self.answer == Some(AcknowledgeType::Reject)
             || (self.answer == Some(AcknowledgeType::Release) && self.is_last)
@@ -55,12 +58,13 @@ impl Delivery {
 }
 
 impl Deliveries {
-    /// The oldest first.
+    /// Iterates over the recorded deliveries, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Delivery> + Clone {
         self.all.iter()
     }
 
-    /// Reads the frames that were sent since the last call.
+    /// Records the deliveries and acknowledgements in the ShareFetch and ShareAcknowledge frames
+    /// sent since the last call.
     pub fn look(&mut self, world: &Machines, terminals: &[Terminal]) {
         let new = world.flights().rev().take_while(|(number, _)| *number >= self.unread);
         for (number, flight) in new.collect::<Vec<_>>().into_iter().rev() {
@@ -133,7 +137,8 @@ impl Deliveries {
         Some(())
     }
 
-    /// `codes` has one for each offset, or one for all.
+    /// Records a member's acknowledgement of the records that it holds at `offsets`. `codes` has
+    /// one acknowledge type for each offset, or one for all.
     fn answer(&mut self, place: (ProcessId, Uuid, i32), offsets: RangeInclusive<i64>, codes: &[i8]) {
         let held = self.all.iter_mut().filter(|it| it.answer.is_none() && offsets.contains(&it.offset));
         for delivery in held.filter(|it| (it.process, it.topic, it.partition) == place) {

@@ -15,7 +15,8 @@ const STORED_BYTES_MAX: usize = 16 << 20;
 const NAMES_MAX: usize = 1_000;
 const PATH_BYTES_MAX: usize = 1_024;
 
-/// Texts by absolute path.
+/// The in-memory file system of the playground's terminals: text files, directories and symbolic
+/// links, by absolute path.
 #[derive(Clone, Debug, Default)]
 pub struct Files {
     /// The checkpoints of a session share each text.
@@ -44,11 +45,14 @@ impl Files {
         self.write_within(path, text, BYTES_MAX)
     }
 
-    /// Adds a file of the browser's store, even beyond [`BYTES_MAX`], so that `rm` can remove it.
+    /// Restores a file saved in the browser's storage. It may exceed the usual total size limit,
+    /// `BYTES_MAX`, so that `rm` can remove it.
     pub(crate) fn write_stored(&mut self, path: String, text: String) -> Result<(), String> {
         self.write_within(path, text, STORED_BYTES_MAX)
     }
 
+    /// Creates or replaces a file. Fails if all files together would exceed `bytes_max`, or a new
+    /// file would break the limit on file count or path length.
     fn write_within(&mut self, path: String, text: String, bytes_max: usize) -> Result<(), String> {
         let others = self.texts.iter().filter(|(other, _)| **other != path);
         if others.map(|(_, text)| text.len()).sum::<usize>() + text.len() > bytes_max {
@@ -128,7 +132,7 @@ impl Files {
         }
     }
 
-    /// Grows with every change of a file.
+    /// Returns a counter that grows with every write or removal of a file.
     pub fn changes(&self) -> u64 {
         self.changes
     }

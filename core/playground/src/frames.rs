@@ -65,7 +65,8 @@ pub fn news(flight: &Flight, names: Names<'_>) -> Option<String> {
     Some(if others.is_empty() { first.clone() } else { format!("{first} +{}", others.len()) })
 }
 
-/// Whether a frame is routine, and the first partition that a Produce or Fetch is about.
+/// Returns whether a frame is background traffic, such as a heartbeat or an empty fetch, and the
+/// first partition that a Produce or Fetch is about.
 pub fn classify(flight: &Flight, names: Names<'_>) -> (bool, Option<String>) {
     let partition = |said: &String| said.split_once(' ').map(|(partition, _)| partition.to_owned());
     match (flight.question.map(|question| question.api), flight.is_response) {
@@ -92,7 +93,8 @@ pub fn name_of(names: Names<'_>, name: &Str, id: Uuid) -> String {
     names(id).unwrap_or_else(|| name.to_string())
 }
 
-/// Whether a topic is internal. The metadata log has no name in the metadata.
+/// Tells whether a topic is internal. An empty name counts too: it stands for the metadata log,
+/// which has no name in the metadata.
 fn is_own(name: &str) -> bool {
     name.is_empty() || is_internal(name)
 }

@@ -118,7 +118,8 @@ pub enum Goal {
     Status { group: String, status: String },
 }
 
-/// The state against which goals are checked.
+/// A borrowed view of the cluster, clients and terminals, against which a lesson's goals are
+/// checked.
 #[derive(Debug)]
 pub struct Sight<'a> {
     /// All topics but the internal ones.
@@ -268,7 +269,8 @@ impl Sight<'_> {
         self.topics.iter().find(|topic| topic.name == name)
     }
 
-    /// The records of a console consumer that has printed a newer one before an older one.
+    /// Finds a console consumer that printed this topic's records out of timestamp order, and
+    /// returns them in the order printed.
     fn reordered(&self, name: &str) -> Option<Vec<&CellView>> {
         let topic = self.topic(name)?;
         let mut reads = self.readings.iter().map(|reading| {
@@ -287,7 +289,8 @@ impl Sight<'_> {
         printed.chunk_by(|a, b| a == b).filter(|same| same.len() > 1).map(|same| same[0]).collect()
     }
 
-    /// A record that no member of a group has printed, though a later one was.
+    /// Finds a record that group `name` skipped: no member printed it, though a later one was
+    /// printed. Returns its topic, partition and offset.
     fn left_out(&self, name: &str) -> Option<(&str, i32, i64)> {
         let group = self.groups.iter().find(|group| group.id == name && self.knows_all_of(name))?;
         group.offsets.iter().find_map(|one| {
@@ -311,7 +314,8 @@ impl Sight<'_> {
         stored.find(|stored| stored.len() == copies)
     }
 
-    /// The broker and the partition of a record whose producer waits for the followers.
+    /// Finds a record of topic `name` whose `acks=all` producer is still waiting for the followers.
+    /// Returns the broker id, the partition and the record.
     fn withheld(&self, name: &str) -> Option<(i32, i32, &CellView)> {
         let before_us = self.world.now().monotonic.0.saturating_sub(WITHHELD_US);
         let partitions = self.topic(name)?.partitions.iter();
@@ -325,7 +329,8 @@ impl Sight<'_> {
         )
     }
 
-    /// Whether a console consumer has printed a record before this one, and passed over it.
+    /// Tells whether a console consumer skipped the record at `offset`: it printed an earlier
+    /// record, and moved past this one without printing it.
     fn has_passed(&self, topic: &str, index: i32, offset: i64) -> bool {
         let running =
             self.terminals.iter().filter_map(|it| Some((it.process()?, clients::of(self.world, it)?)));
@@ -385,7 +390,8 @@ fn cells(topic: &TopicView) -> impl Iterator<Item = (i32, &CellView)> {
     led.flat_map(|(index, replica)| replica.cells.iter().map(move |cell| (index, cell)))
 }
 
-/// The records whose transactions have this fate, with their partitions.
+/// Returns the displayed records whose transaction has the outcome `fate`, each with its partition
+/// index. Transaction markers are left out.
 fn fated(topic: Option<&TopicView>, fate: Fate) -> impl Iterator<Item = (i32, &CellView)> {
     let led = topic.into_iter().flat_map(|it| &it.partitions).filter_map(|it| Some((it.index, it.led()?)));
     led.flat_map(move |(index, replica)| {
@@ -474,7 +480,7 @@ impl FromStr for Goal {
 }
 
 impl Goal {
-    /// Reads a goal without a cause.
+    /// Parses a lesson goal that has no `by CAUSE` suffix, such as `log-end orders 5`.
     fn plain(text: &str) -> Result<Self, String> {
         let mut words = text.split_whitespace();
         let verb = words.next().unwrap_or_default();

@@ -41,7 +41,8 @@ pub struct GroupPasts {
 }
 
 impl GroupPasts {
-    /// Whether the next sample is due.
+    /// Tells whether it is time to sample the groups' lag and assignments, and if so schedules the
+    /// next sample.
     pub fn is_due(&mut self, now_us: u64) -> bool {
         let is_due = now_us >= self.look_at_us;
         if is_due {
@@ -50,7 +51,8 @@ impl GroupPasts {
         is_due
     }
 
-    /// Takes a sample of each group.
+    /// Adds each group's current lag and assignment to its history, and forgets the groups that are
+    /// gone.
     pub fn look(&mut self, now_us: u64, groups: Vec<GroupView>) {
         self.by_id.retain(|id, _| groups.iter().any(|group| group.id == *id));
         for group in groups {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// Letters of a name or a value in a sentence.
 const NAME_MAX: usize = 24;
 
-/// An event in both languages, and the records that it is about.
+/// A short announcement of an event, in Korean and English, with the records to highlight for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Headline {
@@ -29,7 +29,8 @@ pub struct Wording {
 }
 
 impl Headline {
-    /// Each language gives its mark, its sentence and its detail.
+    /// Creates a headline from its Korean and English texts, each given as a short timeline label,
+    /// a sentence and a detail.
     pub(crate) fn new(ko: [&str; 3], en: [&str; 3]) -> Self {
         let wording = |words: [&str; 3]| {
             let [mark, sentence, detail] = words.map(str::to_owned);
@@ -38,14 +39,14 @@ impl Headline {
         Self { ko: wording(ko), en: wording(en), ..Self::default() }
     }
 
-    /// Marks records of a topic, by partition and offset.
+    /// Sets the records of `topic` that the headline highlights, by partition and offset.
     pub(crate) fn about(self, topic: &str, records: impl IntoIterator<Item = (i32, i64)>) -> Self {
         let records = records.into_iter().map(|(partition, offset)| (topic.to_owned(), partition, offset));
         Self { records: records.collect(), ..self }
     }
 }
 
-/// The start of a user's text.
+/// Truncates a user's text to `NAME_MAX` characters, ending in `…` if it was cut.
 pub(crate) fn short(text: &str) -> String {
     match text.chars().nth(NAME_MAX) {
         Some(_) => text.chars().take(NAME_MAX - 1).chain(['…']).collect(),
@@ -53,12 +54,12 @@ pub(crate) fn short(text: &str) -> String {
     }
 }
 
-/// `1, 2, 3`
+/// Joins items with commas: `1, 2, 3`.
 pub(crate) fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// `1 record`, `2 records`
+/// Formats a count with its English noun, singular or plural: `1 record`, `2 records`.
 pub(crate) fn counted<T: ToString>(count: &T, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })

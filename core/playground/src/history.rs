@@ -28,7 +28,8 @@ pub struct SaidView {
     pub says: String,
 }
 
-/// Collects the frames that are not routine, and the brokers' events of the same period.
+/// Collects the recent network frames, without background traffic such as heartbeats, and the
+/// brokers' events of the same period.
 pub fn of<'a>(
     world: &Machines,
     terminals: &[Terminal],

@@ -71,7 +71,8 @@ pub struct FrameView {
     pub fields: Vec<FieldView>,
 }
 
-/// Describes any subject but a frame. `None` if it no longer exists.
+/// Builds the detail panel of a simulated broker, partition, record or group member. Returns `None`
+/// if it no longer exists, or if the subject is a network frame.
 pub fn inspect(world: &Machines, subject: &Subject) -> Option<Detail> {
     match subject {
         Subject::Broker(id) => broker(world, *id),
@@ -87,6 +88,7 @@ pub fn fact(name: &str, value: impl ToString) -> (String, String) {
     (name.to_owned(), value.to_string())
 }
 
+/// Builds the detail panel of a simulated broker, with its properties and files.
 fn broker(world: &Machines, id: i32) -> Option<Detail> {
     let (_, host) = world.hosts().find(|(own, _)| *own == id)?;
     let directory = host.config.log_dirs.first()?;
@@ -137,7 +139,7 @@ fn replica<'a>(
     view::find_replica(world, topic, index, broker)
 }
 
-/// `{1, 2}`
+/// Formats broker ids as a sorted set: `{1, 2}`.
 pub fn set(brokers: &[i32]) -> String {
     let mut brokers = brokers.to_vec();
     brokers.sort_unstable();
@@ -145,6 +147,7 @@ pub fn set(brokers: &[i32]) -> String {
     format!("{{{}}}", brokers.join(", "))
 }
 
+/// Builds the detail panel of a simulated partition, with its leader, epochs, ISR and offsets.
 fn partition(world: &Machines, topic: &str, index: i32) -> Option<Detail> {
     let image = view::newest(world)?.image.topic(topic)?;
     let registration = image.partitions.get(&index)?;
@@ -213,6 +216,7 @@ pub fn command_of_record(topic: &str, index: i32, offset: i64) -> String {
     )
 }
 
+/// Builds the detail panel of the record at `offset`, which it reads from the segment file.
 fn record(world: &Machines, topic: &str, index: i32, offset: i64) -> Option<Detail> {
     let (partition, store) = replica(world, topic, index)?;
     let log = partition.log();
@@ -256,6 +260,7 @@ fn record(world: &Machines, topic: &str, index: i32, offset: i64) -> Option<Deta
     })
 }
 
+/// Builds the detail panel of a consumer group member.
 pub fn member(groups: &[GroupView], group: &str, id: &str) -> Option<Detail> {
     let group = groups.iter().find(|own| own.id == group)?;
     let member = group.members.iter().find(|member| member.id == id)?;
@@ -312,7 +317,7 @@ fn seconds(us: u64) -> String {
     format!("{}.{:03} s", us / 1_000_000, us / 1_000 % 1_000)
 }
 
-/// Names the end of a link as `sim` does.
+/// Formats a network endpoint as an argument of the `sim` command: a broker's id, or `clients`.
 fn end(place: Place) -> String {
     match place {
         Place::Broker(id) => id.to_string(),

@@ -8,6 +8,8 @@ use crate::parts::PartJob;
 use crate::python;
 use crate::streams::Instance;
 
+/// A program that runs in a playground terminal, such as a Kafka tool, a Streams instance or a
+/// Python process.
 #[derive(Clone, Debug)]
 pub enum Job {
     Tool(Tool),

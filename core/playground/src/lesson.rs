@@ -33,6 +33,7 @@ const TEXT_MAX: usize = 200_000;
 /// Seconds that a lesson may wait at once.
 const WAIT_MAX: u64 = 600;
 
+/// An interactive exercise read from a JSON file: its setup commands, goals, solution and texts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lesson {
     pub seed: u64,
@@ -96,7 +97,7 @@ pub enum LessonFault {
 }
 
 impl Lesson {
-    /// Reads a file.
+    /// Parses a lesson from the text of its JSON file.
     pub fn parse(text: &str) -> Result<Self, LessonFault> {
         if text.len() > TEXT_MAX {
             return Err(LessonFault::Content(format!("it is longer than {TEXT_MAX} bytes")));
@@ -116,7 +117,7 @@ impl Lesson {
         Self::of(&lowered).or_else(|error| Self::of(&json).map_err(|_| LessonFault::Content(error)))
     }
 
-    /// The error names the member that is wrong.
+    /// Builds a lesson from parsed JSON. The error names the JSON member that is wrong.
     fn of(json: &Json) -> Result<Self, String> {
         let goals = |name: &str| -> Result<Vec<Goal>, String> {
             strings(json, name)?
@@ -161,7 +162,8 @@ impl Lesson {
         }
     }
 
-    /// A solution is a list of lines, or one such list for each goal.
+    /// Reads the `solution` member, which is a list of command lines, or one such list for each
+    /// goal.
     fn read_solution(&mut self, json: &Json) -> Result<(), String> {
         match json.get("solution") {
             Some(Json::List(parts)) if matches!(parts.first(), Some(Json::List(_))) => {
@@ -178,7 +180,8 @@ impl Lesson {
         Ok(())
     }
 
-    /// How many lines its solution types.
+    /// Counts the lines typed in the lesson's solution, without waits, terminal switches and
+    /// control keys.
     pub fn par(&self) -> usize {
         self.solution.iter().filter(|line| !line.starts_with(['+', '#', '^'])).count()
     }
@@ -234,6 +237,7 @@ impl LessonText {
 }
 
 impl Prediction {
+    /// Parses a quiz question of a lesson that has `goals` goals.
     fn read(json: &Json, goals: usize) -> Result<Self, String> {
         let text = |name: &str| match json.get(name) {
             Some(Json::Text(text)) => Ok(text.clone()),
@@ -250,7 +254,8 @@ impl Prediction {
     }
 }
 
-/// Unknown members are passed over, so a lesson with `Setup` would begin without its topics.
+/// Lower-cases the names of all JSON object members, recursively. Unknown members are ignored, so a
+/// lesson with `Setup` would otherwise begin without its topics.
 fn lower_names(json: &mut Json) {
     match json {
         Json::Object(members) => {
@@ -266,7 +271,7 @@ fn lower_names(json: &mut Json) {
     }
 }
 
-/// Reads a number from 1 to `max`, and returns it as an index.
+/// Reads the JSON member `name` as a number from 1 to `max`, and returns it as a zero-based index.
 fn place(json: &Json, name: &str, max: usize) -> Result<usize, String> {
     let number = match json.get(name) {
         Some(Json::Word(word)) => word.parse::<usize>().ok(),
@@ -371,19 +376,21 @@ impl Progress {
         &self.reached
     }
 
-    /// The group whose status a goal is about.
+    /// Returns the consumer group named by the lesson's first goal on a group's lag status, if it
+    /// has one.
     pub fn judged_group(&self) -> Option<&str> {
         self.goals
             .iter()
             .find_map(|goal| if let Goal::Status { group, .. } = goal { Some(&**group) } else { None })
     }
 
-    /// A line was typed.
+    /// Counts a line that the visitor typed, unless all goals are already reached.
     pub fn typed(&mut self) {
         self.reached.lines += usize::from(self.reached.done_us.len() < self.goals.len());
     }
 
-    /// The program in a terminal was killed.
+    /// Records a member's crash if the program killed in this terminal belonged to a consumer
+    /// group.
     pub fn killed(&mut self, terminal: &Terminal) {
         if let Some(group) = terminal.option("--group").or_else(|| terminal.option("group.id")) {
             self.causes.crash(group);

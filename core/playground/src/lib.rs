@@ -144,7 +144,8 @@ pub enum Input {
 /// The machines of a playground and what runs on them.
 type Machines = World<MemoryStore, ToolProgram>;
 
-/// A world with terminals.
+/// A simulated Kafka cluster with terminals and files, as the web page shows it. Its terminals can
+/// be attached to a real cluster instead.
 #[derive(Clone, Debug)]
 pub struct Playground {
     world: Machines,
@@ -177,7 +178,8 @@ impl Playground {
         Self::of(world, None)
     }
 
-    /// Creates one terminal, whose tools reach a real cluster.
+    /// Creates a playground with one terminal and no simulated brokers, whose tools connect to a
+    /// real cluster.
     fn elsewhere(wall_start: Timestamp) -> Self {
         let seed = wall_start.unsigned_abs();
         let mut world = World::new(WorldConfig { seed, wall_start, ..WorldConfig::default() });
@@ -274,7 +276,8 @@ impl Playground {
         self.line(terminal, text, dialect);
     }
 
-    /// A terminal's shell or program reads a line.
+    /// Passes a line to a terminal's shell or running program. A command is also marked on the
+    /// timeline.
     fn line(&mut self, terminal: u8, text: &str, dialect: Dialect) {
         let is_command = self.terminal(terminal).is_some_and(Terminal::is_at_prompt);
         if is_command && !["", "clear"].contains(&text.trim()) && !text.contains('\n') {
@@ -284,7 +287,8 @@ impl Playground {
         self.with_terminal(terminal, |shell, world, files| shell.line(world, files, text, dialect));
     }
 
-    /// Runs the rest of a line, or else a line that was typed ahead. False if none is due.
+    /// Runs the next pending command of a terminal's command line, or else a line that was typed
+    /// ahead. Returns false if there is neither.
     fn go_on(&mut self) -> bool {
         if let Some(terminal) = self.terminals.iter_mut().find(|terminal| terminal.has_next()) {
             self.watcher.look_at_brokers(&self.world);
@@ -407,7 +411,7 @@ impl Playground {
         while self.step(until_us) {}
     }
 
-    /// A digest of all that happened.
+    /// Returns a hash of all simulation events so far, to detect a replay that diverges.
     pub fn trace_hash(&self) -> u64 {
         self.world.trace_hash()
     }
@@ -440,7 +444,8 @@ impl Playground {
         }
     }
 
-    /// The pictures of Connect and SQL, beside a [`view`](Self::view) of this instant.
+    /// Builds the content of the page's Connect and SQL tabs. `view` must be the current view of
+    /// the cluster.
     #[doc(hidden)]
     pub fn boards(&self, view: &View) -> parts::Boards {
         self.parts.boards(parts::Sight { world: &self.world, files: &self.files }, view)

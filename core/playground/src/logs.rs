@@ -14,11 +14,13 @@ use super::{Machines, nodes};
 /// Lines that each broker keeps; the oldest go first.
 const LINES_MAX: usize = 200;
 
+/// The simulated brokers' server logs, as `docker logs` prints them.
 #[derive(Clone, Debug, Default)]
 pub struct Logs {
     by_broker: SmallMap<i32, Log>,
 }
 
+/// The most recent lines of one broker's server log.
 #[derive(Clone, Debug, Default)]
 struct Log {
     /// Checkpoints share the texts.
@@ -69,7 +71,8 @@ fn start_lines(config: &BrokerConfig) -> [String; 2] {
     ]
 }
 
-/// `None` for routine events, and for those of internal topics.
+/// Formats a trace event as a line of the broker's server log; `None` for routine events, and for
+/// those of internal topics.
 fn line(event: &TraceEvent) -> Option<String> {
     let (partition, text) = match event {
         TraceEvent::PartitionServed { partition, leader_epoch, log_end_offset, .. } => {

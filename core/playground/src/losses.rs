@@ -52,7 +52,7 @@ struct Batch {
     request: Option<Flight>,
 }
 
-/// Recent acknowledgements, and the ones that were not honoured.
+/// A tracker of recently acknowledged batches, and of those that were lost after a leader change.
 #[derive(Clone, Debug, Default)]
 pub struct Losses {
     batches: VecDeque<Batch>,
@@ -68,7 +68,8 @@ impl Losses {
         self.lost.iter().map(|(_, loss)| loss.clone()).collect()
     }
 
-    /// Returns the loss that has grown since the last look, if one has.
+    /// Checks whether a leader change has lost acknowledged records, if a check is due or the
+    /// metadata is new. Returns the total loss of a replica that has newly lost some.
     pub fn look(&mut self, world: &Machines, has_new_metadata: bool) -> Option<LossView> {
         let now_us = world.now().monotonic.0;
         if now_us < self.look_at_us && !has_new_metadata {
@@ -141,7 +142,8 @@ fn add(all: &mut Vec<(Uuid, LossView)>, topic: Uuid, loss: LossView) -> LossView
 }
 
 impl Batch {
-    /// `None` until a new leader knows that it leads: before that it may still fetch the batch.
+    /// Tells whether the partition's new leader lacks this acknowledged batch. Returns `None` until
+    /// a new leader knows that it leads: before that it may still fetch the batch.
     fn is_lost(&mut self, world: &Machines, topic: &TopicImage) -> Option<bool> {
         let led = topic.partitions.get(&self.partition).filter(|led| led.leader_epoch > self.found_in)?;
         let (_, leader) = world.hosts().find(|(id, _)| *id == led.leader)?;

@@ -109,7 +109,8 @@ pub enum DeedKind {
     Healed,
 }
 
-/// Finds moments by comparing the cluster with its previous state.
+/// A detector of timeline events, such as elections and broker faults, which compares the cluster
+/// with its previous state.
 #[derive(Clone, Debug, Default)]
 pub struct Watcher {
     /// Leader and ISR, in order.
@@ -130,7 +131,8 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// The brokers that the world begins with are no news.
+    /// Creates a watcher that takes the cluster's initial brokers as known, so that they are not
+    /// announced as added.
     pub fn new(world: &Machines) -> Self {
         let mut watcher = Self::default();
         watcher.scaling.look(world);
@@ -305,7 +307,8 @@ impl Watcher {
         }
     }
 
-    /// Finds the moments in a new view of a real cluster.
+    /// Records timeline events for the controller, broker, leader and ISR changes in a new view of
+    /// a real cluster.
     pub fn look_at_cluster(&mut self, view: &View) {
         let at = view.now_us;
         let controller = view.brokers.iter().find(|broker| broker.controller);

@@ -81,7 +81,8 @@ pub fn join<P: Program>(world: &mut World<MemoryStore, P>) -> Result<(), String>
     admit(world, configured(id, &controllers))
 }
 
-/// Adds a machine with a broker's disk.
+/// Adds a simulated host with this configuration and disk, without starting it. Fails if there are
+/// `MACHINES_MAX` hosts already.
 pub fn set_up<P: Program>(
     world: &mut World<MemoryStore, P>,
     config: BrokerConfig,
@@ -94,14 +95,15 @@ pub fn set_up<P: Program>(
     Ok(())
 }
 
-/// Adds the machine of a new broker.
+/// Formats and starts a new broker on its own simulated host, with the running cluster's id.
 fn admit<P: Program>(world: &mut World<MemoryStore, P>, config: BrokerConfig) -> Result<(), String> {
     let image = world.hosts().find_map(|(_, host)| Some(&host.last_node()?.published.image));
     let cluster_id = image.map(|image| image.cluster_id.to_string()).unwrap_or_default();
     add(world, config, &cluster_id, FirstVoters::Unknown)
 }
 
-/// Starts the broker that a file describes, on a machine of its own if it is another one.
+/// Starts the broker with this configuration, adding a simulated host if its node id is new. Fails
+/// if it is already running or one of its ports is in use.
 pub fn start_by<P: Program>(world: &mut World<MemoryStore, P>, config: BrokerConfig) -> Result<(), String> {
     let id = config.node_id;
     let ports = |config: &BrokerConfig| {
@@ -143,7 +145,7 @@ pub fn read_again(config: &BrokerConfig, files: &Files) -> Result<BrokerConfig, 
     Ok(read(path, text, overrides)?.config)
 }
 
-/// The file that a broker was started by.
+/// Returns the path of the properties file with which a broker was started; empty if there is none.
 pub fn file(config: &BrokerConfig) -> &str {
     let mut origins = config.settings.fixed.values().map(|setting| &setting.origin);
     let name = origins.find_map(|origin| match origin {
@@ -153,7 +155,7 @@ pub fn file(config: &BrokerConfig) -> &str {
     name.unwrap_or_default()
 }
 
-/// Reconstructs the file as it was when the broker started.
+/// Reconstructs the text of a broker's properties file as it was when the broker started.
 pub fn text(config: &BrokerConfig) -> String {
     let line = |(name, setting): (&String, &Setting)| match setting.origin {
         // `node.id` and `broker.id` come from the same line.

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::files::Files;
 use super::{Machines, nodes};
 
-/// An operation on a broker. Its disk keeps everything.
+/// An operator's action or a fault applied to a simulated broker, such as a kill or a pause. None
+/// loses data on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// SIGKILL.

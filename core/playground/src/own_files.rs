@@ -47,6 +47,8 @@ pub enum FileRequest {
     Discard,
 }
 
+/// The visitor's own files, kept in sync between the browser's storage and the current session.
+/// Changes made in a session from a shared link are stored only with the visitor's consent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct OwnFiles {
     /// A copy of the page's store.
@@ -66,7 +68,8 @@ pub struct OwnFiles {
     edits: Vec<FileEdit>,
 }
 
-/// Whether a file is worth keeping. A broker's file and a worker's offsets fit only their world.
+/// Tells whether a file is saved in the browser's storage. Broker configurations and a Connect
+/// worker's logs and offsets are not, since they fit only their own simulation.
 pub fn is_stored(path: &str) -> bool {
     let is_of_broker = path.strip_prefix(CONFIG).is_some_and(|name| name.starts_with("/server"));
     let is_of_worker =
@@ -79,8 +82,9 @@ impl FileEdit {
         Self { path: path.to_owned(), before: before.map(str::to_owned), after: after.map(str::to_owned) }
     }
 
-    /// Finds the path at which the change destroys no text that its writer has not seen, such as
-    /// another tab's: its own path, or else a copy's. `None` for a removal of such a text.
+    /// Returns the path at which to store the edit: its own, or a copy's if the stored file has
+    /// changed meanwhile, for example in another tab. Returns `None` if the edit would delete such
+    /// a changed file.
     pub fn destination(&self, stored: &dyn Fn(&str) -> Option<String>) -> Option<String> {
         let is_free = |path: &str| [&None, &self.before, &self.after].contains(&&stored(path));
         if is_free(&self.path) {
@@ -116,7 +120,8 @@ impl OwnFiles {
         self.unsaved.iter().map(|edit| edit.path.clone()).collect()
     }
 
-    /// Lists the Python files that only a link's world has, so that the editor can show them.
+    /// Returns the path and text of each Python file that came with a shared link and is not the
+    /// visitor's own, so that the editor can show them.
     pub fn link_programs(&self, session: &Session) -> Vec<(String, String)> {
         let programs = session.playground().files.all().filter(|file| {
             !self.is_trusted
@@ -127,7 +132,8 @@ impl OwnFiles {
         programs.map(|(path, text)| (path.to_owned(), text.to_owned())).collect()
     }
 
-    /// Begins with another world.
+    /// Resets the tracking of file changes for a newly loaded session, and notes whether that
+    /// session is trusted.
     pub fn begin(&mut self, session: &Session) {
         self.pause();
         self.brought = session.inputs().inputs.len();
@@ -135,12 +141,13 @@ impl OwnFiles {
         self.has_foreign_files = !self.is_trusted;
     }
 
-    /// Stops watching, since the session goes to another time or branch.
+    /// Stops tracking file changes, because the session moves to another time or branch.
     pub fn pause(&mut self) {
         self.seen = None;
     }
 
-    /// Returns the input that gives the world the files which `next` may use, if it lacks any.
+    /// Returns an input that copies the visitor's stored files into the session, if `next` may use
+    /// files and the session lacks any.
     pub fn supply(&mut self, session: &Session, next: &Input) -> Option<Input> {
         let playground = session.playground();
         self.brought = self.brought.min(session.position());
@@ -173,13 +180,14 @@ impl OwnFiles {
         }
     }
 
-    /// Counts every change from now on as the visitor's.
+    /// Takes a snapshot of the session's files, so that every later change counts as the visitor's.
     pub fn watch(&mut self, session: &Session) {
         let files = &session.playground().files;
         self.seen = Some((files.changes(), copy(files)));
     }
 
-    /// Notes the world's changes since the last call.
+    /// Finds the session's file changes since the last call, and queues them for storage or for the
+    /// visitor's consent.
     pub fn collect(&mut self, session: &Session) {
         let playground = session.playground();
         if let Some((_, before)) = self.seen.take_if(|(count, _)| *count != playground.files.changes()) {
@@ -217,7 +225,8 @@ impl OwnFiles {
         true
     }
 
-    /// Stores a command's change, or in a link's world holds it back.
+    /// Queues a command's file edit for storage. In a session from a shared link, holds it back
+    /// until the visitor consents.
     fn propose(&mut self, mut edit: FileEdit) {
         let earlier = self.unsaved.iter().position(|unsaved| unsaved.path == edit.path);
         if let Some(at) = earlier.filter(|_| !self.is_trusted) {
@@ -252,7 +261,8 @@ impl OwnFiles {
 }
 
 impl Playground {
-    /// Applies an [`Input::Files`].
+    /// Writes the visitor's stored files into the playground, for an `Input::Files`. With
+    /// `keeps_others`, a shared link's file at the same path is kept under another name.
     pub(crate) fn put_files(&mut self, terminal: u8, changes: &FileChanges, keeps_others: bool) {
         let others = if keeps_others { changed_paths(&self.files) } else { Vec::new() };
         self.with_terminal(terminal, |shell, _, files| {
@@ -309,6 +319,7 @@ fn differences(before: &[(String, String)], playground: &Playground) -> Vec<File
     own.map(|(path, text)| FileEdit::new(path, before.get(&path).copied(), text)).collect()
 }
 
+/// Returns a snapshot of every file's path and text.
 fn copy(files: &Files) -> Vec<(String, String)> {
     files.all().map(|(path, text)| (path.to_owned(), text.to_owned())).collect()
 }

@@ -51,7 +51,8 @@ const SAMPLES: [(&str, &str); 4] = [
     ("connect-file-sink", include_str!("../../../server/deploy/config/connect-file-sink.properties")),
 ];
 
-/// Starts the programs of parts, and is the machine that they share.
+/// The playground's optional components, Connect and SQL. An implementation starts their processes
+/// and holds the state that they share.
 pub trait Parts: Debug + Send {
     /// Clones the state for a checkpoint.
     fn fork(&self) -> Box<dyn Parts>;
@@ -62,14 +63,16 @@ pub trait Parts: Debug + Send {
     /// Runs after every event: carries requests between processes, and writes their files.
     fn exchange(&mut self, host: &mut Host<'_>);
 
-    /// Draws the running processes onto empty `boards`. `cluster` has the topics.
+    /// Fills the empty Connect and SQL tabs in `boards` with the state of the running processes.
+    /// `cluster` supplies the topics.
     fn draw(&self, sight: Sight<'_>, cluster: &View, boards: &mut Boards);
 
-    /// Judges a goal, whose words have one of the known forms.
+    /// Tells whether a lesson goal about Connect or SQL is met. `goal` holds its words, whose
+    /// syntax is already checked.
     fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &[&str]) -> bool;
 }
 
-/// A running program of a part.
+/// A running Connect or SQL program in the playground, driven by events.
 pub trait Process: Any + Debug + Send {
     /// Clones the state for a checkpoint.
     fn fork(&self) -> Box<dyn Process>;
@@ -95,7 +98,7 @@ pub trait Process: Any + Debug + Send {
     }
 }
 
-/// A command of a part, as it was typed.
+/// A Connect or SQL command, as it was typed in a terminal.
 #[derive(Clone, Debug)]
 pub struct Command {
     /// Without a path, `ottla` and `.sh`.
@@ -107,7 +110,7 @@ pub struct Command {
     pub files: SmallMap<String, String>,
 }
 
-/// A command of a part as the job of a terminal.
+/// The state of a Connect or SQL command in a terminal: waiting to start, running or ended.
 #[derive(Clone, Debug)]
 pub enum PartJob {
     /// Until the playground starts it, with the input that has come meanwhile.
@@ -116,7 +119,8 @@ pub enum PartJob {
     Ended(i32),
 }
 
-/// A playground's parts, if it has them.
+/// The holder of the playground's optional Connect and SQL components, which counts how often they
+/// were needed while not loaded.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Slot {
     pub(crate) parts: Option<Box<dyn Parts>>,
@@ -125,7 +129,8 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// Starts the commands that were typed, and lets the running ones talk.
+    /// Starts the Connect and SQL commands that were typed, and carries requests between their
+    /// running processes.
     pub(crate) fn serve(&mut self, mut host: Host<'_>) {
         while let Some((id, command, input)) = host.next_typed() {
             let started = match &mut self.parts {
@@ -142,7 +147,8 @@ impl Slot {
         }
     }
 
-    /// A lesson with these goals begins.
+    /// Notes that Connect and SQL must be loaded, if one of a new lesson's goals needs them and
+    /// they are missing.
     pub(crate) fn expect<'a>(&mut self, mut goals: impl Iterator<Item = &'a Goal>) {
         self.misses += u32::from(self.parts.is_none() && goals.any(|goal| matches!(goal, Goal::Part(_))));
     }
@@ -161,7 +167,8 @@ impl Slot {
     }
 }
 
-/// Returns the failure of a command whose part is unavailable.
+/// Builds the error output and exit code 127 for a Connect or SQL command that is not loaded, or
+/// cannot run against a real cluster.
 fn absent(name: &str, is_simulated: bool) -> Exit {
     let reason = match is_simulated {
         true => NOT_LOADED,
@@ -170,8 +177,8 @@ fn absent(name: &str, is_simulated: bool) -> Exit {
     Exit { stdout: String::new(), stderr: format!("{name}: {reason}\n"), code: 127 }
 }
 
-/// A view for the time in which the parts are still on their way. `None` if it shows no command
-/// that has missed them.
+/// Replaces a terminal's error that Connect and SQL are not loaded with a notice that they are
+/// loading. Returns `None` if no terminal ends in that error.
 pub fn while_loading(mut view: View) -> Option<View> {
     let has_missed = |line: &mut LineView| line.kind == LineKind::Err && line.text.ends_with(NOT_LOADED);
     let terminal = view.terminals.iter_mut().find_map(|it| it.lines.pop_if(has_missed).map(|_| it))?;
@@ -245,13 +252,14 @@ pub(crate) fn sample_files() -> Files {
     files
 }
 
-/// Whether a part keeps its own state in a topic. The picture folds those away.
+/// Tells whether Connect or SQL keeps its own state in this topic. The page collapses such topics.
 pub(crate) fn is_internal(topic: &str) -> bool {
     ["connect-configs", "connect-offsets", "connect-status"].contains(&topic)
         || topic.starts_with("_ottla-sql-")
 }
 
-/// `None` if no goal of a part begins with the first word of `text`.
+/// Parses a lesson goal about Connect or SQL. Returns `None` if the first word names no such goal,
+/// and an error if its arguments are wrong.
 pub(crate) fn goal(text: &str) -> Option<Result<Goal, String>> {
     let words: Vec<_> = text.split_whitespace().collect();
     let form = GOALS.iter().find(|form| form.split(' ').next() == words.first().copied())?;

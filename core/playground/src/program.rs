@@ -46,7 +46,7 @@ pub struct ToolProgram {
     pub pace: Option<Pace>,
 }
 
-/// A consumer's time for a record, and its `max.poll.interval.ms`.
+/// A simulated consumer's processing time per record, and its `max.poll.interval.ms`.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     pub work_ms: i64,
@@ -103,7 +103,8 @@ impl ToolProgram {
         }
     }
 
-    /// The group of its consumer.
+    /// Returns the program's consumer group, if it is a console consumer or a Python program with a
+    /// Kafka client.
     pub fn group(&self) -> Option<Str> {
         if let Some(process) = self.job.python() {
             return Some(process.client.as_ref()?.group.as_str().into());

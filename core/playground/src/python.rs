@@ -26,7 +26,8 @@ const LINKS_MAX: usize = 64;
 /// Short frames that a later one can refer to.
 const RECENT_MAX: usize = 32;
 
-/// A program's actions at one instant. Links hold it, so its encoding stays.
+/// A Python program's actions at one instant, recorded so that it can be replayed. Shared session
+/// links contain it, so its encoding must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
     /// How many more of its events it has been given since its last turn.
@@ -79,7 +80,8 @@ pub(crate) enum Stop {
     TooMuch,
 }
 
-/// Its consumer, or else its producer.
+/// The displayed state of a Python program's Kafka consumer, or of its producer if it has no
+/// consumer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Client {
     pub(crate) is_consumer: bool,
@@ -89,7 +91,8 @@ pub(crate) struct Client {
     pub(crate) positions: Vec<(String, i32, i64)>,
 }
 
-/// A request without its length. Fetches and heartbeats repeat themselves, and would fill a link.
+/// A Python program's Kafka request without its length prefix, stored whole or as differences from
+/// a recent one. Repeated fetches and heartbeats would otherwise fill a shared session link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Frame {
     Whole(Vec<u8>),
@@ -97,7 +100,8 @@ pub(crate) enum Frame {
     Like(u8, Vec<(u8, u8)>),
 }
 
-/// The newest first.
+/// A Python program's most recent short requests, newest first, against which later ones are
+/// delta-encoded.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct RecentFrames(VecDeque<Vec<u8>>);
 
@@ -142,6 +146,8 @@ impl RecentFrames {
     }
 }
 
+/// The simulation's side of a Python program: its pending events, connections and prompt. The
+/// interpreter runs outside the simulation.
 #[derive(Clone, Debug, Default)]
 pub struct Process {
     /// Whether it reads a pipe; its directory and its arguments. `None` from its first turn on.
@@ -161,6 +167,8 @@ pub struct Process {
 }
 
 impl Process {
+    /// Creates a Python process that has not started. `words` holds its working directory and
+    /// arguments; `is_piped` says whether it reads a pipe.
     pub(crate) fn new(is_piped: bool, words: Vec<String>) -> Self {
         Self { command: Some((is_piped, words)), ..Self::default() }
     }
@@ -184,6 +192,8 @@ impl Process {
         self.events.drain(..seen.min(self.events.len()));
     }
 
+    /// Opens connection `link` to `target`, or reports it as closed if the program already has
+    /// `LINKS_MAX` connections.
     pub(crate) fn open(&mut self, link: u64, target: Target) {
         if self.links.len() >= LINKS_MAX {
             self.events.push_back(ToolEvent::Link(LinkEvent::Closed(LinkId(link), String::new())));

@@ -174,8 +174,8 @@ impl Receipts {
         self.of(topic).filter(|(is_there, is_since)| *is_there && *is_since).count()
     }
 
-    /// Whether each of its records is in the leader's log, and whether there was an election since
-    /// it was acknowledged.
+    /// Yields two flags for each acknowledged record of the topic: whether it is in the leader's
+    /// log, and whether there was an election since it was acknowledged.
     fn of(&self, topic: &TopicView) -> impl Iterator<Item = (bool, bool)> {
         self.of_topic(&topic.name).filter_map(|receipt| {
             let partition = topic.partitions.iter().find(|partition| partition.index == receipt.partition)?;

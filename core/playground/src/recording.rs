@@ -48,7 +48,7 @@ impl Recording {
     }
 }
 
-/// Bytes as a link holds them (RFC 4648, section 5), without padding.
+/// Encodes bytes as base64url without padding (RFC 4648, section 5), for use in a URL.
 pub fn to_base64url(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for part in bytes.chunks(3) {

@@ -16,7 +16,8 @@ pub enum Removal {
 }
 
 impl Removal {
-    /// The removal that a broker's trace stands for, with its topic and its words.
+    /// Recognises a removal of records in a partition leader's trace event, and returns its cause,
+    /// topic and headline. Returns `None` for other events and for internal topics.
     pub fn of<'a>(world: &Machines, host: i32, event: &'a TraceEvent) -> Option<(Self, &'a str, Headline)> {
         let (partition, (removal, headline)) = match event {
             TraceEvent::LogCleaned { partition, records_before, records_after, .. }
@@ -35,7 +36,8 @@ impl Removal {
     }
 }
 
-/// Brokers, Streams and Connect clean their own topics all the time.
+/// Tells whether the name is that of an internal topic of the brokers, Streams or Connect, whose
+/// constant cleanup is not announced.
 fn is_housekeeping(topic: &str) -> bool {
     ["_", "connect-"].iter().any(|start| topic.starts_with(start))
         || ["-changelog", "-repartition"].iter().any(|end| topic.ends_with(end))

@@ -14,6 +14,8 @@ const TOGETHER_US: u64 = 3_000_000;
 /// Moves that are remembered; the oldest go first.
 const MOVES_MAX: usize = 100;
 
+/// A tracker of the brokers that join or leave the cluster, and of completed partition
+/// reassignments.
 #[derive(Clone, Debug, Default)]
 pub struct Scaling {
     /// Each partition's replicas when it was last not moving.
@@ -35,7 +37,8 @@ struct Move {
 }
 
 impl Scaling {
-    /// Describes the difference between the newest metadata and the previous one.
+    /// Compares the newest metadata with the previous one, and returns a headline if a broker has
+    /// left or joined, or a reassignment has completed.
     pub fn look(&mut self, world: &Machines) -> Option<Headline> {
         let image = &view::newest(world)?.image;
         let now_us = world.now().monotonic.0;
@@ -57,14 +60,16 @@ impl Scaling {
         self.moves.iter().any(|it| it.topic == topic && it.to.contains(&broker))
     }
 
-    /// Whether it is unregistered and down, and no partition names it.
+    /// Tells whether a broker has left the cluster: it is unregistered and down, and is assigned no
+    /// replica.
     pub fn is_gone(&self, world: &Machines, broker: i32) -> bool {
         self.removed.contains(&broker)
             && world.hosts().all(|(id, host)| id != broker || host.node().is_none())
             && view::newest(world).is_some_and(|newest| replicas_on(&newest.image, broker) == 0)
     }
 
-    /// True if a move has ended.
+    /// Records the partition reassignments that have completed since the last call, and returns
+    /// whether there were any.
     fn find_moves(&mut self, image: &MetadataImage, at_us: u64) -> bool {
         let known = self.moves.len();
         self.replicas.retain(|(topic, _), _| image.topic_by_id(*topic).is_some());

@@ -98,8 +98,8 @@ impl Session {
         session
     }
 
-    /// All branches as the text of a link: the recording up to now, then `.FORK.RECORDING` for each
-    /// other branch. Inputs that lie ahead after a rewind are such a branch, too.
+    /// Encodes the session for a shareable URL: the recording up to now, then `.FORK.RECORDING` for
+    /// each other branch. Inputs that lie ahead after a rewind count as such a branch, too.
     pub fn link(&mut self) -> String {
         let mut text = self.record().to_text();
         let ahead = (self.position < self.branch.inputs.len()).then_some((self.now_us(), &self.branch));
@@ -129,7 +129,8 @@ impl Session {
         paths
     }
 
-    /// The session of a [`link`](Self::link), at its beginning. Other branches run when chosen.
+    /// Decodes a session from the URL text that `link` produces, positioned at its start; `None` if
+    /// it is invalid. Other branches are replayed only when chosen.
     pub fn from_link(text: &str) -> Option<Self> {
         let mut parts = text.split('.');
         let mut session = Self::replay(Recording::from_text(parts.next()?)?);
@@ -141,7 +142,8 @@ impl Session {
         Some(session)
     }
 
-    /// When a partition gets another leader, if one does up to `until_us`. A copy runs ahead.
+    /// Returns the virtual time in µs of the next partition leader change up to `until_us`, found
+    /// by running a copy of the session ahead.
     pub fn next_election(&self, until_us: u64) -> Option<u64> {
         let mut ahead = self.clone();
         while ahead.advance_to_moment(until_us) {
@@ -176,7 +178,8 @@ impl Session {
         self.playground.now_us()
     }
 
-    /// How far this branch has run, virtual µs: past now after a rewind.
+    /// Returns the furthest virtual time, in µs, that this branch has reached. After a rewind it is
+    /// later than the current time.
     pub fn ends_us(&self) -> u64 {
         self.branch.ends_us
     }
@@ -186,12 +189,12 @@ impl Session {
         self.playground.view()
     }
 
-    /// Gives access to the details that the view lacks.
+    /// Returns the playground at the session's current time, for details that the view lacks.
     pub fn playground(&self) -> &Playground {
         &self.playground
     }
 
-    /// Changes whenever [`Session::timeline`] does for another reason than time.
+    /// Returns a counter that grows whenever the timeline changes other than by time passing.
     pub fn revision(&self) -> u32 {
         self.revision
     }
@@ -260,7 +263,8 @@ impl Session {
         self.revision += 1;
     }
 
-    /// Goes on with another branch, at its end; this one is kept in its place.
+    /// Switches to the saved timeline branch with index `other`, and moves to its end. The current
+    /// branch is saved at that index.
     pub fn switch(&mut self, other: usize) {
         let Some(other) = self.others.get_mut(other) else { return };
         let forked_us = other.forked_us;
@@ -312,7 +316,8 @@ impl Session {
         self.playground.next_event_at().into_iter().chain(recorded).min()
     }
 
-    /// Runs until something worth stopping at has happened, or up to `until_us`. True if it has.
+    /// Runs until the next timeline event other than a command, such as an election or a fault, or
+    /// up to `until_us`. Returns whether there was one.
     pub fn advance_to_moment(&mut self, until_us: u64) -> bool {
         while self.now_us() < until_us {
             let since_us = self.now_us();

@@ -78,7 +78,8 @@ const MORE_TOOLS: [&str; 4] = [DUMP_LOG, RUN_CLASS, STORAGE, ZOOKEEPER_SHELL];
 const SERVER_SCRIPTS: [&str; 4] =
     ["kafka-server-start", "kafka-server-stop", crate::parts::SCRIPTS[0], crate::parts::SCRIPTS[1]];
 
-/// The rules by which a line is read and run. A link keeps those of the release that made it.
+/// The version of the shell's syntax and commands. A shared session replays with the version of the
+/// release that recorded it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// Only quotes, `<`, `>` and `>>` are special.
@@ -200,7 +201,8 @@ impl Terminal {
         next.map(String::as_str).or_else(joined).map(str::to_owned)
     }
 
-    /// The topic that a program has named, or was given a line for, since the last call.
+    /// Takes the `--topic` of the program that was last started or given an input line, if there
+    /// was one since the last call.
     pub fn take_named_topic(&mut self) -> Option<String> {
         self.named_topic.take()
     }
@@ -232,7 +234,7 @@ impl Terminal {
         }
     }
 
-    /// Whether that process was its program lately.
+    /// Tells whether `process` is one of the programs most recently started in this terminal.
     pub fn has_run(&self, process: ProcessId) -> bool {
         self.ran.contains(&process)
     }
@@ -273,7 +275,8 @@ impl Terminal {
         self.lines.push_back(LineView { kind, text: line.to_owned() });
     }
 
-    /// A line was typed. Its first pipeline runs; [`Terminal::run_next`] runs the others.
+    /// Handles a typed line: passes it to the running program, queues it, or runs it as a command.
+    /// Only its first pipeline runs here; `Terminal::run_next` runs the others.
     pub fn line(&mut self, world: &mut Machines, files: &mut Files, text: &str, dialect: Dialect) {
         if dialect == Dialect::Current && text.contains('\n') {
             return self.paste(world, text);
@@ -321,12 +324,13 @@ impl Terminal {
         self.running.is_none() && self.unfinished.is_none()
     }
 
-    /// Whether a typed line would go to a program, which reads no files for it.
+    /// Tells whether a typed line would be input to the running program, and so would not be a
+    /// shell command that may read files.
     pub fn feeds_program(&self, world: &Machines) -> bool {
         self.running.is_some() && self.listens(world)
     }
 
-    /// Queues the steps of a command.
+    /// Parses a command line and queues its steps for execution.
     fn read_command(&mut self, text: &str) -> Result<(), SyntaxError> {
         if self.dialect == Dialect::Current {
             let script = syntax::parse(text)?;
@@ -369,6 +373,7 @@ impl Terminal {
         self.print(kind, if typed.is_empty() { " " } else { &typed });
     }
 
+    /// Prints `reason` as an error, and sets the command's exit code.
     fn fail(&mut self, code: i32, reason: &str) {
         self.exit_code = Some(code);
         self.print(LineKind::Err, reason);
@@ -503,7 +508,7 @@ impl Terminal {
         self.exit_code = Some(code);
     }
 
-    /// Ctrl-C.
+    /// Handles Ctrl-C: abandons the current command line and interrupts the running program.
     pub fn interrupt(&mut self, world: &mut Machines) {
         self.show(LineKind::Out, "^C");
         self.abandon_line();
@@ -513,7 +518,7 @@ impl Terminal {
         }
     }
 
-    /// Ctrl-D.
+    /// Handles Ctrl-D: signals the end of input to the running program.
     pub fn end_of_input(&mut self, world: &mut Machines) {
         if let Some(id) = self.process() {
             world.tell(id, ToolEvent::EndOfInput);

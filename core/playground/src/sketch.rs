@@ -21,7 +21,7 @@ const WIDE: i64 = 560;
 /// The room for a number on an axis.
 const TICK_MIN: i64 = 34;
 
-/// The language and the width that the page has for a sketch.
+/// The page's language and available width in pixels, for laying out a diagram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Sheet {
@@ -29,7 +29,8 @@ pub struct Sheet {
     width: u16,
 }
 
-/// Without shapes there is nothing to draw.
+/// A diagram laid out as texts and SVG paths for the page to draw. Without shapes there is nothing
+/// to draw.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Sketch {
@@ -39,7 +40,7 @@ pub struct Sketch {
     pub shapes: Vec<Shape>,
 }
 
-/// A text at a place, or else a path.
+/// One element of a diagram, with its CSS class: a text at a position, or else an SVG path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Shape {
@@ -92,7 +93,7 @@ impl Sketch {
         self.shapes.push(Shape { class: class.to_owned(), path, ..Shape::default() });
     }
 
-    /// With round corners.
+    /// Adds a rectangle with rounded corners and the given CSS class.
     fn rect(&mut self, class: &str, [x, y, width, height]: [i64; 4]) {
         let (across, down) = ((width - 8).max(0), height - 8);
         let sides = format!("h{across}q4 0 4 4v{down}q0 4-4 4h-{across}q-4 0-4-4v-{down}q0-4 4-4z");
@@ -117,7 +118,8 @@ impl Sketch {
     }
 }
 
-/// Time from left to right, with room for half a number at each end.
+/// A diagram's horizontal time axis, which maps milliseconds to pixels and leaves room for half a
+/// label at each end.
 #[derive(Clone, Copy)]
 struct Axis {
     from_ms: i64,

@@ -18,7 +18,8 @@ pub const PROGRAM: &str = "transactional-producer";
 const COMMITTED: &str = "committed\n";
 const ABORTED: &str = "aborted\n";
 
-/// The lines `commit` and `abort` end a transaction. Any other is a record, and begins one.
+/// The transactional console producer of `sim transaction`. The lines `commit` and `abort` end a
+/// transaction; any other line is a record, and begins one if needed.
 #[derive(Clone, Debug)]
 pub struct Transactor {
     producer: Producer,
@@ -50,7 +51,8 @@ impl Transactor {
         }
     }
 
-    /// Takes one step; `None` when it has to wait.
+    /// Ticks the producer, reports a finished transaction and handles the next input line. Returns
+    /// `None` if it has to wait or has failed.
     fn step(&mut self, cx: &mut ToolCx<'_>) -> Option<()> {
         self.producer.tick(cx.now, cx.compressors);
         match self.producer.transaction_status()? {
@@ -86,7 +88,8 @@ impl Transactor {
     }
 }
 
-/// The lines `commit` and `abort` that its output confirms.
+/// Yields `commit` or `abort` for each completed transaction reported in the output of `sim
+/// transaction`.
 pub fn ends(stdout: &str) -> impl Iterator<Item = &'static str> {
     stdout.split_inclusive('\n').filter_map(|line| match line {
         COMMITTED => Some("commit"),

@@ -29,7 +29,8 @@ pub struct VerdictView {
     pub reason: String,
 }
 
-/// Feeds a tracker from the views of groups, so that the world has no further client.
+/// The lag status of each consumer group. It is computed from the groups' views, so that the
+/// simulation needs no extra client.
 #[derive(Clone, Debug, Default)]
 pub struct Verdicts {
     tracker: Tracker,
@@ -48,7 +49,8 @@ struct Seen {
 }
 
 impl Verdicts {
-    /// Handles the brokers' trace events.
+    /// Notes the offset commits in the brokers' trace events, so that a repeated commit of the same
+    /// offset is counted.
     pub fn hear(&mut self, traces: &[(Instant, i32, TraceEvent)]) {
         for (.., event) in traces {
             if let TraceEvent::OffsetCommitted { group, partition, .. } = event
@@ -110,7 +112,8 @@ impl Verdicts {
             .collect()
     }
 
-    /// Samples a partition's log. Of a real cluster only the end offset is known.
+    /// Gives the lag tracker a partition's current log offsets. For a real cluster only the end
+    /// offset is known.
     fn sample(&mut self, world: &Machines, offset: &OffsetView) {
         let partition = (offset.topic.clone(), offset.partition);
         let topic = view::newest(world).and_then(|newest| newest.image.topic(&offset.topic));
@@ -126,7 +129,7 @@ impl Verdicts {
         }
     }
 
-    /// For the partitions on which a group has not caught up.
+    /// Returns the lag status and its reason for each partition on which a group has not caught up.
     pub fn view(&self, sheet: Sheet) -> Vec<VerdictView> {
         let all =
             self.report.groups.iter().flat_map(|group| group.partitions.iter().map(move |it| (group, it)));
@@ -145,7 +148,8 @@ impl Verdicts {
         self.report.group(group)?.partitions.iter().find(|it| it.status.name() == status)
     }
 
-    /// Describes a partition with this status, and marks its oldest unread record.
+    /// Builds the announcement that a group has this lag status, highlighting the oldest unread
+    /// record. Returns `None` if no partition has the status, or it is OK.
     pub fn headline(&self, group: &str, status: &str) -> Option<Headline> {
         let (found, group) = (self.find(group, status).filter(|it| it.status > Status::Ok)?, short(group));
         let headline = Headline::new(

@@ -135,7 +135,7 @@ pub struct ReplicaView {
     pub cells_from: i64,
 }
 
-/// A record.
+/// A record as the page draws it: one cell of a partition's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CellView {
     pub offset: i64,
@@ -175,7 +175,8 @@ impl CellView {
 }
 
 impl ReplicaView {
-    /// The state of a cell's transaction, which the next marker of its producer decides.
+    /// Returns whether a record's transaction is open, committed or aborted, going by its
+    /// producer's next marker; `None` if it is not transactional.
     pub fn fate(&self, cell: &CellView) -> Option<Fate> {
         let producer_id = cell.transactional?.producer_id;
         let later = self.cells.iter().filter(|it| it.offset >= cell.offset).filter_map(|it| it.transactional);
@@ -328,7 +329,7 @@ pub fn of(mut view: View, world: &Machines, terminals: &[Terminal]) -> View {
     view
 }
 
-/// The broker of each replica of the users' topics.
+/// Yields the broker id of every replica of the non-internal topics, with duplicates.
 pub fn replica_holders(view: &View) -> impl Iterator<Item = i32> {
     let partitions = view.topics.iter().filter(|topic| !topic.internal).flat_map(|topic| &topic.partitions);
     partitions.flat_map(|partition| &partition.replicas).map(|replica| replica.broker)
@@ -533,7 +534,8 @@ fn classic_groups(runtime: &Runtime<GroupCoordinator>) -> impl Iterator<Item = G
     })
 }
 
-/// A consumer, share or streams group. Its epoch stands for the generation.
+/// Builds the view of a consumer, share or streams group. Its group epoch is shown as the
+/// generation.
 fn view_modern(id: &str, group: &ModernGroup, broker: &BrokerConfig, image: &MetadataImage) -> GroupView {
     let named = |unit: &Unit| match unit.source {
         Source::Topic(id) => Some((image.topic_by_id(id)?.name.to_string(), unit.partition)),
@@ -666,7 +668,8 @@ fn cells_from(partition: &Partition<MemoryStore>) -> i64 {
     (log.log_end_offset() - CELLS_MAX).max(log.log_start_offset())
 }
 
-/// Streams puts a window's times behind a key's text. They begin with a zero byte.
+/// Strips the window timestamps that Streams appends to a text key. They are recognised by their
+/// length and leading zero byte.
 fn without_window(key: Bytes) -> Bytes {
     match key.iter().position(|byte| *byte == 0) {
         Some(at @ 1..) if [8, 12, 16].contains(&(key.len() - at)) => key.slice(..at),
@@ -674,7 +677,8 @@ fn without_window(key: Bytes) -> Bytes {
     }
 }
 
-/// Bytes as text, cut short. Eight that begin with zeros are a `long`, such as a count.
+/// Formats a key or value for display, truncated to `VALUE_MAX` characters. Eight bytes that begin
+/// with three zeros are shown as a `long`, such as a count.
 pub fn text(bytes: &[u8]) -> String {
     if let Ok(long @ [0, 0, 0, ..]) = <[u8; 8]>::try_from(bytes) {
         return i64::from_be_bytes(long).to_string();

@@ -43,7 +43,7 @@ impl Harm {
     }
 }
 
-/// A guarantee checked during a visit.
+/// A guarantee that is checked during a seeded fault-injection run of the playground.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
     /// Acknowledged records survive an election.
@@ -71,7 +71,8 @@ impl fmt::Display for Acks {
     }
 }
 
-/// The result of a simulated visit.
+/// The result of a seeded run in which a simulated user produces records while brokers fail and
+/// recover.
 #[derive(Clone, Debug)]
 pub struct Visit {
     /// The trace hash of the run.

@@ -53,7 +53,8 @@ pub fn encode_request<R: Request>(
     })
 }
 
-/// Appends a whole response frame, its size first. The size includes the body's slices of logs.
+/// Appends a whole response frame, its size first. The size includes the record data that is filled
+/// in from logs when the frame is sent.
 pub fn encode_response<R: Response>(
     encoder: &mut Encoder,
     version: i16,

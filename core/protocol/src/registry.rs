@@ -2,7 +2,7 @@
 
 use crate::wire::{MessageSpec, Struct};
 
-/// One message.
+/// The registry's entry for one protocol message type: its schema and a constructor.
 #[derive(Debug)]
 pub struct Entry {
     /// The message's module, such as `messages` or `records::metadata`.

@@ -155,6 +155,7 @@ impl Trace {
         }
     }
 
+    /// Starts the node of array element `index` at byte offset `at`, if a tree is being built.
     #[inline]
     pub(crate) fn open_element(&mut self, index: usize, at: usize) {
         if let Self::Tree(builder) = self {

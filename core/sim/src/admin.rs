@@ -30,7 +30,8 @@ pub const ABSENT: i64 = -1;
 /// The time-out of requests to the controller. With none, it would respond with a time-out at once.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// The key of a value in the ledger.
+/// A value that the simulated admin client changes and tracks: a topic's partition count or a
+/// group's committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// A topic's number of partitions.
@@ -39,7 +40,8 @@ pub enum Subject {
     Offset(Str, i32),
 }
 
-/// The values that a subject may have, judging by the admin client's requests.
+/// The values that a partition count or committed offset may have, judging by the admin client's
+/// acknowledged and unanswered requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Known {
     /// The last acknowledged value; `None` when a power loss may have undone it.
@@ -50,7 +52,8 @@ pub struct Known {
 }
 
 impl Known {
-    /// Returns whether `is` is a permitted value for a subject with an acknowledged change.
+    /// Tells whether the observed value `is` equals the acknowledged value or one of the other
+    /// possible values.
     pub fn allows(&self, is: i64) -> bool {
         self.acknowledged == Some(is) || self.or.contains(&is)
     }
@@ -93,7 +96,7 @@ pub enum Chore {
     DeleteGroup(Str),
 }
 
-/// How an attempt at a chore ended.
+/// The result of one attempt at an admin operation: done, to be retried, or refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Done,
@@ -120,7 +123,8 @@ pub struct AdminClient {
 }
 
 impl Chore {
-    /// Returns the values of the affected subjects once the chore is done.
+    /// Returns the partition counts or committed offsets that this operation sets, with `ABSENT`
+    /// for those that it deletes.
     fn results(&self) -> Vec<(Subject, i64)> {
         match self {
             Self::CreateTopic(topic, count) | Self::GrowTopic(topic, count) => {
@@ -219,7 +223,9 @@ impl Chore {
         }
     }
 
-    /// Reads the response. If the chore is already done, an earlier attempt's response was lost.
+    /// Classifies the response to this operation as done, to be retried or refused. An error such
+    /// as `TopicAlreadyExists` counts as done, since it means that an earlier attempt's response
+    /// was lost.
     fn outcome(&self, reply: &Reply) -> Result<Outcome, Failure> {
         let read =
             |code: Option<i16>| code.and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError);
@@ -299,7 +305,8 @@ impl AdminClient {
         self.chores.front()
     }
 
-    /// Returns the values that each subject may have.
+    /// Returns the values that each topic's partition count and each committed offset may have,
+    /// given the requests sent so far.
     pub fn ledger(&self) -> &BTreeMap<Subject, Known> {
         &self.ledger
     }

@@ -174,7 +174,8 @@ struct Damage {
     is_told: bool,
 }
 
-/// The checkers and their observations.
+/// The simulation's invariant checks, with the client and log history that they need and the
+/// violations found.
 #[derive(Clone, Debug, Default)]
 pub struct Checkers {
     exercised: BTreeMap<Checker, u64>,
@@ -300,7 +301,8 @@ impl Checkers {
         }
     }
 
-    /// Copies the admin client's ledger, for later snapshots to be checked against.
+    /// Stores the partition counts and committed offsets that the admin client expects, for later
+    /// snapshots to be checked against.
     pub fn told(&mut self, ledger: &BTreeMap<Subject, Known>) {
         self.ledger.clone_from(ledger);
     }
@@ -664,8 +666,8 @@ impl Checkers {
         }
     }
 
-    /// Checks that a corrupt batch which is still in the log is the one that was damaged after its
-    /// sync.
+    /// Checks that the corrupt batch found at `offset` is the one into which a bit flip was
+    /// injected after its sync, which recovery need not have read.
     fn check_refusal(&mut self, name: &TopicPartition, offset: i64) {
         let Some(damage) = self.damage.clone() else { return };
         let holds = damage.is_cold && damage.offset == offset;
@@ -901,8 +903,8 @@ impl Snapshot {
         Some((log.device, log.recovery_point))
     }
 
-    /// Returns the checker and the actual value of a ledger subject, or `None` if it is
-    /// unavailable.
+    /// Returns the actual partition count or committed offset that `subject` names, with the
+    /// invariant that covers it; `None` if the group has no coordinator.
     fn at(&self, subject: &Subject) -> Option<(Checker, i64)> {
         match subject {
             Subject::Topic(name) => {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// How often each promise was checked, and a message for each violation.
+/// The number of times that each invariant of type `P` was checked, and a message for each
+/// violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checks<P> {
     pub exercised: BTreeMap<P, u64>,

@@ -11,6 +11,8 @@ use crate::{ProcessId, SimDisk};
 
 type World = crate::World<SimDisk, Client>;
 
+/// The client processes of the single-broker simulation: the admin client, the producers and the
+/// group members.
 #[derive(Clone, Debug)]
 pub struct Clients {
     bootstrap: Vec<Target>,

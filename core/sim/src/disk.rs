@@ -40,7 +40,8 @@ pub trait Disk: LogStore + Clone {
         Ok((formatted.cluster_id, formatted.directories))
     }
 
-    /// Takes the disk as it was left, if the process died in the middle of its latest writes.
+    /// Takes the disk's state at the moment of an injected crash, if the process died in the middle
+    /// of its latest writes.
     fn take_remains(&mut self) -> Option<Self> {
         None
     }

@@ -77,7 +77,8 @@ struct Known {
     is_acknowledged: bool,
 }
 
-/// The records that a log is known to have held, and not to have lost since.
+/// The records that a log is expected to hold: those acknowledged or seen in it, less those since
+/// lost to a fault or retention.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     known: BTreeMap<i64, Known>,

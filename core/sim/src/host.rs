@@ -147,11 +147,13 @@ impl<S: LogStore + Clone> Host<S> {
         self.deliver(now, Node::stop_message())
     }
 
+    /// Simulates a stalled disk for one of the running broker's log directories, up to the time
+    /// `until`.
     pub(crate) fn stall(&mut self, now: Instant, log_dir: LogDirId, until: Instant) {
         self.node.iter_mut().for_each(|node| node.stall(now, log_dir, until));
     }
 
-    /// Hands the leaderships over without stopping.
+    /// Asks the broker to hand over its partition leaderships, without stopping it.
     pub fn leave(&mut self, now: Now) -> Vec<Effect<S>> {
         self.deliver(now, Node::leave_message())
     }
@@ -279,6 +281,8 @@ impl<S: LogStore + Clone> Host<S> {
         self.traces.take()
     }
 
+    /// Calls `act` on the running broker and returns its effects; does nothing if the broker is
+    /// down.
     fn with_node(
         &mut self,
         now: Now,

@@ -168,7 +168,8 @@ struct Run {
     report: LogReport,
 }
 
-/// Runs a seed, optionally with a planted bug.
+/// Simulates one log under the crashes and power losses of one seed, and returns the results.
+/// `mutation` injects a deliberate bug.
 pub fn run(seed: u64, mutation: Option<Mutation>) -> LogReport {
     let mut disk = SimDisk::with_directory(DATA);
     disk.plant(Planted::new(mutation));
@@ -218,6 +219,7 @@ impl Run {
         }
     }
 
+    /// Returns the log end offset that the model expects.
     fn end_offset(&self) -> i64 {
         // A log that has lost all records restarts at its checkpointed start offset.
         self.model.last().map_or(0, |last| last.last_offset + 1).max(self.checkpoint.log_start_offset)
@@ -314,6 +316,8 @@ impl Run {
         self.write(log, now, &batch, AppendOrigin::Client, None)
     }
 
+    /// Appends a commit or abort marker, chosen at random, for a random open transaction if there
+    /// is one.
     fn end_transaction(&mut self, log: &mut Log<SimDisk>, now: Now) -> Result<(), LogError> {
         let open: Vec<i64> = self.transactions().0.into_keys().collect();
         if open.is_empty() {
@@ -369,6 +373,8 @@ impl Run {
         log.settle(&mut self.disk)
     }
 
+    /// Syncs the files and directories of a flush plan, or sometimes the whole data directory, and
+    /// checks that this succeeds.
     fn sync(&mut self, plan: &Plan) {
         let files = plan.files.iter().copied().map(SyncTarget::File);
         let directories = plan.directories.iter().cloned().map(SyncTarget::Directory);
@@ -476,6 +482,7 @@ impl Run {
         Some(found.offset)
     }
 
+    /// Builds the options for opening the log from its last checkpoint.
     fn options(&self) -> OpenLog {
         OpenLog {
             dir: DIR.to_owned(),
@@ -517,7 +524,8 @@ impl Run {
         }
     }
 
-    /// Opens the log and checks it against the model.
+    /// Opens the log and checks it against the model. `flipped` is the offset of a corrupted batch,
+    /// at which the log must be truncated.
     fn open(&mut self, flipped: Option<i64>, may_be_shorter: bool) {
         let (now, options) = (self.now(), self.options());
         let (mut log, report) = match Log::open(&mut self.disk, now, options) {

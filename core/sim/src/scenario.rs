@@ -179,6 +179,7 @@ pub struct Scenario {
     phase: Phase,
 }
 
+/// The stage of a single-broker simulation run: under load, broker down, recovering or done.
 #[derive(Clone, Debug)]
 pub(super) enum Phase {
     /// Load and faults, for this many more steps.
@@ -195,7 +196,8 @@ pub(super) enum Phase {
     Done,
 }
 
-/// Runs a seed, optionally with a planted bug.
+/// Simulates a single broker under the faults of one seed, and returns the results. `mutation`
+/// injects a deliberate bug.
 pub fn run(seed: u64, mutation: Option<Mutation>) -> Report {
     let mut scenario = Scenario::new(seed, mutation);
     while scenario.step() {}
@@ -455,6 +457,8 @@ impl Scenario {
         self.world.hosts().next().map(|(_, host)| host)
     }
 
+    /// Captures the broker's logs and offsets, and checks them against what the clients observed;
+    /// `None` if it is not running.
     fn snapshot(&mut self) -> Option<Snapshot> {
         self.listen();
         let now = self.world.now().wall;
@@ -546,7 +550,8 @@ impl Scenario {
         self.with_disk(|disk| disk.die_at(op, after));
     }
 
-    /// Cancels the planned death. Returns `true` if one was planned and had not happened.
+    /// Cancels the broker crash that was scheduled for a disk operation. Returns `true` if one was
+    /// scheduled and had not happened.
     fn live_on(&mut self) -> bool {
         self.world.host_mut(BROKER).is_some_and(|host| host.store.live_on())
     }
@@ -585,6 +590,9 @@ impl Scenario {
         self.checkers.learn_acknowledged();
     }
 
+    /// Restarts the broker after a random downtime, and checks that as much of the snapshot
+    /// `before` survived as `kept` requires. It may flip a bit first, or crash again during the
+    /// start.
     fn start_again(&mut self, death: Death, mut kept: Kept, mut before: Option<Box<Snapshot>>) {
         self.pass_down();
         let mut weak = self.repair(death);

@@ -153,7 +153,7 @@ pub struct Acknowledged {
     pub timestamp: Timestamp,
 }
 
-/// An event of a group's member.
+/// An event seen by a consumer group member, such as an assignment, a record or an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
     /// The member now owns these partitions.
@@ -373,6 +373,8 @@ impl ProducerClient {
         self.producer.tick(now, compressors);
     }
 
+    /// Takes the producer's delivery reports, storing acknowledged records and counting failures
+    /// and changes of producer id.
     fn note_deliveries(&mut self) {
         if let Some(producer_id) = self.producer.producer_id()
             && self.producer_id != Some(producer_id)

@@ -46,7 +46,8 @@ pub struct Admin {
     exit_code: Option<i32>,
 }
 
-/// What a command that names ZooKeeper needs of the cluster.
+/// The part of the cluster that a command given `--zookeeper` requires: only metadata, a running
+/// broker, or connections to brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
     Metadata,
@@ -100,7 +101,8 @@ impl Admin {
         }
     }
 
-    /// Creates a client for a command line that may name ZooKeeper (`connect`) instead of brokers.
+    /// Creates an admin client that sends its requests to the ZooKeeper address `connect`, if one
+    /// is given and `needs` allows it, and otherwise to brokers.
     pub(crate) fn by_zookeeper(config: SessionConfig, connect: Option<&str>, needs: Needs) -> Self {
         let port = connect.filter(|_| needs != Needs::Brokers);
         let port = port.map(|connect| Box::new(ZooKeeperPort::new(connect, needs == Needs::SomeBroker)));
@@ -145,7 +147,8 @@ impl Admin {
         self.failed(now, &trouble);
     }
 
-    /// Passes a reply to the search for ZooKeeper's port, and handles the outcome.
+    /// Handles a reply to a probe of the `--zookeeper` addresses. Switches to an ordinary broker
+    /// session if a broker answered.
     fn searched(&mut self, now: Instant, reply: &Reply) {
         let Some(port) = &mut self.port else { return };
         match port.answered(now, reply) {
@@ -250,7 +253,8 @@ impl Admin {
         Turn::Answers(replies)
     }
 
-    /// Sends a request of the step. Its reply is returned together with the step's other replies.
+    /// Sends a request as part of the current step, a group of requests whose replies `turn`
+    /// returns together.
     pub fn ask<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -297,7 +301,8 @@ impl Admin {
         self.cluster().brokers.keys().copied().collect()
     }
 
-    /// Begins the next step at `now`, with a new time-out.
+    /// Schedules the tool's next group of requests for `now`, and restarts the time-out for giving
+    /// up.
     pub fn proceed(&mut self, now: Instant) {
         self.state = State::Due(now);
         self.give_up = Some(now.plus_ms(PATIENCE_MS));
@@ -305,7 +310,7 @@ impl Admin {
         self.patience.iter_mut().for_each(Patience::succeeded);
     }
 
-    /// Schedules a retry of the step after the backoff.
+    /// Schedules the current group of requests to be sent again after the retry backoff.
     pub fn again(&mut self, now: Instant) {
         self.state = State::Due(now.plus_ms(self.requests.session().config().retry_backoff_ms));
         match &mut self.port {
@@ -314,7 +319,7 @@ impl Admin {
         }
     }
 
-    /// Makes a scheduled step begin no later than `by`.
+    /// Moves the next scheduled group of requests forward, so that it is sent no later than `by`.
     pub fn hurry(&mut self, by: Instant) {
         if let State::Due(at) = &mut self.state {
             *at = by.min(*at);

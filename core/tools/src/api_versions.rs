@@ -31,6 +31,8 @@ pub(super) struct BrokerApiVersions {
 }
 
 impl BrokerApiVersions {
+    /// Creates the tool's state. With `of_controllers` it reports the API versions of controllers
+    /// instead of brokers.
     pub(super) fn new(of_controllers: bool) -> Self {
         Self { brokers: Vec::new(), of_controllers }
     }

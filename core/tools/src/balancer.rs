@@ -68,6 +68,8 @@ enum Fallback {
     Unregister(i32),
 }
 
+/// Parses the arguments and starts the command `name`: `status`, `remove`, `replicas` or
+/// `kafka-remove-brokers`.
 pub fn start(name: &str, arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (usage, own): (_, &[_]) = match name {
         "status" => {
@@ -197,8 +199,8 @@ impl Steps for Balancing {
 }
 
 impl Balancing {
-    /// Handles the responses of a fallback step: shows the status, or unregisters a node that is
-    /// ready for removal.
+    /// Handles the responses to the standard Kafka requests used when the controller has no
+    /// balancer: shows the status, or unregisters a node that is ready for removal.
     fn without_balancer(
         &mut self,
         cx: &mut ToolCx<'_>,

@@ -17,9 +17,9 @@ use super::{Environment, Exit, addresses};
 const SECURED: &str = "\0secured";
 
 impl Environment {
-    /// Declares that the shell has read `security.protocol` and secures the links accordingly.
-    /// Without this call a tool refuses every protocol but PLAINTEXT, so that it never sends
-    /// unencrypted data by mistake.
+    /// Declares that the host program has read `security.protocol` and applies TLS or SASL to the
+    /// connections accordingly. Without this call a tool refuses every protocol but PLAINTEXT, so
+    /// that it never sends unencrypted data by mistake.
     pub fn secure_links(&mut self) {
         self.files.insert(SECURED.to_owned(), String::new());
     }

@@ -85,6 +85,7 @@ static GRAMMAR: Grammar = Grammar {
     needs_cluster: true,
 };
 
+/// The subcommand that `kafka-cluster` runs: show the id, list endpoints or unregister a node.
 #[derive(Clone, Copy, Debug)]
 enum ClusterTool {
     Id,

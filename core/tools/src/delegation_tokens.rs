@@ -57,6 +57,7 @@ const ACTIONS: [(&str, &[&str], &[&str]); 4] = [
 const HEADS: [&str; 8] =
     ["TOKENID", "HMAC", "OWNER", "REQUESTER", "RENEWERS", "ISSUEDATE", "EXPIRYDATE", "MAXDATE"];
 
+/// The request that `kafka-delegation-tokens` sends: create, renew, expire or describe.
 #[derive(Clone, Debug)]
 enum Action {
     Create(CreateDelegationTokenRequest),
@@ -234,6 +235,7 @@ fn line([id, hmac, owner, requester, renewers, issued, expires, most]: [&str; 8]
     )
 }
 
+/// Formats a time as `yyyy-MM-dd'T'HH:mm`.
 fn date(time: Timestamp) -> String {
     DateFormat::parse("yyyy-MM-dd'T'HH:mm").map(|format| format.format(time)).unwrap_or_default()
 }

@@ -35,6 +35,8 @@ static SPECS: [OptionSpec; 2] = [
 /// The time-out of DeleteRecords, in ms.
 const TIMEOUT_MS: i32 = 60_000;
 
+/// The state of `kafka-delete-records`: the offset to delete up to in each partition, and the
+/// leaders once they are known.
 #[derive(Clone, Debug)]
 struct DeleteRecords {
     offsets: BTreeMap<TopicPartition, i64>,

@@ -48,7 +48,7 @@ pub struct DumpLog {
     message_bytes_max: u64,
 }
 
-/// The resources that a shell provides to the tool.
+/// The compression codecs and working directory that the caller provides to `kafka-dump-log`.
 #[derive(Clone, Copy, Debug)]
 pub struct DumpLent<'a> {
     /// The compression codecs.

@@ -51,6 +51,7 @@ static GRAMMAR: Grammar = Grammar {
     needs_cluster: false,
 };
 
+/// Declares a subcommand of `kafka-features` that has no required or mutually exclusive options.
 const fn command(name: &'static str, help: &'static str, options: &'static [OptionSpec]) -> Command {
     Command { name, help, options, required: &[], typed: &[("node-id", Typed::Integer)], exclusive: &[] }
 }
@@ -180,6 +181,7 @@ fn metadata_version(release: &str) -> Result<i16, String> {
     })
 }
 
+/// Parses a `feature=level` argument.
 fn name_and_level(text: &str) -> Result<(String, i16), String> {
     let cannot = format!("Can't parse feature=level string {text}: ");
     let Some((name, level)) = text.split_once('=') else {
@@ -222,6 +224,7 @@ fn dependencies(options: &Options) -> Table {
     Ok(text)
 }
 
+/// Parses a `feature=level` argument, and formats the dependencies of that feature level.
 fn dependencies_of(feature: &str) -> Result<String, String> {
     let (name, level) = name_and_level(feature)?;
     requirements(&name, level)

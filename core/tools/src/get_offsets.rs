@@ -44,7 +44,8 @@ const TIMES: [(&str, i64); 6] = [
     ("earliest-pending-upload", -6),
 ];
 
-/// The steps of `kafka-get-offsets`.
+/// The state of `kafka-get-offsets`, which looks up the offsets of the selected partitions at a
+/// timestamp.
 #[derive(Clone, Debug)]
 struct GetOffsets {
     rules: Vec<Rule>,
@@ -146,6 +147,8 @@ impl Rule {
         Pattern::parse(pattern).map_err(|message| Refusal::new("RuntimeException", message))
     }
 
+    /// Parses one item of `--topic-partitions`: a topic pattern, optionally followed by `:` and a
+    /// partition or a range such as `0-3`, whose end is excluded.
     fn parse(text: &str) -> Result<Self, Refusal> {
         let invalid = || {
             let cause = "org.apache.kafka.tools.TerseException";

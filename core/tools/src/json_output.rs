@@ -10,11 +10,13 @@ use crate::options::{OptionSpec, Options, value};
 /// their abbreviations ambiguous.
 pub static OUTPUT: [OptionSpec; 1] = [value("output", "format", "table, which is the default, or json.")];
 
+/// Returns whether `--output json` was given.
 pub fn is_wanted(options: &Options) -> bool {
     options.value("output") == Some("json")
 }
 
-/// Checks the option. `applies` is false for a command that has a JSON form only with `--list`.
+/// Checks that `--output`, if given, is `json`, `table` or `text`. Refuses `json` if `applies` is
+/// false, which means that the command has a JSON form only with `--list`.
 pub fn check(options: &Options, applies: bool) -> Result<(), String> {
     match options.value("output") {
         Some("json") if !applies => Err("--output json goes only with --list.".into()),
@@ -31,7 +33,7 @@ pub fn string(text: &str) -> Json {
     Json::Text(text.to_owned())
 }
 
-/// Returns a number or a Boolean.
+/// Wraps a number, a Boolean or `null` as a JSON value that is printed without quotes.
 pub fn word(value: impl std::fmt::Display) -> Json {
     Json::Word(format!("{value}"))
 }
@@ -40,13 +42,13 @@ pub fn null() -> Json {
     word("null")
 }
 
-/// Returns a string, or `{"base64": …}` if the bytes are not UTF-8.
+/// Converts bytes to a JSON string, or to `{"base64": …}` if they are not UTF-8.
 pub fn bytes(bytes: &[u8]) -> Json {
     str::from_utf8(bytes)
         .map_or_else(|_| object([("base64", Json::Text(BASE64_STANDARD.encode(bytes)))]), string)
 }
 
-/// Returns an array on one line.
+/// Formats the items as a JSON array on one line, followed by a line end.
 pub fn listing(items: impl Iterator<Item = Json>) -> String {
     format!("{}\n", Json::List(items.collect()))
 }

@@ -37,6 +37,8 @@ const TYPES: [&str; 2] = ["PREFERRED", "UNCLEAN"];
 /// The time-out of ElectLeaders, in ms.
 const TIMEOUT_MS: i32 = 15_000;
 
+/// The election that `kafka-leader-election` or `kafka-preferred-replica-election` requests: its
+/// type and its partitions.
 #[derive(Clone, Debug)]
 struct LeaderElection {
     /// An index into [`TYPES`].
@@ -152,6 +154,7 @@ fn plan(path: &str, environment: &Environment) -> Result<Vec<TopicPartition>, Re
     Ok(std::mem::take(partitions))
 }
 
+/// Reads the `topic` and `partition` fields of an entry in the election's JSON file.
 fn partition(item: &Json) -> Result<TopicPartition, Refusal> {
     Ok((text(field(item, "topic")?)?, number(field(item, "partition")?, "Integer")?))
 }

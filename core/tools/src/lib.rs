@@ -142,7 +142,8 @@ pub struct ToolCx<'a> {
     pub output: &'a mut Output,
 }
 
-/// The files and limits of the place where a tool runs.
+/// The inputs that the host gives a tool besides its arguments: the contents of files, the current
+/// directory and limits on input.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     /// Contents of files that arguments name (`--command-config`), read beforehand by the shell.
@@ -274,6 +275,7 @@ pub fn start(
     Some(started.map(Tool::Other))
 }
 
+/// Wraps a tool's state machine in `Tool::Machine`.
 fn boxed(machine: impl machine::Machine + 'static) -> Tool {
     Tool::Machine(Box::new(machine))
 }
@@ -312,8 +314,8 @@ impl Tool {
         each!(self, tool => tool.exit_code())
     }
 
-    /// Returns the `zookeeper.connect` of a new tool that will send its requests there. Its links
-    /// need that port's TLS settings, not the brokers'.
+    /// Returns the `zookeeper.connect` string if the newly started tool will send its requests to
+    /// the ZooKeeper port. Its connections then need that port's TLS settings, not the brokers'.
     #[doc(hidden)]
     pub fn zookeeper(&self) -> Option<&str> {
         match self {

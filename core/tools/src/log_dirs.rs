@@ -24,6 +24,8 @@ static SPECS: [OptionSpec; 4] = [
     value("topic-list", "names", "Only these topics, with commas between them."),
 ];
 
+/// The state of `kafka-log-dirs`: the brokers whose log directories it describes, and the topics to
+/// show.
 #[derive(Clone, Debug)]
 struct LogDirs {
     topics: Vec<String>,
@@ -53,6 +55,7 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     Ok(Runner::new(admin_session(&options, environment)?, steps))
 }
 
+/// Joins broker ids with commas.
 fn list(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }

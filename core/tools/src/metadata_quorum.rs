@@ -83,6 +83,8 @@ enum MetadataQuorum {
     Unregister(i32),
 }
 
+/// A controller to add to or remove from the metadata quorum: its node id, directory id and
+/// listeners.
 #[derive(Clone, Debug, Default)]
 struct Voter {
     id: i32,
@@ -215,6 +217,7 @@ fn listener(text: &str) -> Option<(String, String, u16)> {
     Some((name.to_ascii_uppercase(), host.to_owned(), port.parse().ok()?))
 }
 
+/// Formats a listener as `NAME://host:port`, with an IPv6 host in brackets.
 fn endpoint(name: &str, host: &str, port: u16) -> String {
     if host.contains(':') { format!("{name}://[{host}]:{port}") } else { format!("{name}://{host}:{port}") }
 }
@@ -338,7 +341,8 @@ fn accepted(code: i16, message: Option<&str>) -> Result<(), Refusal> {
     }
 }
 
-/// Formats a line for each replica. If `now` is given, times are shown relative to it.
+/// Formats the table of `describe --replication`, with each replica's log end offset, lag and fetch
+/// times. If `now` is given, times are shown relative to it.
 fn replication(quorum: &Quorum, leader: &ReplicaState, now: Option<i64>) -> String {
     let time = |at: i64| match now {
         _ if at < 0 => "-1".to_owned(),

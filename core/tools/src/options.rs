@@ -124,7 +124,8 @@ impl Options {
         self.values(name).flat_map(|value| value.split(','))
     }
 
-    /// Fails with a message that names the first missing option.
+    /// Checks that all options in `names` were given. The error message names the first missing
+    /// one.
     pub fn require(&self, names: &[&str]) -> Result<(), String> {
         match names.iter().find(|name| !self.has(name)) {
             Some(missing) => Err(format!("Missing required argument \"[{missing}]\"")),
@@ -132,7 +133,8 @@ impl Options {
         }
     }
 
-    /// Fails with a message that names the first of `others` given together with `used`.
+    /// Checks that the option `used` was not given together with any of `others`. The error message
+    /// names the first that conflicts.
     pub fn exclude(&self, used: &str, others: &[&str]) -> Result<(), String> {
         match others.iter().find(|other| self.has(used) && self.has(other)) {
             Some(other) => Err(format!("Option \"[{used}]\" can't be used with option \"[{other}]\"")),

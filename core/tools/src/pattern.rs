@@ -12,6 +12,7 @@ pub struct Pattern {
     kind: Kind,
 }
 
+/// The way in which a topic filter matches: every name, one exact name, or a regular expression.
 #[derive(Clone)]
 enum Kind {
     Any,

@@ -19,7 +19,8 @@ pub enum Source {
     Partition(Str, i32, i64),
 }
 
-/// A consumer of a [`Source`].
+/// A tool's consumer of one topic, one partition or all topics that match a pattern. With a
+/// pattern, consuming starts once a topic matches.
 #[derive(Clone, Debug)]
 pub struct Reader {
     config: ConsumerConfig,
@@ -29,6 +30,7 @@ pub struct Reader {
     following: Option<(Pattern, u64)>,
 }
 
+/// The state of a `Reader`: waiting for a topic that matches its pattern, or consuming.
 #[derive(Clone, Debug)]
 enum Phase {
     /// No topic matches the pattern yet, so there is only a session.

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// Transforms each record between a line of text and a topic. An error is a message for the user.
+/// A callback that converts each record of the console producer or consumer in place, between its
+/// text form and its format in the topic. An error is a message for the user.
 #[derive(Clone)]
 pub struct Rewrite<R>(pub Arc<dyn Fn(&mut R) -> Result<(), String> + Send + Sync>);
 

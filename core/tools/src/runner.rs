@@ -103,6 +103,7 @@ impl Runner {
         Self::of(Admin::with(session), steps)
     }
 
+    /// Creates a runner that executes `steps` with an existing admin client.
     pub(crate) fn of(admin: Admin, steps: impl Steps + 'static) -> Self {
         Self {
             admin,

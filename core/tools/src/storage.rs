@@ -62,6 +62,7 @@ const LETTERS: &[(char, &str)] = &[
     ('I', "initial-controllers"),
 ];
 
+/// Declares a subcommand of `kafka-storage` that has no typed or mutually exclusive options.
 const fn command(
     name: &'static str,
     help: &'static str,
@@ -129,7 +130,8 @@ pub trait Disks {
     /// for the user.
     fn configured(&mut self, file: Option<&str>, overrides: &[String]) -> Result<BrokerConfig, String>;
 
-    /// Inspects the path of a configured log directory.
+    /// Returns whether a configured log directory exists and is a directory, with its
+    /// `meta.properties` if it has one.
     fn look(&mut self, config: &BrokerConfig, directory: &str) -> Found;
 
     /// Formats the node's log directories durably. Returns the cluster id, and the formatted
@@ -158,7 +160,7 @@ struct FormatCommand {
     is_lenient: bool,
 }
 
-/// Runs the tool.
+/// Runs `kafka-storage` with these arguments, and returns its output and exit code.
 pub fn run(arguments: &[String], rng: &mut Rng, disks: &mut impl Disks) -> Exit {
     let (command, options) = match GRAMMAR.read(arguments) {
         Ok(read) => read,
@@ -351,6 +353,7 @@ fn dependencies(options: &Options) -> Exit {
     Exit { stdout, stderr: String::new(), code: 0 }
 }
 
+/// Parses a `feature=level` argument, and formats the dependencies of that feature level.
 fn dependencies_of(feature: &str) -> Result<String, String> {
     let (name, level) = feature.split_once('=').ok_or_else(|| {
         format!(

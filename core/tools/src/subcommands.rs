@@ -4,7 +4,8 @@
 use super::Exit;
 use super::options::{OptionSpec, Options, Takes, value};
 
-/// A tool and its commands.
+/// The command-line syntax of a tool in the style of argparse4j: its global options and its
+/// subcommands.
 #[derive(Clone, Copy, Debug)]
 pub struct Grammar {
     pub name: &'static str,

@@ -49,6 +49,8 @@ pub struct ZooKeeperShell {
     exit_code: Option<i32>,
 }
 
+/// The state of the shell's ZooKeeper session: connecting, idle, waiting for a command's response,
+/// or closing.
 #[derive(Clone, Debug)]
 enum Phase {
     /// No server has answered yet.
@@ -82,6 +84,8 @@ impl ZooKeeperShell {
         })
     }
 
+    /// Queues a request for the server with a length prefix, and sets the deadline for its
+    /// response.
     fn send(&mut self, now: Instant, frame: Writer) {
         let frame = frame.into_bytes();
         let length = u32::try_from(frame.len()).unwrap_or(u32::MAX).to_be_bytes();

@@ -56,8 +56,8 @@ impl Bucket<'_> {
         self.builder_with_token(None)
     }
 
-    /// Returns a builder that uses this session token with the access key, wherever that comes
-    /// from.
+    /// Checks the settings and returns a builder for the store. The session token, if given, is
+    /// used with the access key, whether that comes from the settings, the environment or a file.
     pub fn builder_with_token(&self, token: Option<&str>) -> Result<AmazonS3Builder, Fault> {
         let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         let timeout = variable("AWS_TIMEOUT").unwrap_or_else(|| REQUEST_TIMEOUT.to_owned());

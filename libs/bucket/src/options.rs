@@ -22,9 +22,13 @@ const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 pub(crate) type InvalidOption = Box<dyn Error + Send + Sync>;
 
+/// A reader of `object_store`'s client options, which turns them into TLS, proxy, pool and timeout
+/// settings for the HTTP client.
 pub(crate) struct Options<'a>(pub(crate) &'a ClientOptions);
 
 impl Options<'_> {
+    /// Builds the TLS configuration, which trusts the system's root certificates and the proxy's CA
+    /// certificate, if one is set.
     pub(crate) fn tls(&self) -> Result<ClientConfig, InvalidOption> {
         // A trust store in Java's options is meant for Kafka, and would lack Amazon's authorities.
         let mut roots = RootCertStore::empty();
@@ -53,6 +57,7 @@ impl Options<'_> {
         Ok(proxies.ok_or("the proxy's address must be http://HOST:PORT or https://HOST:PORT")?)
     }
 
+    /// Returns an HTTP client builder with the options for idle connections and HTTP/2 applied.
     pub(crate) fn pool(&self) -> Result<legacy::Builder, InvalidOption> {
         let mut pool = Client::pool();
         if let Some(timeout) = self.duration(Key::PoolIdleTimeout)? {
@@ -86,6 +91,7 @@ impl Options<'_> {
         parsed.map_err(|error| format!("AWS_{}: {error}", key.as_ref().to_uppercase()).into())
     }
 
+    /// Returns an option's value, or an empty string if it is not set.
     fn text(&self, key: Key) -> String {
         self.0.get_config_value(&key).unwrap_or_default()
     }

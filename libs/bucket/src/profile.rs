@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3ConfigKey as Key, AwsCredential};
 
-/// A profile that is read again for each request, because other programs renew its session token.
+/// A profile in AWS's credentials file, as a source of credentials. It is read again for each
+/// request, because other programs renew its session token.
 #[derive(Debug)]
 pub(crate) struct Profile {
     file: PathBuf,
@@ -18,7 +19,9 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// Returns the profile that the variables name, if it has keys.
+    /// Loads the profile named by `AWS_PROFILE`, or `default`, from AWS's credentials file.
+    /// `variable` looks up environment variables. Returns `None` unless the profile has an access
+    /// key and a secret.
     pub(crate) fn find(token: Option<&str>, variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let usual = || Some(Path::new(&variable("HOME")?).join(".aws/credentials"));
         let file = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(usual)?;
@@ -52,6 +55,8 @@ impl CredentialProvider for Profile {
     }
 }
 
+/// Reads a profile's keys from an AWS credentials file. `token`, if given, replaces the file's
+/// session token.
 fn read(file: &Path, profile: &str, token: Option<&str>) -> Option<AwsCredential> {
     let text = ottla_link::text::read(file).ok()?;
     let heading = format!("[{profile}]");

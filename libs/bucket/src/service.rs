@@ -28,6 +28,8 @@ const REDIRECTS_MAX: usize = 10;
 #[derive(Debug)]
 pub(crate) struct Connector;
 
+/// The HTTP transport through which `object_store` sends its requests: Ottla's client, with overall
+/// and read timeouts.
 #[derive(Debug)]
 struct Service {
     client: Client,
@@ -104,8 +106,8 @@ impl HttpService for Service {
     }
 }
 
-/// Classifies an error for `object_store`, which retries `Interrupted` only for an idempotent
-/// request, and the other two kinds always.
+/// Classifies an HTTP client error as `Connect`, `Request` or `Interrupted`. `object_store` always
+/// retries the first two, and `Interrupted` only for an idempotent request.
 fn kind(error: &legacy::Error) -> Kind {
     match error.source().and_then(|cause| cause.downcast_ref::<hyper::Error>()) {
         _ if error.is_connect() => Kind::Connect,

@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep};
 
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Gives a body to the connection in small pieces, and signals each one.
+/// A request body that is sent in small pieces and signals each one, so that a slow upload is not
+/// mistaken for a stall.
 pub(crate) struct Upload {
     body: HttpRequestBody,
     current: Bytes,

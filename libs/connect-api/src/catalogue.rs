@@ -21,7 +21,8 @@ const HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderCon
 const URL_PATHS: [&str; 7] =
     ["sslrootcert", "sslcert", "sslkey", "serverSslCert", "trustStore", "keyStore", "passfile"];
 
-/// The built-in classes and those of `plugin.path`. Only [`load`](Self::load) blocks.
+/// The plugins available to a Connect worker: the built-in ones and those of `plugin.path`. Of its
+/// methods, only `load` blocks.
 #[derive(Clone, Debug, Default)]
 pub struct Catalogue {
     pub(crate) connectors: Classes<Arc<dyn Connector>>,
@@ -206,11 +207,13 @@ impl Catalogue {
         Ok(TransformStep { transform, predicate, negate })
     }
 
+    /// Resolves the plugin and settings of the transform configured under `transforms.<alias>`.
     pub(crate) fn transform(&self, alias: &str, config: &Properties) -> Result<Step<TransformPlugin>> {
         let prefix = format!("transforms.{alias}.");
         self.step(&self.transforms, &format!("{prefix}type"), prefix, config)
     }
 
+    /// Resolves the plugin and settings of the predicate configured under `predicates.<alias>`.
     pub(crate) fn predicate(&self, alias: &str, config: &Properties) -> Result<Step<PredicatePlugin>> {
         let prefix = format!("predicates.{alias}.");
         self.step(&self.predicates, &format!("{prefix}type"), prefix, config)

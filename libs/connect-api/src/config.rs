@@ -99,7 +99,8 @@ impl ConfigDef {
         Ok(Config { values, originals: properties.clone(), is_strict: IS_STRICT })
     }
 
-    /// Creates a definition from the keys of a plugin process. `paths` lists those that name files.
+    /// Creates the definition of a plugin that runs in another process, which validates the values
+    /// itself. `paths` lists the keys that name files.
     #[cfg(feature = "native")]
     pub(crate) fn remote(keys: Vec<ConfigKey>, paths: &[String]) -> Self {
         let keys = keys.into_iter().map(|key| if paths.contains(&key.name) { key.path() } else { key });
@@ -214,6 +215,8 @@ impl Config {
         below(&self.originals, prefix)
     }
 
+    /// Returns a key's parsed value, or `Parsed::Null` if it has none. In strict mode, panics if
+    /// the `ConfigDef` does not define the key.
     fn value(&self, key: &str) -> &Parsed {
         assert!(!self.is_strict || self.values.contains_key(key), "the ConfigDef has no key {key}");
         self.values.get(key).unwrap_or(&Parsed::Null)

@@ -86,7 +86,8 @@ pub trait Connector: Send + Sync {
         Ok(validation::validate_keys(self, config, context))
     }
 
-    /// Starts a task that may take over some of its `steps`, to run them in its own process.
+    /// Starts a task, which may take transforms and converters out of `steps` to run them in its
+    /// own process. The default takes none and calls `start_task`.
     #[doc(hidden)]
     fn start_pipeline(
         &self,

@@ -224,6 +224,8 @@ impl Context {
         locked(&self.0.topics).get(partition).cloned().unwrap_or_default()
     }
 
+    /// Locks the map that holds the topic id and partition count for each of a sink's open
+    /// partitions.
     pub(crate) fn topics(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, TopicInfo>> {
         locked(&self.0.topics)
     }

@@ -27,10 +27,13 @@ pub(crate) fn header_plugins() -> Vec<ConverterPlugin> {
     kafka_plugins().chain([header::plugin()]).collect()
 }
 
+/// Returns the built-in versions of Apache Kafka's converters for bytes, numbers, booleans, JSON
+/// and strings.
 fn kafka_plugins() -> impl Iterator<Item = ConverterPlugin> {
     plain::plugins().chain([json::plugin(), string::plugin()])
 }
 
+/// Defines the configuration that converters have in common, which is only `converter.type`.
 fn common_keys() -> ConfigDef {
     let role = ConfigKey::string("converter.type").optional().one_of(&["key", "value", "header"]).low();
     ConfigDef::new().define(role.doc("The worker sets this by the key that names the converter."))

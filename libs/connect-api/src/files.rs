@@ -60,6 +60,8 @@ impl MemoryFiles {
         locked(&self.0).get(path).cloned()
     }
 
+    /// Returns a handle to the in-memory file at `path` that reads from byte `position`, without
+    /// checking that the file exists.
     fn file(&self, path: &str, position: u64) -> Box<MemoryFile> {
         let position = usize::try_from(position).unwrap_or(usize::MAX);
         Box::new(MemoryFile { files: self.clone(), path: path.to_owned(), position })

@@ -44,7 +44,8 @@ pub const SINK_CREDIT_BATCHES: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InstanceId(pub u64);
 
-/// The parameters of a new instance. Config providers' placeholders are already resolved.
+/// The parameters with which a host starts a connector, a task or a single call such as a
+/// validation. Config providers' placeholders are already resolved.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Start {
     /// The connector's configuration, with its `name`.
@@ -55,7 +56,8 @@ pub struct Start {
     pub job: Job,
 }
 
-/// The kinds of instances.
+/// The work that a plugin instance is started for: validating a configuration, checking a change of
+/// offsets, or running a connector or a task.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Job {
     /// Validates the configuration. Ends with [`Event::Validated`].
@@ -194,8 +196,8 @@ impl TopicInfo {
         Command::Committed(vec![SourceOffset::new(partition, offset)])
     }
 
-    /// Decodes the partition, offset and topic details stored in a single source offset. Returns
-    /// `None` for any other shape.
+    /// Decodes the payload of the command that `position` builds: a sink's partition, its start
+    /// offset and its topic's metadata. Returns `None` for any other shape.
     pub(crate) fn of_position(offsets: &[SourceOffset]) -> Option<(TopicPartition, i64, Self)> {
         let [SourceOffset { partition, offset: Some(offset) }] = offsets else { return None };
         let partition = TopicPartition::new(

@@ -117,6 +117,8 @@ pub type ConverterPlugin =
 pub const KAFKA_VERSION: &str = "4.3.1";
 
 impl<F: ?Sized> Plugin<F> {
+    /// Creates a plugin from its class name, configuration keys and factory, with `KAFKA_VERSION`
+    /// as its version.
     fn of(class: impl Into<String>, definition: ConfigDef, create: Arc<F>) -> Self {
         Self { class: class.into(), version: KAFKA_VERSION.to_owned(), definition, create }
     }

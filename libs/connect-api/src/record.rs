@@ -100,7 +100,8 @@ pub struct SourceRecord {
     pub(crate) verdict: Option<Verdict>,
 }
 
-/// Marks a record as already dropped or failed, by its task or by steps in the task's process.
+/// The outcome of a source record that was already dropped or failed before the worker's pipeline:
+/// by its task, or by a transform or converter in the plugin process.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a native worker has other processes"))]
 pub(crate) enum Verdict {

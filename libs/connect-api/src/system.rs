@@ -24,6 +24,7 @@ impl Environment {
     }
 }
 
+/// The machine's real clock and file system, as a plugin's `Clock` and `Files`.
 #[derive(Debug)]
 struct System;
 

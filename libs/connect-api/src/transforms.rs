@@ -61,6 +61,8 @@ pub(crate) fn plugins() -> Vec<TransformPlugin> {
     of_parts.into_iter().flatten().chain(of_records).chain(debezium::plugins()).collect()
 }
 
+/// Builds the transform plugin named `class`, whose instances `new` creates from a parsed
+/// configuration.
 fn plugin<T: Transform + 'static>(
     class: impl Into<String>,
     definition: ConfigDef,

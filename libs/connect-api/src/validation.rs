@@ -134,6 +134,8 @@ impl Catalogue {
 }
 
 impl Validation {
+    /// Adds validated values with their keys' definitions and groups. A key that is already present
+    /// is replaced, but keeps its earlier errors.
     fn add(&mut self, definition: &ConfigDef, values: Vec<ConfigValue>) {
         for group in definition.keys().iter().filter_map(|key| key.group.as_ref()) {
             if !self.groups.contains(group) {
@@ -169,7 +171,8 @@ impl Validation {
         self.add(&definition, definition.values(config));
     }
 
-    /// Validates and adds a step's keys. If each is valid alone, `create` checks them together.
+    /// Validates and adds the keys of a transform, predicate or converter. If each is valid alone,
+    /// `create` instantiates the plugin to check them together.
     fn add_step<F: ?Sized>(
         &mut self,
         step: &Step<Plugin<F>>,

@@ -75,6 +75,8 @@ pub(crate) struct ClientKeys(pub(crate) Keys);
 impl Role {
     pub(crate) const ALL: [Self; 3] = [Self::Producer, Self::Consumer, Self::Admin];
 
+    /// Returns the prefix of the worker's settings for this kind of client: `producer.`,
+    /// `consumer.` or `admin.`.
     pub(crate) fn prefix(self) -> &'static str {
         match self {
             Self::Producer => crate::keys::PRODUCER.name,
@@ -244,6 +246,7 @@ impl ClientKeys {
         Ok(consumer)
     }
 
+    /// Converts the settings to client properties, adding `defaults` for the keys that are not set.
     fn properties(&self, defaults: &[(&str, &str)]) -> properties::Properties {
         let mut properties = properties::Properties::from(&self.0);
         defaults.iter().for_each(|(key, value)| properties.set_default(key, value));

@@ -146,7 +146,8 @@ impl Group {
         Some(if self.is_leader() { Leader::This } else { Leader::Other(&assignment.leader_url) })
     }
 
-    /// Returns whether this worker leads a stable group in which no removed job still runs.
+    /// Returns whether this worker leads a stable group whose assignment is up to date, with no
+    /// revoked connector or task that may still be running.
     pub(crate) fn leads_at_rest(&self, config: &ConfigStore) -> bool {
         matches!(self.leader(), Some(Leader::This)) && !self.has_revoked && !self.is_outdated(config)
     }
@@ -212,6 +213,8 @@ impl Group {
         Ok(())
     }
 
+    /// Joins or rejoins the group, first updating this worker's JoinGroup metadata if its config
+    /// offset or its assignment has changed.
     fn join(&mut self, config: &ConfigStore) {
         if self.offered.replace(config.offset) != Some(config.offset) {
             let member =
@@ -222,8 +225,8 @@ impl Group {
         self.membership.join_now();
     }
 
-    /// Handles a broker's response: extends the lease if it confirms the session, and follows any
-    /// change of membership.
+    /// Handles a broker's response: records whether it confirms that this worker's session is
+    /// alive, and follows any change of membership.
     fn take_reply(&mut self, io: &mut Io, reply: &Reply) -> Result<()> {
         self.leaving.iter_mut().for_each(|request| _ = request.take_if(|id| *id == reply.id));
         if reply.body.is_err() {
@@ -350,7 +353,8 @@ impl Group {
         self.leading = None;
     }
 
-    /// Gives up the jobs if the lease has expired, and sends heartbeats during a rebalance.
+    /// Gives up this worker's connectors and tasks if the coordinator has not confirmed its session
+    /// within `LEASE_PERCENT` of the session timeout. Sends extra heartbeats during a rebalance.
     fn keep_lease(&mut self, io: &mut Io) {
         if self.assignment.is_none() {
             return;

@@ -18,7 +18,8 @@ use ottla_protocol::{ErrorCode, Request};
 use crate::rest::{Response, Unreachable};
 use crate::worker::{ClientId, Effect};
 
-/// Identifies an owner of clients and of a plugin instance, such as a run or a request.
+/// The id of a running connector or task, a REST request or another part of the worker that owns
+/// Kafka clients or a plugin instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Id(pub(crate) u64);
 
@@ -37,7 +38,9 @@ pub(crate) struct Io {
     next_client: u32,
 }
 
-/// The inputs that have arrived for one owner.
+/// The pending inputs of one connector, task, REST request or other part of the worker: plugin
+/// events, another worker's response and client errors. It also lists the Kafka clients that this
+/// part owns.
 #[derive(Clone, Default)]
 pub(crate) struct Mailbox {
     pub(crate) events: Vec<Event>,
@@ -97,6 +100,7 @@ impl Io {
         self.now.monotonic
     }
 
+    /// Returns the monotonic time `ms` milliseconds from now.
     pub(crate) fn after_ms(&self, ms: i64) -> Instant {
         self.at().plus_ms(ms)
     }
@@ -117,7 +121,8 @@ impl Io {
         at <= self.at()
     }
 
-    /// Allocates an id and a mailbox for a run of a job or for a request.
+    /// Allocates an id and a mailbox for a connector, task, REST request or other part of the
+    /// worker that will own Kafka clients or a plugin instance.
     pub(crate) fn new_owner(&mut self) -> Id {
         self.next_id += 1;
         self.owners.insert(Id(self.next_id), Mailbox { has_news: true, ..Mailbox::default() });
@@ -158,6 +163,7 @@ impl Io {
         self.mail(owner).is_some_and(|mail| std::mem::take(&mut mail.has_news))
     }
 
+    /// Takes the events that the plugin instance of `owner` has sent since the last call.
     pub(crate) fn take_events(&mut self, owner: Id) -> Vec<Event> {
         self.mail(owner).map(|mail| std::mem::take(&mut mail.events)).unwrap_or_default()
     }

@@ -12,6 +12,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
+    /// Creates the job that stands for the connector itself, as opposed to one of its tasks.
     pub(crate) fn connector(name: &str) -> Self {
         Self { connector: name.to_owned(), task: None }
     }

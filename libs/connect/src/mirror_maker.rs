@@ -75,6 +75,8 @@ struct Options {
     file: Option<String>,
 }
 
+/// Runs `connect-mirror-maker`: reads its file and runs a worker for each replication flow, until
+/// shutdown or a permanent failure.
 fn run(arguments: &[String]) -> Result<(), String> {
     let Options { mut clusters, overrides, file } = options::parse(COMMAND.name, arguments)?;
     // The file may follow the aliases.
@@ -241,7 +243,7 @@ impl Flow<'_> {
         Ok(all)
     }
 
-    /// Returns the file's properties whose keys have one of the prefixes.
+    /// Returns the MirrorMaker settings whose keys begin with one of the prefixes in `starts`.
     fn beginning_with(&self, starts: &[&str]) -> Properties {
         let mut all = properties(self.keys);
         all.retain(|key, _| starts.iter().any(|start| key.starts_with(start)));
@@ -249,6 +251,7 @@ impl Flow<'_> {
     }
 }
 
+/// Copies all settings into a plain map of keys and values.
 fn properties(keys: &Keys) -> Properties {
     ottla_connect_api::properties(keys.iter())
 }

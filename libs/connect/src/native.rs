@@ -155,7 +155,8 @@ fn distributed(arguments: &[String]) -> Result<(), String> {
     serve(Mode::Distributed, &options::settings(DISTRIBUTED.name, arguments, 1)?, |_| Ok(()))
 }
 
-/// Reads a connector's file and declares it. Placeholders are expanded only when it starts.
+/// Reads a connector's configuration file, and gives that connector to the worker to run. Config
+/// providers' placeholders are expanded only when it starts.
 fn declare(worker: &mut Worker, path: &str) -> Result<(), String> {
     let file = text::read(path).map_err(|error| format!("{path}: cannot be read: {error}"))?;
     let is_comment = |line: &str| line.trim_start().starts_with(['#', '!']);

@@ -72,7 +72,8 @@ pub(crate) struct Refusal {
 /// The connector settings in a request. In a PATCH, `None` removes a key.
 pub(crate) type Patch = BTreeMap<String, Option<String>>;
 
-/// A request that takes more than one step.
+/// A REST request that the worker cannot answer at once from its local state, such as creating,
+/// validating or restarting a connector.
 #[derive(Clone)]
 pub(crate) enum Operation {
     Put {

@@ -51,8 +51,8 @@ pub(crate) struct Run {
     deadline: Option<Instant>,
 }
 
-/// The worker's side of a run: first its preparation, then the state of its kind of connector or
-/// task.
+/// The worker's state for one execution of a connector or task: first the preparation before its
+/// plugin starts, then the state of a running connector, source task or sink task.
 #[derive(Clone)]
 enum Phase {
     Preparing(Preparation),
@@ -62,7 +62,8 @@ enum Phase {
     Sink(Sink),
 }
 
-/// The configuration of a run, with config providers' placeholders resolved.
+/// The configuration with which a connector or task is started, with config providers' placeholders
+/// resolved.
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) kind: ConnectorKind,
@@ -72,7 +73,8 @@ pub(crate) struct Plan {
     pub(crate) task_config: Option<Properties>,
 }
 
-/// The parts of the worker that a run uses.
+/// The context that a running connector or task borrows from the worker: its identity, I/O, stores,
+/// settings, counters and secrets.
 pub(crate) struct Scope<'a> {
     pub(crate) id: Id,
     pub(crate) job: &'a Job,
@@ -85,7 +87,8 @@ pub(crate) struct Scope<'a> {
     pub(crate) secrets: &'a Secrets,
 }
 
-/// The lifecycle flags of a run.
+/// The lifecycle flags of a connector or task: whether it has started, is paused, is stopping, or
+/// has had its plugin stopped.
 #[derive(Clone, Copy, Default)]
 struct Flow {
     has_started: bool,
@@ -225,6 +228,8 @@ impl Run {
         }
     }
 
+    /// Handles an event from the plugin instance of this connector or task, such as its start, its
+    /// stop or new warnings.
     fn take_event(&mut self, scope: &mut Scope<'_>, event: Event) {
         match (event, &mut self.phase) {
             (Event::Started { .. }, _) => {

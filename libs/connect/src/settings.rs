@@ -183,6 +183,7 @@ impl ClusterSettings {
     }
 }
 
+/// Parses the worker's setting `exactly.once.source.support`.
 fn exactly_once(keys: &Keys) -> Result<ExactlyOnce, String> {
     key::EXACTLY_ONCE.get(keys, |word| match &*word.to_ascii_lowercase() {
         "disabled" => Some(ExactlyOnce::Disabled),

@@ -12,6 +12,8 @@ use crate::stores::offsets::{ConnectorOffsets, OffsetStore};
 use crate::stores::writer::{Writer, Written};
 use crate::stores::{Entry, Store, Stores, Ticket};
 
+/// The reader and writer of one source connector's offsets, in the worker's store and in the
+/// connector's own topic if it has one (KIP-618). That topic takes precedence.
 #[derive(Clone)]
 pub(crate) struct SourceOffsets {
     /// The field orders of a Java connector's source partitions, which determine the keys' bytes.
@@ -125,6 +127,8 @@ impl SourceOffsets {
 }
 
 impl OwnTopic {
+    /// Sets up the reading of a connector's own offsets topic, or returns `None` if the connector
+    /// uses only the worker's offset store.
     fn new(
         io: &mut Io,
         client: (Id, &str),

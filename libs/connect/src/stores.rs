@@ -34,7 +34,7 @@ pub(crate) const NAME_BYTES_MAX: usize = 4_096;
 /// The maximum size of a config topic record, within the default `message.max.bytes`.
 pub(crate) const ENTRY_BYTES_MAX: usize = 1_000_000;
 
-/// The name of one of the worker's three stores.
+/// One of the worker's three stores: configurations, statuses or source offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Store {
     Config,
@@ -42,7 +42,8 @@ pub(crate) enum Store {
     Offsets,
 }
 
-/// A record of a store.
+/// A key and value to write to the config, status or offset store. A value of `None` is a
+/// tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) key: Bytes,
@@ -76,6 +77,8 @@ pub(crate) struct Stores {
     backend: Backend,
 }
 
+/// The storage behind the worker's state: memory and an offset file when standalone, or three
+/// internal topics when distributed.
 #[derive(Clone)]
 enum Backend {
     Local(Local),
@@ -176,6 +179,8 @@ impl Stores {
         }
     }
 
+    /// Records whether this worker leads its group. A change fails any config write in flight, and
+    /// has the config topic read again. Does nothing for a standalone worker.
     pub(crate) fn set_leading(&mut self, io: &mut Io, is_leading: bool) {
         if let Backend::Topics(topics) = &mut self.backend {
             topics.set_leading(io, is_leading);

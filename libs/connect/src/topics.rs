@@ -56,7 +56,8 @@ enum Step {
     Done,
 }
 
-/// A source's `topic.creation.*`: the named groups in their order, then the default.
+/// A source connector's `topic.creation.*` groups, which give the settings for the topics that it
+/// creates. The named groups come in their order, then the default.
 #[derive(Clone, Debug)]
 pub(crate) struct CreationGroups(Vec<CreationGroup>);
 

@@ -81,6 +81,8 @@ pub struct Worker {
     next_wait_warning: Option<Instant>,
 }
 
+/// The stage of a worker's life: starting, running, stopping its connectors and tasks, leaving its
+/// group, or ended.
 #[derive(Clone)]
 enum Lifecycle {
     Starting,
@@ -371,7 +373,8 @@ impl Worker {
         }
     }
 
-    /// Stores the declared connectors and rotates the session key, if this worker is the leader.
+    /// Does the leader's duties, if this worker leads: stores the connectors that were given at
+    /// start-up, and rotates the session key.
     fn lead(&mut self) {
         let is_leader = self.group.as_ref().is_none_or(Group::is_leader) && !self.is_stopping();
         if !std::mem::replace(&mut self.was_leader, is_leader) && is_leader {
@@ -439,6 +442,7 @@ impl Worker {
         })
     }
 
+    /// Logs a periodic warning with the reason while the worker is not ready to serve.
     fn warn_if_waiting(&mut self) {
         let Some(obstacle) = self.wait_reason().filter(|_| !self.is_stopping()) else {
             return self.next_wait_warning = None;
@@ -459,6 +463,8 @@ impl Worker {
         }
     }
 
+    /// Moves the worker to the next stage of its start-up or shutdown, once the current one is
+    /// complete.
     fn advance_lifecycle(&mut self) {
         self.life = match &self.life {
             Lifecycle::Starting

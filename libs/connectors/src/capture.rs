@@ -41,6 +41,8 @@ pub(crate) const VARIABLE_SCALE_DECIMAL: &str = "io.debezium.data.VariableScaleD
 /// The parameter of a field whose default is not the value that older rows have in its column.
 pub(crate) const NO_BACKFILL: &str = "ottla.no.backfill";
 
+/// The built-in version of Debezium's `PostgresConnector`, which takes a snapshot of tables and
+/// then streams their changes from the write-ahead log.
 pub(crate) struct PostgresCapture;
 
 impl Connector for PostgresCapture {
@@ -105,7 +107,8 @@ impl Connector for PostgresCapture {
     }
 }
 
-/// Parses arbitrary bytes as a frame, for the fuzzer.
+/// Parses arbitrary bytes as a `pgoutput` replication message and discards the result, for the
+/// fuzzer.
 pub(crate) fn parse_any_frame(bytes: &[u8]) {
     let _ = pgoutput::parse(bytes);
 }

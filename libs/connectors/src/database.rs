@@ -17,7 +17,8 @@ pub(crate) const POLL_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) type Result<T, E = DatabaseError> = std::result::Result<T, E>;
 
-/// A database on a server. It is not `Debug`, since it holds passwords.
+/// The connection settings of a database: its hosts, name, login and TLS. It is not `Debug`, since
+/// it holds passwords.
 #[derive(Clone)]
 pub(crate) struct Server {
     /// The hosts and ports, in the order in which they are tried.
@@ -29,7 +30,8 @@ pub(crate) struct Server {
     pub(crate) connect_timeout: Duration,
 }
 
-/// The files are named as in PostgreSQL's URLs.
+/// The TLS settings of a database connection. Its files are those of `sslrootcert`, `sslcert` and
+/// `sslkey` in PostgreSQL's URLs.
 #[derive(Clone, Default)]
 pub(crate) struct Tls {
     pub(crate) mode: TlsMode,
@@ -64,7 +66,8 @@ impl TlsMode {
 }
 
 impl Server {
-    /// The connection to the first host that gives one, or the error of the last.
+    /// Calls `connect` for each host in turn. Returns the first connection that succeeds, or the
+    /// last host's error.
     pub(crate) fn connect<T>(&self, mut connect: impl FnMut(&str, u16) -> Result<T>) -> Result<T> {
         let mut last = DatabaseError::new(Cause::Other, "No host is named");
         for (host, port) in &self.hosts {
@@ -104,7 +107,8 @@ impl DatabaseError {
         Self { cause, message: message.to_string(), code: String::new() }
     }
 
-    /// An error of the server, judged by the class of its SQLSTATE.
+    /// Creates an error from a server's SQLSTATE and message. The SQLSTATE's class decides its
+    /// `Cause`.
     pub(crate) fn of_state(state: &str, message: impl fmt::Display) -> Self {
         let cause = match state.get(..2).unwrap_or_default() {
             "08" | "40" | "53" | "57" => Cause::Transient,
@@ -115,6 +119,7 @@ impl DatabaseError {
         Self { code: state.to_owned(), ..Self::new(cause, format_args!("{message} (SQLSTATE {state})")) }
     }
 
+    /// Creates the transient error for a task that was stopped while it waited for the database.
     pub(crate) fn stopped() -> Self {
         Self::new(Cause::Transient, "the task was stopped while it waited for the database")
     }
@@ -124,7 +129,8 @@ impl DatabaseError {
         Self { message: format!("{action}: {}", self.message), ..self }
     }
 
-    /// The error of a first connection. The worker tries again unless the login is refused.
+    /// Converts a failure to connect into a plugin error. A refused login is permanent and names
+    /// `password_key`; anything else is an outage at `address_key`, which the worker retries.
     pub(crate) fn at_login(self, address_key: &str, password_key: &str) -> Error {
         match self.cause {
             Cause::Login => Error::setting(password_key, self),
@@ -156,13 +162,13 @@ pub(crate) fn without_retry(mut error: Error) -> Error {
     error
 }
 
-/// Regular expressions for whole names, in any case.
+/// A list of case-insensitive regular expressions, each of which must match a whole name.
 #[derive(Debug, Default)]
 pub(crate) struct Patterns(Vec<JavaPattern>);
 
 impl Patterns {
-    /// `list` has commas between the expressions. One that belongs to an expression is written
-    /// `\,`, unless it stands in braces.
+    /// Parses the comma-separated regular expressions of the setting `key`. A comma within an
+    /// expression is written `\,`, unless it stands in braces.
     pub(crate) fn new(key: &str, list: &str) -> Result<Self, Error> {
         let (mut previous, mut in_braces) = (' ', false);
         let items = list.split(|letter| {

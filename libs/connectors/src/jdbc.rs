@@ -19,7 +19,7 @@ pub(crate) use self::source::JdbcSource;
 use self::url::{PASSWORD, URL, Url};
 use crate::calendar;
 
-/// The keys that the source and the sink share.
+/// Defines the configuration keys that the JDBC source and sink share, such as `connection.url`.
 fn definition() -> ConfigDef {
     let dialects = [
         "",
@@ -66,7 +66,7 @@ fn definition() -> ConfigDef {
         .only("trim.sensitive.log", "false")
 }
 
-/// The database, as the shared keys describe it.
+/// The database of a JDBC source or sink: its URL, SQL dialect, time zone and handling of names.
 #[derive(Clone)]
 struct Database {
     url: Url,
@@ -87,7 +87,8 @@ impl Database {
         Ok(Self { url, dialect, zone, folds_names, has_logical_types: config.boolean("ottla.logical.types") })
     }
 
-    /// A sink creates the file of an SQLite database, a source does not.
+    /// Connects to the database with the driver for its URL. With `creates`, a missing SQLite file
+    /// is created, which a sink wants and a source does not.
     fn connect(&self, creates: bool, context: &Context) -> Result<Box<dyn Driver>> {
         fn boxed(driver: impl Driver + 'static) -> Box<dyn Driver> {
             Box::new(driver)
@@ -100,7 +101,8 @@ impl Database {
         driver.map_err(|error| error.at_login(URL, PASSWORD))
     }
 
-    /// The name that the database has for one of a record or a setting.
+    /// Returns a table's or column's name as the database stores it. For PostgreSQL it is cut to 63
+    /// bytes, and put in lower case if identifiers are never quoted.
     fn name(&self, name: &str) -> String {
         /// PostgreSQL cuts longer names.
         const POSTGRES_NAME_BYTES: usize = 63;

@@ -32,7 +32,8 @@ const PREPARED_MAX: usize = 512;
 const SEND_BYTES: usize = 64 << 10;
 const NO_SUCH_STATEMENT: &str = "26000";
 
-/// A session. After an error that is [`Cause::Transient`] it is to be dropped.
+/// A blocking connection to PostgreSQL, for queries or replication, in which all values are text.
+/// It must be dropped after an error with `Cause::Transient`.
 pub(crate) struct Connection {
     socket: Socket,
     /// The names of prepared statements, by their text.
@@ -71,7 +72,8 @@ impl Row {
 }
 
 impl Connection {
-    /// `parameters` are those of the startup message, such as `search_path` or `replication`.
+    /// Connects and logs in to one of the server's hosts. `parameters` are added to the startup
+    /// message, such as `search_path` or `replication`.
     pub(crate) fn open(
         server: &Server,
         (host, port): (&str, u16),
@@ -102,14 +104,16 @@ impl Connection {
         Ok(())
     }
 
-    /// Runs statements without parameters, or a command of replication. Null is given as empty.
+    /// Runs SQL statements without parameters, or a replication command, and returns all rows as
+    /// text. Null becomes an empty string.
     pub(crate) fn command(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
         frontend::query(sql, &mut self.socket.output)?;
         self.socket.send()?;
         self.all_rows()
     }
 
-    /// The rows of a small result, which has `N` columns. Null is given as empty.
+    /// Runs a query with text parameters, and returns all rows of its small result, which must have
+    /// `N` columns. Null becomes an empty string.
     pub(crate) fn rows<const N: usize>(
         &mut self,
         sql: &str,
@@ -143,8 +147,9 @@ impl Connection {
         Ok(rows)
     }
 
-    /// Sends a statement after those that are queued. [`next_row`](Self::next_row) is then to be
-    /// called until it gives none. The server sends no faster than that reads.
+    /// Sends a statement, after any that are queued, with each parameter encoded by `write`. Call
+    /// `next_row` afterwards until it returns `None`; the server sends rows no faster than they are
+    /// read.
     pub(crate) fn start<T>(
         &mut self,
         sql: &str,
@@ -157,8 +162,9 @@ impl Connection {
         self.socket.send()
     }
 
-    /// Sends one of the connector's own queries, as [`Self::start`] does, but without
-    /// [`Self::columns`].
+    /// Starts one of the connector's own queries, with only `pg_catalog` in its search path if
+    /// `restrict_search_path` was called. `next_row` reads its rows, but `columns` does not
+    /// describe them.
     pub(crate) fn start_restricted<'a>(
         &mut self,
         sql: &str,
@@ -183,7 +189,8 @@ impl Connection {
         self.start(sql, parameters.iter().copied().map(Some), write_text)
     }
 
-    /// Queues a statement that gives no rows. Its error is that of the next [`start`](Self::start).
+    /// Queues a prepared statement that returns no rows, without waiting for its result. Any error
+    /// is reported with the result of the next `start`.
     pub(crate) fn queue<T>(
         &mut self,
         sql: &str,
@@ -248,11 +255,13 @@ impl Connection {
         }
     }
 
+    /// Returns the result columns of the query whose rows are being read.
     pub(crate) fn columns(&self) -> &[Column] {
         &self.columns
     }
 
-    /// Sends `START_REPLICATION`. Its error is that of [`next_copy`](Self::next_copy).
+    /// Sends a `START_REPLICATION` command without waiting for the response. If the server refuses
+    /// it, `next_copy` returns the error.
     pub(crate) fn start_copy(&mut self, command: &str) -> Result<()> {
         frontend::query(command, &mut self.socket.output)?;
         self.socket.send()
@@ -273,6 +282,7 @@ impl Connection {
         }
     }
 
+    /// Sends a `CopyData` message, such as a status update, on the replication stream.
     pub(crate) fn send_copy(&mut self, data: &[u8]) -> Result<()> {
         frontend::CopyData::new(data)?.write(&mut self.socket.output);
         self.socket.send()

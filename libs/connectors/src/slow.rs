@@ -8,6 +8,8 @@ use ottla_connect_api::{
 
 const WORK: &str = "work.ms";
 
+/// A sink connector that only sleeps. It is the slow consumer of `ottla demo`, and a way to test an
+/// alert.
 pub(crate) struct SlowSink;
 
 impl Connector for SlowSink {
@@ -33,6 +35,7 @@ impl Connector for SlowSink {
     }
 }
 
+/// The task of `SlowSink`, which sleeps to simulate work and writes nothing.
 struct SlowTask {
     work_ms: i64,
     context: Context,

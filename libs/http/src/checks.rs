@@ -31,6 +31,8 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
+    /// Creates the default checks. `own_names` are the host names, in lower case, that the `Host`
+    /// header may have besides addresses and loopback names.
     pub(crate) fn new(own_names: Vec<String>) -> Self {
         Self {
             own_names,

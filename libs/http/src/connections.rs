@@ -17,6 +17,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(10);
 /// Marks a connection as busy: it counts as idle unless something holds an upgrade of this.
 pub type Activity = Weak<()>;
 
+/// An open connection of a listener, tracked so that it can be closed at the connection limit.
 struct Connection {
     client: IpAddr,
     activity: Arc<()>,

@@ -153,8 +153,9 @@ async fn serve_connection(stream: TcpStream, tls: Option<Arc<Acceptor>>, routes:
     }
 }
 
-/// Returns the TLS keys of `https://` listeners. Confluent's servers have their own key for client
-/// certificates, and the stricter of that and `ssl.client.auth` applies.
+/// Returns the TLS settings of `https://` listeners. Confluent's servers ask for client
+/// certificates by `ssl.client.authentication`, and the stricter of that and `ssl.client.auth`
+/// applies.
 fn https_keys(keys: &Keys) -> Result<Keys, String> {
     const KEY: &str = "ssl.client.authentication";
     let mut keys = keys.within("listeners.https");

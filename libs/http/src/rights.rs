@@ -73,7 +73,7 @@ pub enum Refusal {
     Unreachable,
 }
 
-/// The Kafka cluster that authenticates and authorizes a part's callers.
+/// The Kafka cluster that authenticates and authorises this HTTP server's callers.
 #[derive(Debug)]
 pub struct Cluster {
     bootstrap: Vec<Target>,
@@ -113,7 +113,7 @@ struct Verdict {
     given: Instant,
 }
 
-/// The client of a request whose route checks the login itself.
+/// A handle with which a route that checks logins itself authenticates the request's client.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Login {
@@ -138,8 +138,8 @@ impl Login {
 }
 
 impl Cluster {
-    /// Describes the cluster by the keys of the part's own client. The error names the file, line
-    /// and key at fault.
+    /// Reads the bootstrap servers, TLS and login from this service's own Kafka client settings.
+    /// The error names the file, line and key at fault.
     pub fn new(keys: &Keys) -> Result<Self, String> {
         const KEY: &str = "bootstrap.servers";
         let target =
@@ -310,10 +310,12 @@ impl Cluster {
         Err(Refusal::Unreachable)
     }
 
+    /// Returns a dialer that uses this service's TLS settings but logs in with `credentials`.
     fn dialer_of(&self, credentials: Credentials) -> Dialer {
         Dialer { tls: self.dialer.tls.clone(), login: Some(Source::Fixed(credentials)) }
     }
 
+    /// Locks the cache of callers' permissions.
     fn verdicts(&self) -> MutexGuard<'_, Verdicts> {
         self.verdicts.lock().unwrap_or_else(PoisonError::into_inner)
     }

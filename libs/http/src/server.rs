@@ -36,7 +36,7 @@ impl Server {
         Self::bind_or(keys, &format!("http://127.0.0.1:{default_port}")).await
     }
 
-    /// Binds the key `listeners`, or else the URL `default`.
+    /// Binds the URLs in the `listeners` setting, or the URL `default` if it has none.
     #[doc(hidden)]
     pub async fn bind_or(keys: &Keys, default: &str) -> Result<Self, String> {
         let mut urls = keys.list(LISTENERS);
@@ -113,7 +113,8 @@ impl Server {
         self.listen(routes).join_all().await;
     }
 
-    /// Adds `/metrics` to the routes, and puts the checks before all of them.
+    /// Adds `/metrics` to the routes, and puts the checks of `Host`, `Origin`, login and body size
+    /// before all of them.
     #[doc(hidden)]
     pub fn checked(
         &self,
@@ -133,7 +134,8 @@ impl Server {
             .layer(middleware::from_fn_with_state(checks, checks::check))
     }
 
-    /// Hands the listeners to tasks, which serve the routes unchecked until they are dropped.
+    /// Spawns a task per listener that serves `routes` until the returned set is dropped. It adds
+    /// security headers to responses, but no checks of requests.
     #[doc(hidden)]
     pub fn listen(&mut self, routes: Router) -> JoinSet<()> {
         let routes = routes.layer(middleware::map_response(hosts::protect));

@@ -52,7 +52,8 @@ impl Reading {
         }
     }
 
-    /// Tells whether a result has a fraction or a time of day, which its whole column then gets.
+    /// Tells whether a converted number has a fraction, or a converted date a time of day. All
+    /// values of its column are then written with one.
     fn is_long(self, result: &str) -> bool {
         result.contains(if matches!(self, Self::Time(_)) { 'T' } else { '.' })
     }
@@ -80,13 +81,14 @@ impl Reading {
     }
 }
 
+/// The text of one CSV field with its line number, kept as an example for messages.
 #[derive(Clone)]
 struct Cell {
     line: u64,
     text: String,
 }
 
-/// How one reading has fared in one column.
+/// A tally of the values in a column that do and do not parse as one candidate type and notation.
 struct Trial {
     reading: Reading,
     fits: u64,
@@ -95,7 +97,7 @@ struct Trial {
     has_long_result: bool,
 }
 
-/// The facts about one column that its values have shown.
+/// The statistics gathered from a CSV column's values to infer its type.
 #[derive(Default)]
 struct Observations {
     trials: Vec<Trial>,
@@ -112,6 +114,7 @@ struct Observations {
     first_respelled: Option<Cell>,
 }
 
+/// A CSV column with its name, position and inferred type.
 pub(crate) struct Column {
     pub(crate) name: String,
     /// Its place in a row.
@@ -143,7 +146,8 @@ impl Column {
         matches!(self.reading, None | Some(Reading::Time(_)))
     }
 
-    /// Converts a field, and gives `None` for a null. The error is for a file that has changed.
+    /// Normalises a field by the column's type; `None` for a null. Fails if it does not fit, which
+    /// means that the file has changed since it was checked.
     pub(crate) fn convert<'a>(&self, field: &'a str, options: &Options) -> Result<Option<Cow<'a, str>>> {
         let text = if self.is_verbatim { field } else { field.trim() };
         let Some(reading) = self.reading else {
@@ -162,7 +166,8 @@ impl Column {
     }
 }
 
-/// Reads all rows, and returns the columns that have a name or a value.
+/// Infers the type of each column from all rows, and returns the columns that have a name or a
+/// value.
 pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<Vec<Column>> {
     let names = table.names();
     let verbatim =
@@ -282,7 +287,8 @@ impl Observations {
         }
     }
 
-    /// Lists the trials of the readings that fit all values.
+    /// Lists the tallies of the candidate types and notations under which all of the column's
+    /// values parse.
     fn fitting(&self) -> Vec<&Trial> {
         self.trials.iter().filter(|trial| trial.fits > 0 && trial.misfits == 0).collect()
     }
@@ -293,7 +299,8 @@ impl Observations {
         options.decimal.is_none() && (table.separator == b',' || self.first_with_comma.is_none())
     }
 
-    /// Returns the reading that this column proves the file to use.
+    /// Returns the one notation, such as a decimal mark or date order, that fits this column beyond
+    /// doubt. It settles ambiguous columns of the same file.
     fn evidence(&self, table: &Table, options: &Options) -> Option<Reading> {
         match self.fitting()[..] {
             [only] if only.reading == COMMA && self.doubts_comma(table, options) => None,
@@ -306,7 +313,8 @@ impl Observations {
         }
     }
 
-    /// Chooses the column's reading, or `None` for text. The error has a line and a sentence.
+    /// Chooses the column's type and notation, or `None` for text; `evidence` has the notations
+    /// that the file's columns have proved. The error is a line number and a message.
     fn choose(
         &self,
         name: &str,
@@ -404,7 +412,8 @@ fn is_null_marker(text: &str) -> bool {
     NULL_MARKERS.iter().any(|marker| marker.eq_ignore_ascii_case(text))
 }
 
-/// A spreadsheet counts days from 1900, so these are the years from 1954 to 2064.
+/// Tells whether a number in a column named like a date may be a spreadsheet's count of days
+/// from 1900. It accepts the years from 1954 to 2064.
 fn may_be_serial_date(name: &str, reading: Reading, text: &str) -> bool {
     let name = name.to_lowercase();
     let days = reading.read(text).and_then(|number| number.parse::<f64>().ok());
@@ -453,7 +462,8 @@ fn refuse_totals(input: &Input, last: &Row, first_line: u64) -> Result<()> {
     ))
 }
 
-/// Refuses a header in which every column of numbers or dates has such a value too.
+/// Fails if the supposed header looks like a record: it has a number or date in every column of
+/// that type.
 fn refuse_missing_header(input: &Input, all: &[Observations], header: &[String], line: u64) -> Result<()> {
     let typed = all.iter().map(Observations::fitting).zip(header).filter(|(fitting, _)| !fitting.is_empty());
     let fits =

@@ -15,7 +15,8 @@ pub(crate) struct Record {
     pub(crate) value: String,
 }
 
-/// The facts about all records that the topic must suit.
+/// The record count, largest record and use of keys in a file, against which the target topic is
+/// checked.
 #[derive(Default)]
 pub(crate) struct Contents {
     pub(crate) records: u64,
@@ -62,7 +63,8 @@ impl<'a> Document<'a> {
         Ok(Self { input, options, layout: Layout::Csv { table, columns, key_columns } })
     }
 
-    /// Makes every record, and sends none.
+    /// Converts every record without sending it, to find errors and measure the count and largest
+    /// size. Fails if there are no records.
     pub(crate) fn check(&self) -> Result<Contents> {
         let mut contents = Contents { has_keys: !self.options.keys.is_empty(), ..Contents::default() };
         for record in self.records("Checking")? {
@@ -76,7 +78,8 @@ impl<'a> Document<'a> {
         }
     }
 
-    /// Makes the records to send. The lines before `--resume` count only for the types.
+    /// Yields the records to send, skipping the lines before `--resume`, which count only for type
+    /// inference. `activity` labels the progress bar.
     pub(crate) fn records(&self, activity: &'static str) -> Result<impl Iterator<Item = Result<Record>>> {
         let Self { input, options, .. } = self;
         let all: Box<dyn Iterator<Item = Result<Record>>> = match &self.layout {
@@ -91,6 +94,8 @@ impl<'a> Document<'a> {
         Ok(all.skip_while(|record| record.as_ref().is_ok_and(|record| record.line < options.resume)))
     }
 
+    /// Converts a CSV row to a record whose value is a JSON object and whose key comes from
+    /// `key_columns`.
     fn record(&self, row: &Row, columns: &[Column], key_columns: &[usize]) -> Result<Record> {
         let values =
             columns.iter().map(|column| self.json(column, row.fields.get(column.index).unwrap_or_default()));
@@ -144,8 +149,9 @@ impl<'a> Document<'a> {
     }
 }
 
-/// Makes a key of names with their values in JSON. One value stands alone, and a string then has no
-/// quotes, so that other producers of this key choose the same partition.
+/// Builds a record key from field names and their JSON values: an object for several, `None` for
+/// none, an error for a null. A single value stands alone, and a string then has no quotes, so that
+/// other producers of this key choose the same partition.
 pub(crate) fn key(fields: &[(&str, &str)]) -> Result<Option<String>> {
     if let Some((name, _)) = fields.iter().find(|(_, value)| *value == "null") {
         return Err(format!("the key {} has no value.", quoted(name)));

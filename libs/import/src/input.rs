@@ -83,7 +83,9 @@ impl Input {
         if self.is_korean().unwrap_or(false) { Ok(()) } else { Err(self.error(&refusal)) }
     }
 
-    /// Most Chinese and Japanese text is valid CP949 too, but gives hanja and rare syllables.
+    /// Tells whether the file, decoded as CP949, is Korean text, by its share of common Hangul
+    /// syllables. Most Chinese and Japanese text is valid CP949 too, but gives hanja and rare
+    /// syllables.
     fn is_korean(&self) -> io::Result<bool> {
         let (mut common, mut rare) = (0_u64, 0_u64);
         for line in self.text("Reading")?.lines() {
@@ -122,7 +124,7 @@ impl Input {
         }))
     }
 
-    /// Describes an error of [`text`](Self::text).
+    /// Formats an error from reading or decoding the file as a message with the file's name.
     pub(crate) fn error(&self, error: &io::Error) -> String {
         match error.kind() {
             io::ErrorKind::InvalidData => format!("{}, {error}", self.name),
@@ -130,7 +132,7 @@ impl Input {
         }
     }
 
-    /// Describes a fault of one line.
+    /// Formats an error message with the file's name and a line number.
     pub(crate) fn fault(&self, line: u64, sentence: impl std::fmt::Display) -> String {
         self.error(&fault(line, sentence))
     }
@@ -141,7 +143,8 @@ pub(crate) fn fault(line: u64, sentence: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {sentence}"))
 }
 
-/// A pipe can be read only once, so it is copied to a temporary file.
+/// Opens `path`, or standard input for `-`, as a file that can be read repeatedly. A pipe can be
+/// read only once, so it is copied to a temporary file.
 fn seekable(path: &str) -> io::Result<File> {
     let mut pipe: Box<dyn Read> = match path {
         "-" => Box::new(io::stdin()),
@@ -166,7 +169,8 @@ fn name_of(encoding: &'static Encoding) -> &'static str {
     if encoding == EUC_KR { "CP949" } else { encoding.name() }
 }
 
-/// Decodes without replacements, and ends each line with LF, the last one too.
+/// A reader that decodes bytes to UTF-8, failing on malformed input, and ends each line with LF,
+/// the last one too.
 struct Text<R> {
     bytes: R,
     /// `None` after the last byte.

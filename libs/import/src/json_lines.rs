@@ -100,7 +100,7 @@ fn parse<'a>(input: &Input, line: u64, text: &'a str) -> Result<Object<'a>> {
     })
 }
 
-/// Returns `None` for a null.
+/// Returns the name of a JSON value's type, such as `text` or `integer`; `None` for a null.
 fn type_name(json: &str) -> Option<&'static str> {
     Some(match json.as_bytes().first()? {
         b'n' => return None,

@@ -59,6 +59,7 @@ fn run(arguments: &[String]) -> Result<()> {
     }
 }
 
+/// Prints each record to standard output, with its key and a tab first if it has a key.
 fn print(document: &Document<'_>) -> Result<()> {
     let mut output = io::BufWriter::new(io::stdout().lock());
     for record in document.records("Printing")? {

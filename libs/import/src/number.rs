@@ -99,7 +99,8 @@ fn without_groups(whole: &str, group_marks: &[char]) -> Option<String> {
         .then(|| groups.concat())
 }
 
-/// Moves the point by the exponent, and drops the zeros that mean nothing.
+/// Multiplies a decimal number by ten to the power of `exponent`. Returns the digits before and
+/// after the point, without needless zeros.
 fn shifted(whole: &str, fraction: &str, exponent: i32) -> (String, String) {
     let zeros = "0".repeat(exponent.unsigned_abs() as usize);
     let digits = format!("{zeros}{whole}{fraction}{zeros}");

@@ -94,6 +94,7 @@ fn lines(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
     range.filter(|range| !range.is_empty()).ok_or("it must be like 3-120, or 3- for all further lines")
 }
 
+/// Parses the name of a text encoding, including aliases such as `cp949` and `latin-1`.
 fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
     let name = name.to_ascii_lowercase();
     let label = match &*name {

@@ -41,7 +41,8 @@ impl<R: BufRead> Quotes<R> {
         Self { text, separator, state, line: 1, opening_line: 1, first_line, prepared }
     }
 
-    /// Prepares the next line. Returns false after the last one.
+    /// Buffers the next line with its quotes validated and the spaces around quoted fields removed.
+    /// Returns false after the last one.
     fn prepare(&mut self) -> io::Result<bool> {
         let (mut line, mut prepared) = (Vec::new(), Vec::new());
         if self.text.read_until(b'\n', &mut line)? == 0 {

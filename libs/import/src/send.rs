@@ -21,6 +21,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The records between two looks at the signals and the clock.
 const RECORDS_PER_TURN: u64 = 1024;
 
+/// Builds the Kafka client's configuration from `--command-config`, `--bootstrap-server` and the
+/// import's defaults.
 pub(crate) fn config(options: &Options) -> Result<Config> {
     let mut keys = options
         .command_config
@@ -117,6 +119,7 @@ async fn prepare_topic(
     }
 }
 
+/// A producer of a file's records that tracks their deliveries and the first failure.
 struct Sender {
     producer: Producer,
     topic: Str,

@@ -6,6 +6,7 @@ use unicode_width::UnicodeWidthStr as _;
 
 const CELL_LETTERS_MAX: usize = 40;
 
+/// The report for the user on how a file was read: its format, its fields and any remarks.
 pub(crate) struct Summary {
     /// One sentence on the format.
     pub(crate) layout: String,
@@ -13,6 +14,7 @@ pub(crate) struct Summary {
     pub(crate) notes: Vec<String>,
 }
 
+/// A column or JSON field in the import's report, with its type, its count of nulls and an example.
 #[derive(Clone)]
 pub(crate) struct Field {
     pub(crate) name: String,

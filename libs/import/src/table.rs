@@ -27,7 +27,8 @@ impl Row {
         self.fields.iter().filter(|field| !field.trim().is_empty()).count()
     }
 
-    /// Counts the names that the row would have as a header. pandas leaves its index unnamed.
+    /// Counts the columns that the row would name if it were the header. A lone empty first field
+    /// counts too, since pandas leaves its index unnamed.
     fn names(&self) -> usize {
         let filled = self.filled_fields();
         if filled + 1 == self.fields.len() && self.fields[0].is_empty() { filled + 1 } else { filled }
@@ -85,7 +86,8 @@ impl Table {
         })
     }
 
-    /// Gives each column a name of its own, also to readers that ignore case.
+    /// Returns the column names, with empty and duplicate ones numbered so that all are unique even
+    /// if case is ignored.
     pub(crate) fn names(&self) -> Vec<String> {
         let written: HashSet<_> = self.header.iter().map(|name| name.to_lowercase()).collect();
         let mut taken = HashSet::new();
@@ -138,7 +140,7 @@ impl Table {
     }
 }
 
-/// The first rows as one separator divides them.
+/// The first rows of a CSV file, parsed with one candidate separator to detect the layout.
 struct Sample {
     separator: u8,
     rows: Vec<Row>,
@@ -159,7 +161,8 @@ impl Sample {
         Ok(sample)
     }
 
-    /// Returns how many rows have the most usual number of fields above one, and that number.
+    /// Scores the candidate separator: returns how many rows have the most common field count above
+    /// one, and that count.
     fn fit(&self) -> (usize, usize) {
         let mut rows_by_width = BTreeMap::new();
         for row in self.rows.iter().filter(|row| row.fields.len() > 1) {
@@ -187,7 +190,7 @@ impl Sample {
     }
 }
 
-/// The rows that have any value.
+/// An iterator over a CSV file's rows that skips those without any value.
 struct Rows<'a> {
     input: &'a Input,
     reader: csv::Reader<Box<dyn io::Read>>,

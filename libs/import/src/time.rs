@@ -29,8 +29,8 @@ pub(crate) enum DateOrder {
     YmdInDigits,
 }
 
-/// Returns ISO 8601, with a time and a zone only if the text has them. `order` is for the dates
-/// that do not begin with a year of four digits.
+/// Converts a date to ISO 8601, with a time and a zone only if the text has them; `None` if it is
+/// no date. `order` is for dates that do not begin with a four-digit year.
 pub(crate) fn parse(text: &str, order: DateOrder) -> Option<String> {
     let (parts, rest) = split_date(text)?;
     let date = date(parts, order)?;
@@ -40,7 +40,8 @@ pub(crate) fn parse(text: &str, order: DateOrder) -> Option<String> {
     }
 }
 
-/// Takes three numbers or names, and the marks between them.
+/// Splits a leading date into its three parts, each a number or a month's name, and returns them
+/// with the rest of the text.
 fn split_date(text: &str) -> Option<([&str; 3], &str)> {
     let (mut parts, mut marks, mut rest) = ([""; 3], [""; 2], text);
     for (index, part) in parts.iter_mut().enumerate() {

@@ -110,7 +110,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Creates settings from a part's keys, keeping only those that a client reads.
+    /// Creates client settings from an Ottla service's configuration, keeping only the keys that a
+    /// client reads.
     #[doc(hidden)]
     pub fn from_keys(keys: &Keys) -> Self {
         let others = keys.iter().map(|(key, _)| key).filter(|key| !Self::reads(key));
@@ -124,7 +125,8 @@ impl Config {
         known_keys().any(|known| known == key) || key.starts_with("config.providers")
     }
 
-    /// Makes clients connect through this dialer, so that a part can log in as its HTTP caller.
+    /// Makes clients connect through this dialer, so that an HTTP service can log in to Kafka as
+    /// its caller.
     #[doc(hidden)]
     #[must_use]
     pub fn with_dialer(self, dialer: Dialer) -> Self {
@@ -214,7 +216,7 @@ impl Config {
         })
     }
 
-    /// Applies the keys that a session takes after it is made.
+    /// Applies `retry.backoff.max.ms` and `allow.auto.create.topics` to an existing session.
     pub(crate) fn apply_to(&self, session: &mut Session) -> Result<(), Error> {
         let default_ms = session.config().retry_backoff_ms.max(1_000);
         session.set_retry_backoff_max(self.number("retry.backoff.max.ms", default_ms)?);

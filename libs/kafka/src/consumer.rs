@@ -95,6 +95,8 @@ impl Consumer {
         Self::start(config, false, consumer::Consumer::standalone)
     }
 
+    /// Validates the settings, builds the consumer's state machine with `make`, and starts its
+    /// background thread.
     fn start(
         config: &Config,
         is_subscribed: bool,
@@ -418,6 +420,7 @@ fn named(places: impl IntoIterator<Item = Place>) -> Vec<TopicPartition> {
     places.into_iter().map(|(topic, partition)| TopicPartition { topic, partition }).collect()
 }
 
+/// Rejects a negative partition index, offset or timestamp.
 fn check_offset(partition: &TopicPartition, offset: Offset) -> Result<(), Error> {
     match offset {
         _ if partition.partition < 0 => Err(Error::Invalid(format!("{partition}: partitions count from 0"))),

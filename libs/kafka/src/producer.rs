@@ -268,7 +268,7 @@ impl Driven for Sending {
     }
 }
 
-/// Counts a caller for as long as it waits for memory.
+/// A guard that counts its holder among the callers waiting for `buffer.memory`.
 struct InLine<'a>(&'a AtomicUsize);
 
 impl<'a> InLine<'a> {

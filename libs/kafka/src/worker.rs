@@ -27,7 +27,7 @@ pub(crate) trait Driven: Send + 'static {
     /// Does the work that is due, and returns the time at which the next tick is needed.
     fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant>;
 
-    /// Whether a caller has given it work since its last tick.
+    /// Returns whether a caller has given the client work since its last tick.
     fn needs_tick(&mut self) -> bool;
 
     /// Handles a refused TLS handshake or login, given its error message.
@@ -49,7 +49,8 @@ pub(crate) struct Turn<'a> {
     pub(crate) awaits_writes: bool,
 }
 
-/// A caller's clock. It is read only on demand, since most polls of a busy consumer need none.
+/// The clock with which a waiting caller reads the time and asks to be polled again. It is read
+/// only on demand, since most polls of a busy consumer need no time.
 pub(crate) struct Clock {
     started: std::time::Instant,
     alarm: Instant,
@@ -280,7 +281,7 @@ impl<C: Driven> Shared<C> {
     }
 }
 
-/// Fails the callers when the thread ends, by a panic too.
+/// A guard that fails all waiting callers when the client's thread ends, even by a panic.
 struct Stopping<'a, C: Driven>(&'a Shared<C>);
 
 impl<C: Driven> Drop for Stopping<'_, C> {

@@ -20,8 +20,8 @@ const SETTINGS: [(&str, &str); 7] = [
 ];
 
 impl Lake {
-    /// Follows a capture's topics, and resumes the tables that it had before. `given` are settings
-    /// of its tables.
+    /// Registers a database of `ottla capture` so that each of its topics gets a table, and resumes
+    /// the tables that it had before. `given` holds the settings of those tables.
     pub(crate) async fn add_capture(&self, name: &str, given: &Given) -> Result<(), Refusal> {
         let is_legal = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
         let folded = name.to_ascii_lowercase();
@@ -71,8 +71,9 @@ impl Lake {
 }
 
 impl Tables {
-    /// The entry for a new topic of a capture. Engines do not tell names apart by case, and
-    /// PyIceberg splits them at dots, so a name may need a number.
+    /// Builds the table entry for a new topic of `ottla capture`; `None` if it belongs to no
+    /// registered capture. A clashing table name gets a number: engines ignore case, and dots are
+    /// replaced since PyIceberg splits names at them.
     pub(crate) fn entry_of_captured(&self, topic: &str) -> Option<Entry> {
         let [namespace, schema, table] = split(topic)?;
         let settings = self.captures.get(namespace)?.settings.clone();
@@ -93,12 +94,13 @@ impl Tables {
     }
 }
 
-/// The capture, the schema and the table.
+/// Splits a topic named `capture.NAME.SCHEMA.TABLE` into its last three parts; `None` for any other
+/// name.
 fn split(topic: &str) -> Option<[&str; 3]> {
     Vec::from_iter(topic.strip_prefix("capture.")?.split('.')).try_into().ok()
 }
 
-/// `_uXXXX` stands for a unit of UTF-16.
+/// Decodes the `_uXXXX` escapes in a part of a topic's name. Each stands for a UTF-16 code unit.
 fn unescaped(mut text: &str) -> String {
     let mut units = Vec::new();
     while let Some(letter) = text.chars().next() {

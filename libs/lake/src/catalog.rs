@@ -46,7 +46,8 @@ pub(crate) trait Catalog: fmt::Debug + Send + Sync {
         false
     }
 
-    /// Takes over a table that lies in a folder, or fails unless that `is_allowed`.
+    /// Registers the existing table in `folder` under this name, or fails if there is one and
+    /// adoption is not allowed. Returns `None` if there is nothing to adopt.
     async fn adopt(&self, _name: &TableName, _folder: &str, _is_allowed: bool) -> Result<Option<Version>> {
         Ok(None)
     }
@@ -54,8 +55,8 @@ pub(crate) trait Catalog: fmt::Debug + Send + Sync {
     /// Makes a table without partitions in a folder. One that exists is a conflict.
     async fn create(&self, name: &TableName, schema: Schema, folder: String) -> Result<Version>;
 
-    /// A conflict unless the table is still at `base`. After another error the commit may have
-    /// taken effect.
+    /// Commits `next` as the table's metadata, or fails with a conflict if the table is no longer
+    /// at `base`. After any other error the commit may have taken effect.
     async fn commit(
         &self,
         name: &TableName,
@@ -68,8 +69,9 @@ pub(crate) trait Catalog: fmt::Debug + Send + Sync {
 }
 
 impl TableName {
-    /// A topic's tables of records and of errors. `own` is the namespace and the name that a
-    /// capture has given them. Otherwise a dot becomes `_`, since PyIceberg splits names at dots.
+    /// Returns the names of a topic's records table and errors table. `own` is the namespace and
+    /// name of a captured database table. Without it the name is the topic's with `_` for each dot,
+    /// since PyIceberg splits names at dots.
     pub(crate) fn both(topic: &str, own: Option<&[String; 2]>) -> [Self; 2] {
         let [namespace, name] = own.cloned().unwrap_or_else(|| [RECORDS.to_owned(), topic.replace('.', "_")]);
         ["", ERRORS_SUFFIX].map(|suffix| Self {
@@ -79,7 +81,8 @@ impl TableName {
         })
     }
 
-    /// The name of its folder within the namespace's, which needs no escaping in a URL.
+    /// Returns the name of the table's folder within its namespace's folder. It needs no escaping
+    /// in a URL.
     pub(crate) fn folder(&self) -> String {
         self.topic.replace('.', "_")
     }

@@ -120,7 +120,8 @@ fn add(options: Add) -> Result<String, String> {
     wait(Client::new(connection)?.add(&topic, &settings.collect(), !no_wait))
 }
 
-/// A topic's name may begin with a dash, but two are taken for a misspelt option.
+/// Validates a command-line argument as a topic name. It may begin with a dash, but two are taken
+/// for a misspelt option.
 fn topic_name(word: &str) -> Result<String, &'static str> {
     match word {
         _ if word.starts_with("--") => Err("it is no option of this command"),
@@ -200,7 +201,8 @@ impl Client {
     }
 }
 
-/// Only the last column can have letters of another width than 1.
+/// Formats the tables' statuses as aligned text columns for `ottla lake list`. Only the last column
+/// can have characters of a width other than 1.
 fn listing(tables: &[Json]) -> String {
     let row = |table: &Json| {
         let keys =
@@ -236,7 +238,8 @@ fn text(value: &Json) -> String {
     }
 }
 
-/// An error may quote a record, which no terminal is to obey. The escapes are JSON's.
+/// Escapes control and bidirectional formatting characters as JSON does, so that a record quoted in
+/// an error cannot control the terminal.
 fn shown(text: &str) -> String {
     let is_obeyed = |letter: char| {
         letter.is_control() || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -60,7 +60,7 @@ pub(crate) struct Columns {
     schema: SchemaRef,
 }
 
-/// The columns of a new table: these, and `_kafka`.
+/// Builds a new table's schema: `fields` as optional columns, and the `_kafka` metadata column.
 pub(crate) fn first_schema(fields: &[(&str, PrimitiveType)]) -> Result<Schema> {
     let mut growth = Growth::new(0, 0);
     let fields = fields.iter().map(|(name, kind)| NestedField::optional(0, name, kind.clone().into()));
@@ -87,7 +87,8 @@ impl Columns {
         Self::new(Arc::clone(&schema), schema.highest_field_id())
     }
 
-    /// `last_id` is the highest that a column of the table has ever had.
+    /// Creates an empty batch for a table's schema, which must have the lake's `_kafka` column.
+    /// `last_id` is the highest id that a column of the table has ever had.
     fn new(schema: SchemaRef, last_id: i32) -> Result<Self> {
         let own = |name| schema.as_struct().field_by_name(name).map(|field| Column::new(field));
         let kafka = own(KAFKA).filter(kafka::is_whole).ok_or_else(|| {
@@ -126,12 +127,14 @@ impl Columns {
         self.rows + self.growth.structs >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 
-    /// Has a number that its column cannot hold rounded into it, besides being kept exactly.
+    /// Marks the table as mirroring a captured database table. A number that its column cannot hold
+    /// is then rounded into it, besides being kept exactly.
     pub(crate) fn set_mirror(&mut self) {
         self.growth.is_mirror = true;
     }
 
-    /// The fields of a mirror whose columns have not held a value as it was, since the last call.
+    /// Takes the names of a mirrored database table's fields whose columns could not hold some
+    /// value exactly, since the last call.
     pub(crate) fn take_misfits(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.growth.misfits)
     }
@@ -166,7 +169,8 @@ impl Columns {
         Ok(())
     }
 
-    /// Gives the row the values of a captured one. `texts` are those that it could not hold.
+    /// Fills the current row from a captured database row, adding columns as needed. `texts` has
+    /// the values that `row` could not hold, which go to the overflow column `_rest`.
     pub(crate) fn set_captured(&mut self, schema: &ottla_schema::Schema, row: &Value, texts: Option<Json>) {
         if self.declared.as_ref() != Some(schema) {
             self.declare(schema, false);
@@ -181,19 +185,21 @@ impl Columns {
         }
     }
 
-    /// Adds `_rest` before any record needs it, so that queries can rely on it.
+    /// Adds `_rest`, the column for values that fit no other, before any record needs it, so that
+    /// queries can rely on it.
     pub(crate) fn declare_rest(&mut self) {
         self.rest();
     }
 
-    /// Returns the `_rest` column, creating it on first use.
+    /// Returns `_rest`, the JSON column for values that fit no other, creating it on first use.
     fn rest(&mut self) -> &mut Column {
         self.rest.get_or_insert_with(|| {
             Column::new(&self.growth.numbered(&NestedField::optional(0, REST, PrimitiveType::String.into())))
         })
     }
 
-    /// Adds the columns of a table's settings, before any row.
+    /// Adds the columns that the table's settings declare, before any row, and returns the schema.
+    /// Fails on a reserved or clashing name, or an existing column of an incompatible type.
     pub(crate) fn declare_all(&mut self, columns: &[(String, Type)]) -> Result<SchemaRef> {
         for (name, kind) in columns {
             let index = self
@@ -214,7 +220,8 @@ impl Columns {
         Ok(self.take_batch()?.0)
     }
 
-    /// Gives the row its decoded key. `_kafka` has the bytes, so nothing goes to `_rest`.
+    /// Stores the decoded record key in the current row. The `_kafka` column has the key's bytes,
+    /// so nothing goes to the overflow column `_rest`.
     pub(crate) fn set_key(&mut self, schema: &ottla_schema::Schema, value: &Value) {
         self.keys.declare_field(KEY, schema, 1, &mut self.growth);
         self.keys.set(self.rows, [(KEY, schema, value)].into_iter(), 1, &mut self.growth);
@@ -277,7 +284,8 @@ impl Columns {
         }
     }
 
-    /// Adds the members of an object to the row's `_rest`.
+    /// Adds the members of a JSON object to the current row's `_rest`, the column for values that
+    /// fit no other.
     pub(crate) fn set_rest(&mut self, rest: Option<String>) {
         self.unplaced = match (self.unplaced.take(), rest) {
             (Some(first), Some(second)) => Some(format!("{},{}", &first[..first.len() - 1], &second[1..])),
@@ -285,8 +293,8 @@ impl Columns {
         };
     }
 
-    /// Ends the row with the record's place, key and headers. Columns that were not set are null.
-    /// Returns whether the row has a `_rest`.
+    /// Ends the row with the record's Kafka metadata, key and headers; unset columns are null.
+    /// Returns whether any value went to the overflow column `_rest`.
     pub(crate) fn end_row(&mut self, topic_id: &str, record: &ConsumerRecord) -> bool {
         let (row, rest) = (self.rows, self.unplaced.take());
         if let Some(rest) = &rest {
@@ -300,7 +308,8 @@ impl Columns {
         rest.is_some()
     }
 
-    /// The rows so far, and their schema. The same `Arc` says that the schema has not grown.
+    /// Takes the rows so far as an Arrow batch, with their Iceberg schema. The schema is the same
+    /// `Arc` as before unless it has grown.
     pub(crate) fn take_batch(&mut self) -> Result<(SchemaRef, RecordBatch)> {
         let mut columns: Vec<_> = self.fields.columns.iter_mut().chain([&mut self.kafka]).collect();
         columns.extend(self.keys.columns.iter_mut().chain(&mut self.rest));
@@ -326,7 +335,7 @@ impl Columns {
     }
 }
 
-/// A type with the names of its fields, as SQL shows one.
+/// Formats an Iceberg type as SQL shows it, with the names of nested fields.
 pub(crate) fn type_text(kind: &Type) -> String {
     match kind {
         Type::Struct(members) => {

@@ -40,7 +40,7 @@ pub(crate) struct Decoder {
     keys: Keys,
 }
 
-/// The schemas of records, each with the one that has the table's names.
+/// A cache of records' schemas, each paired with a copy whose fields have the table's column names.
 #[derive(Debug, Default)]
 struct Versions {
     names: Names,
@@ -56,7 +56,7 @@ pub(crate) enum Refusal {
     Failed(Error),
 }
 
-/// The meaning of a record under `keep=latest`.
+/// The change that a record makes to a table that keeps only each key's latest row (`keep=latest`).
 pub(crate) enum Effect {
     Update(Update),
     /// All rows are deleted.
@@ -72,7 +72,8 @@ enum Row<'a> {
 }
 
 impl Decoder {
-    /// `names` are those of the values' fields and of the keys'.
+    /// Creates a decoder for a topic; `mode` overrides the one in `settings`. `names` and
+    /// `key_names` are the field names known so far for values and for keys.
     pub(crate) fn new(
         topic: &str,
         mode: Option<Mode>,
@@ -96,13 +97,15 @@ impl Decoder {
         }
     }
 
-    /// Returns the known names of fields; `None` until a record has had a schema.
+    /// Returns the known field names of values and of keys, in that order; `None` until a record
+    /// has had a schema.
     pub(crate) fn names(&self) -> Option<[&Names; 2]> {
         let both = [&self.versions, &self.keys.versions];
         both.iter().any(|it| !it.aligned.is_empty()).then(|| both.map(|it| &it.names))
     }
 
-    /// Whether a key has lacked a field that earlier ones had.
+    /// Returns whether, since the last call, a record's key has lacked a field that earlier keys
+    /// had.
     pub(crate) fn take_key_change(&mut self) -> bool {
         std::mem::take(&mut self.keys.has_changed)
     }
@@ -116,7 +119,8 @@ impl Decoder {
         self.settings.has_logical_types != Some(false)
     }
 
-    /// Chooses the mode that fits at least half of the first values, unless one is set.
+    /// Chooses the decoding format, such as JSON or schema registry, that fits at least half of the
+    /// first records' values, unless one is set.
     pub(crate) fn choose_mode(&mut self, records: &[ConsumerRecord]) -> Result {
         if self.mode.is_some() {
             return Ok(());
@@ -168,7 +172,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// The id of a captured row, and whether its table may have several equal rows.
+    /// Decodes the key of an `ottla capture` record to its row id, and tells whether the source
+    /// table may have several equal rows.
     pub(crate) fn captured_key(&mut self, record: &ConsumerRecord) -> Result<(Vec<u8>, bool), Refusal> {
         let key = self.keys.read_as_named(record.key.as_deref().ok_or_else(no_key)?, &record.headers)?;
         let name = if let Key::Typed(schema, ..) = &key { schema.name() } else { None };
@@ -222,7 +227,8 @@ impl Decoder {
         Ok(Effect::Update(update))
     }
 
-    /// A mode that the first records have chosen also takes the other formats.
+    /// Parses a record's value in the table's format; `None` if it is null or stays raw bytes. A
+    /// table whose format was detected from its first records also accepts the other formats.
     fn read<'a>(&self, record: &'a ConsumerRecord) -> Result<Option<Row<'a>>, Refusal> {
         let (Some(value), Some(mode)) = (record.value.as_deref(), self.mode) else { return Ok(None) };
         let takes_any = mode == Mode::Connect || self.settings.mode.is_none() && self.has_logical_types();

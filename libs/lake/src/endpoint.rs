@@ -31,7 +31,8 @@ pub(crate) struct Answer {
 }
 
 impl Endpoint {
-    /// `https://` takes the `ssl.*` of `keys`.
+    /// Creates a client that connects to `url` without a proxy. For `https://` it uses the `ssl.*`
+    /// settings in `keys`.
     pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
         let tls = is_https(url)?.then(|| Connector::new(keys)).transpose()?;
         Ok(Self { url: url.trim_end_matches('/').to_owned(), client: Client::direct(tls.clone()), tls })
@@ -42,7 +43,7 @@ impl Endpoint {
         Self::new(url, keys).map(|it| Self { client: Client::external(it.tls.clone()), ..it })
     }
 
-    /// Asks an OAuth server, with a client's id, secret and scope.
+    /// Requests an access token from this OAuth server, with a client's id, secret and scope.
     pub(crate) async fn token(&self, credentials: &[String; 3]) -> Result<String, String> {
         request_token(&self.url, self.tls.clone(), credentials, TIMEOUT).await
     }
@@ -67,7 +68,7 @@ impl Endpoint {
 }
 
 impl Answer {
-    /// The JSON of a success, or the sentence of a refusal.
+    /// Returns a successful response's body as JSON, or else the server's error message.
     pub(crate) fn json(&self) -> Result<Json, String> {
         let json: Json = serde_json::from_slice(&self.body).unwrap_or_default();
         if self.status.is_success() {
@@ -78,7 +79,8 @@ impl Answer {
     }
 }
 
-/// Refuses a URL that is not one of HTTP, or that would need quoting in a line for attaching.
+/// Returns whether the URL is HTTPS rather than HTTP. Fails for any other URL, and for one that
+/// would need quoting in a query engine's command to attach the catalog.
 pub(crate) fn is_https(url: &str) -> Result<bool, String> {
     let is_https = http_client::is_https(url)?;
     match url.chars().find(|letter| !letter.is_ascii_alphanumeric() && !":/.-_[]%~".contains(*letter)) {

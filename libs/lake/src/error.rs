@@ -36,7 +36,8 @@ pub(crate) enum Error {
     Index(#[from] fjall::Error),
 }
 
-/// S3's own code and sentence, if it has answered, without the XML around them.
+/// Formats an object store's error, as S3's own code and message without the XML if S3 has
+/// responded.
 fn of_store(error: &(dyn std::error::Error + 'static)) -> String {
     let element = |name| ottla_bucket::response_element(error, name);
     let answer =

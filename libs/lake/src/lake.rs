@@ -39,7 +39,7 @@ pub(crate) struct Lake {
     positions: Mutex<HashMap<String, Vec<i64>>>,
 }
 
-/// The offsets that a topic holds, by partition.
+/// A topic's id, with the log start offset and the last stable offset of each partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
     pub(crate) id: String,
@@ -68,7 +68,8 @@ impl From<ottla_state_topic::Error> for Refusal {
 }
 
 impl Lake {
-    /// Waits for as long as no broker can be reached. The error is a sentence.
+    /// Sets up the warehouse and the catalog and loads the state topic, waiting for as long as no
+    /// broker can be reached. The error is a message for the user.
     pub(crate) async fn open(settings: Settings) -> Result<Self, String> {
         let keys = &settings.keys;
         let catalog_url = Some(CATALOG.get(keys)).filter(|it| *it != "builtin").map(str::to_owned);
@@ -98,7 +99,8 @@ impl Lake {
         })
     }
 
-    /// How far this instance's writers have read, which is ahead of their tables.
+    /// Locks the offsets, by topic and partition, up to which this instance's writers have read.
+    /// They are ahead of the tables' committed offsets.
     pub(crate) fn positions(&self) -> MutexGuard<'_, HashMap<String, Vec<i64>>> {
         self.positions.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -181,8 +183,8 @@ impl Lake {
         self.state.write(decide).await
     }
 
-    /// Adds the topics of captures, and those that the key `topics` names. One that was removed
-    /// stays so.
+    /// Adds a table for each topic that belongs to a captured database or matches the `topics`
+    /// setting. A removed table stays removed.
     pub(crate) async fn add_wanted(&self, topics: &[TopicDescription]) {
         for TopicDescription { name: topic, .. } in topics {
             let wanted = |tables: &Tables| match tables.entries.contains_key(topic) {
@@ -242,7 +244,8 @@ impl Lake {
     }
 }
 
-/// Engines and some file systems ignore the case of a table's name.
+/// Fails if the lake has no room for another table, or the topic's table would have another's name.
+/// Case is ignored, as engines and some file systems ignore it.
 fn check_room(tables: &Tables, topic: &str, entry: Option<&Entry>) -> Result<(), Refusal> {
     let [own, _] = TableName::both(topic, entry.and_then(|entry| entry.table.as_ref()));
     let is_same = |other: &&String| {

@@ -124,7 +124,8 @@ impl Service {
         }
     }
 
-    /// The offsets of the tables' topics, as far as the brokers tell them in time.
+    /// Fetches the start and end offsets of the topics that have tables, as far as the brokers
+    /// report them in time.
     async fn measure(&self) -> HashMap<String, Extent> {
         if self.lake.state.read().entries.is_empty() {
             return HashMap::new();

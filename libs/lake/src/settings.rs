@@ -83,7 +83,8 @@ pub(crate) enum Mode {
 }
 
 impl Settings {
-    /// The error names the file, line and key.
+    /// Reads and validates the lake's settings from its command line and configuration file. The
+    /// error names the file, line and key.
     pub(crate) fn read(arguments: &[String]) -> Result<Self, String> {
         let given = options::settings("lake", arguments, 1)?;
         key::TABLE.check(&given, ottla_kafka::Config::reads)?;
@@ -120,7 +121,8 @@ impl Settings {
         })
     }
 
-    /// Whether `topics` names a topic. Only its own name takes one that begins with `_`.
+    /// Returns whether a name or pattern in the `topics` setting selects this topic. One that
+    /// begins with `_` is selected only by its exact name.
     pub(crate) fn wants(&self, topic: &str) -> bool {
         let matches = |pattern: &JavaPattern| !topic.starts_with('_') && pattern.matches(topic) == Ok(true);
         self.patterns.iter().any(|(text, pattern)| text == topic || !is_topic_name(text) && matches(pattern))
@@ -164,7 +166,8 @@ pub(crate) fn is_topic_name(name: &str) -> bool {
 }
 
 impl TableSettings {
-    /// The error is the key at fault, and why.
+    /// Parses a table's settings, with `own` overriding `defaults`. The error is the key at fault
+    /// and the reason.
     pub(crate) fn new(defaults: &Given, own: &Given) -> Result<Self, (String, String)> {
         let mut settings = Self::default();
         for (key, value) in defaults.iter().chain(own) {
@@ -177,7 +180,8 @@ impl TableSettings {
         Ok(settings)
     }
 
-    /// Whether the declared columns and the partitions go with the columns that a table has.
+    /// Checks that the `columns` and `partition.by` settings are compatible with a table's existing
+    /// columns. The error is the key at fault and the reason.
     pub(crate) fn check_columns(&self, existing: &[ColumnText]) -> Result<(), (String, String)> {
         let parsed =
             |it: &ColumnText| Some((it.name.clone(), layout::columns(&format!("_ {}", it.kind))?.pop()?.1));

@@ -24,7 +24,8 @@ use crate::writer::Writer;
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 
-/// This instance's membership and writers.
+/// This instance's membership in the group that divides the tables among lake instances, with the
+/// writers of its own tables.
 #[derive(Debug)]
 pub(crate) struct Share {
     lake: Arc<Lake>,
@@ -45,12 +46,14 @@ struct Running {
 }
 
 impl Share {
-    /// The writers will run on `runtime`.
+    /// Creates a group member called `name` that has not joined yet. Its table writers will run on
+    /// `runtime`.
     pub(crate) fn new(lake: Arc<Lake>, name: String, runtime: Handle) -> Self {
         Self { lake, name, member: None, runtime, writers: HashMap::new() }
     }
 
-    /// Ends only with the reason why the lake cannot go on.
+    /// Joins the group of lake instances and writes this instance's tables. Returns only on a fatal
+    /// error, with its message.
     pub(crate) async fn run(&mut self) -> String {
         let lake = Arc::clone(&self.lake);
         let work = async {
@@ -71,7 +74,8 @@ impl Share {
         }
     }
 
-    /// The member subscribes to the lake's own topic only because a group needs one.
+    /// Starts the consumer that makes this instance a member of the lake's group. It subscribes to
+    /// the state topic only because a group needs a subscription.
     fn join(&self) -> Result<Consumer, ottla_kafka::Error> {
         let settings = &self.lake.settings;
         let mut config = settings.client().set("group.id", &settings.group).set("client.id", &self.name);
@@ -83,7 +87,7 @@ impl Share {
     }
 
     /// Stays in the lake's group, and starts and stops writers as the tables' owners change. It
-    /// never returns.
+    /// runs until dropped; the return type only matches its caller's error message.
     async fn share(&mut self, member: Consumer) -> String {
         let Self { lake, name, runtime, writers, .. } = self;
         let member = self.member.insert(member);
@@ -128,7 +132,7 @@ impl Share {
 }
 
 /// Polls the group for its members' client ids and publishes them, always including this instance.
-/// It never returns.
+/// It runs until dropped; the return type only matches its caller's error message.
 async fn watch_members(lake: &Lake, name: &str, members: watch::Sender<BTreeSet<String>>) -> String {
     loop {
         let mut names = match lake.admin.describe_group(&lake.settings.group).await {
@@ -154,8 +158,8 @@ fn owned(lake: &Lake, name: &str, members: &BTreeSet<String>) -> BTreeMap<String
     own.map(|((topic, entry), _)| (topic.clone(), entry.clone())).collect()
 }
 
-/// Each table goes to the member that hashes highest with it, unless that has its share already.
-/// So few tables move when a member or a table comes or goes.
+/// Returns the owner of each topic's table: the member that hashes highest with it among those
+/// still below an even share. So few tables move when a member or a table comes or goes.
 fn owners<'a>(topics: &[&str], members: &'a BTreeSet<String>) -> Vec<&'a str> {
     let share = topics.len().div_ceil(members.len().max(1));
     let mut loads: Vec<_> = members.iter().map(|member| (member.as_str(), 0)).collect();
@@ -169,7 +173,8 @@ fn owners<'a>(topics: &[&str], members: &'a BTreeSet<String>) -> Vec<&'a str> {
     topics.iter().filter_map(owner).collect()
 }
 
-/// A topic gets a new writer only once its last one has ended.
+/// Starts and stops writers so that they match the tables in `owned`. A topic gets a new writer
+/// only once its last one has ended.
 fn reconcile(
     lake: &Arc<Lake>,
     runtime: &Handle,

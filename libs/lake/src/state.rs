@@ -119,14 +119,15 @@ impl LastError {
     }
 }
 
-/// A status has to fit one record of the topic.
+/// Cuts a text after `chars_max` characters and adds an ellipsis, so that a table's status fits one
+/// record of the state topic.
 pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
     text.char_indices()
         .nth(chars_max)
         .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
-/// A value of the topic.
+/// A value that is kept as JSON in the lake's state topic, under the key `PREFIX/name`.
 pub(crate) trait Stored: Serialize + DeserializeOwned {
     const PREFIX: &str;
 

@@ -38,7 +38,7 @@ const OWN_PROPERTIES: &str = "ottla.";
 const CLOCK_SKEW_MS: i64 = 30_000;
 const TOTAL_BYTES: &str = "total-files-size";
 
-/// The place of the tables, and how long their snapshots are kept.
+/// The catalog, warehouse, snapshot retention and local state directory that all tables share.
 #[derive(Clone, Debug)]
 pub(crate) struct Home {
     pub(crate) catalog: Arc<dyn Catalog>,
@@ -60,7 +60,8 @@ pub(crate) struct Table {
     upkeep: Upkeep,
 }
 
-/// Merging and deleting read every manifest, so they are not done at every commit.
+/// The state that decides when a table's files are next compacted or deleted. Both read every
+/// manifest, so they are not done at every commit.
 #[derive(Debug)]
 struct Upkeep {
     files_since_merge: usize,
@@ -70,7 +71,7 @@ struct Upkeep {
     oldest_us: i64,
 }
 
-/// The content of a snapshot.
+/// The added and removed files, schema and properties to commit as one snapshot.
 #[derive(Debug, Default)]
 struct Change {
     /// The new files, with the ids of their partition specs.
@@ -125,7 +126,7 @@ impl Table {
         &self.version.metadata
     }
 
-    /// Rows, files and bytes.
+    /// Returns the current snapshot's numbers of rows, data files and bytes.
     pub(crate) fn totals(&self) -> (u64, u64, u64) {
         let (rows, files) = totals(&self.manifests);
         (rows, files, self.summary_count(TOTAL_BYTES))
@@ -137,13 +138,15 @@ impl Table {
         summary.and_then(|summary| summary.get(key)?.parse().ok()).unwrap_or(0)
     }
 
-    /// A snapshot and those before it.
+    /// Yields the snapshot with this id, then its parent, and so on.
     fn ancestors(&self, id: Option<i64>) -> impl Iterator<Item = &SnapshotRef> {
         let find = |id: Option<i64>| self.metadata().snapshot_by_id(id?);
         std::iter::successors(find(id), move |snapshot| find(snapshot.parent_snapshot_id()))
     }
 
-    /// The lake's properties as of the current snapshot. A rollback does not undo the table's own.
+    /// Returns the properties of the latest snapshot in the current lineage that has the lake's
+    /// keys, or else the table's. Snapshots come first since a rollback does not undo table
+    /// properties.
     pub(crate) fn own_properties(&self) -> &HashMap<String, String> {
         let mut summaries = self
             .ancestors(self.metadata().current_snapshot_id())
@@ -160,7 +163,8 @@ impl Table {
         self.commit_metadata(self.builder().add_current_schema(schema.clone())?).await
     }
 
-    /// Takes the tags and properties that an owner has set. Any other change is a conflict.
+    /// Reloads the table from a shared catalog to pick up tags and properties that its owner has
+    /// set. Any other change is a conflict.
     async fn refresh(&mut self) -> Result {
         if self.home.catalog.is_shared() {
             let state = |it: &TableMetadata| {
@@ -246,7 +250,8 @@ impl Table {
         self.metadata().last_updated_ms() > now_ms().saturating_add(CLOCK_SKEW_MS)
     }
 
-    /// The metadata that a builder gives, with the ids of its new schema and partition spec.
+    /// Builds the metadata without committing it, to learn the ids of its new schema and partition
+    /// spec.
     fn preview(&self, builder: TableMetadataBuilder) -> Result<TableMetadata> {
         let dated = Snapshot::builder()
             .with_snapshot_id((rng().next_u64() >> 1).cast_signed())
@@ -326,7 +331,8 @@ impl Table {
         self.metadata().clone().into_builder(Some(self.version.location.clone()))
     }
 
-    /// Every commit also expires snapshots.
+    /// Commits the builder's metadata to the catalog, also removing expired snapshots, and makes it
+    /// the current version.
     async fn commit(&mut self, builder: TableMetadataBuilder) -> Result {
         let next = builder.remove_snapshots(&self.expired_snapshots()).build()?;
         self.version = self.home.catalog.commit(&self.name, &self.version, next).await?;
@@ -339,7 +345,7 @@ impl Table {
     }
 }
 
-/// Rows and files.
+/// Counts the rows and the live data files in the manifests.
 fn totals(manifests: &[ManifestFile]) -> (u64, u64) {
     let of_data = || manifests.iter().filter(|manifest| manifest.content == ManifestContentType::Data);
     let rows = of_data().flat_map(|it| [it.added_rows_count, it.existing_rows_count]).flatten().sum();

@@ -51,8 +51,9 @@ pub(crate) enum Place {
 }
 
 impl Warehouse {
-    /// The files of a directory that `is_served` are named as objects of [`SERVED_BUCKET`]. The
-    /// error names the file, line and key.
+    /// Opens the configured directory or S3 bucket. With `is_served`, a directory's files are named
+    /// as objects of [`SERVED_BUCKET`], which the lake serves itself. The error names the file,
+    /// line and key.
     pub(crate) fn new(keys: &Keys, is_served: bool) -> Result<Self, String> {
         let given = WAREHOUSE.get(keys);
         let in_directory = |path: &str| Self::in_directory(path.as_ref(), is_served);
@@ -104,7 +105,7 @@ impl Warehouse {
         Ok(Self { store, root, url, place: Place::Bucket(properties) })
     }
 
-    /// The directory or the bucket, for people.
+    /// Returns the directory's path or the bucket's URL, for messages.
     pub(crate) fn name(&self) -> String {
         match &self.place {
             Place::Directory(directory) => directory.display().to_string(),
@@ -136,7 +137,7 @@ impl Warehouse {
         Ok(files.map_ok(|file| file.location.filename().unwrap_or_default().to_owned()).try_collect().await?)
     }
 
-    /// A file that is gone already is no error.
+    /// Deletes the file at this URL. One that is gone already is no error.
     pub(crate) async fn remove(&self, url: &str) -> Result {
         self.remove_path(&self.path(url)?).await
     }
@@ -180,7 +181,8 @@ impl Warehouse {
     }
 }
 
-/// Under the names of Iceberg's libraries for Java, Python and Rust.
+/// Builds the S3 properties that a reader needs to reach the bucket, under the names of Iceberg's
+/// libraries for Java, Python and Rust.
 pub(crate) fn reader_properties(
     endpoint: Option<&str>,
     region: &str,
@@ -209,7 +211,8 @@ fn blame(keys: &Keys, Fault { setting, sentence }: Fault) -> String {
     keys.blame(key, sentence)
 }
 
-/// A writer that was killed leaves `NAME#1`, which `object_store` neither lists nor deletes.
+/// Deletes a table's partly written files for whose name and time in ms `is_dead` holds. A killed
+/// writer leaves them as `NAME#1`, which `object_store` neither lists nor deletes.
 fn remove_unfinished(table: &std::path::Path, is_dead: &impl Fn(&str, i64) -> bool) {
     let folders = ["data", "metadata"].map(|folder| std::fs::read_dir(table.join(folder)));
     for file in folders.into_iter().flatten().flatten().flatten() {
@@ -233,7 +236,7 @@ impl FileRead for Ranges {
     }
 }
 
-/// No reader sees the file before it is closed.
+/// A file being written to the object store. No reader sees it before it is closed.
 struct Upload {
     parts: BufWriter,
     size: u64,

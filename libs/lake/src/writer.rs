@@ -36,7 +36,7 @@ const CATCH_UP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const CONSUMER_DEFAULTS: [(&str, &str); 3] =
     [("fetch.max.bytes", "4194304"), ("max.partition.fetch.bytes", "1048576"), ("max.poll.records", "1000")];
 
-/// The work on one revision of a topic's entry.
+/// The task that consumes one topic into its table, for one revision of the table's settings.
 pub(crate) struct Writer {
     lake: Arc<Lake>,
     topic: String,
@@ -45,7 +45,8 @@ pub(crate) struct Writer {
     failures: u32,
 }
 
-/// One run from the table's offsets.
+/// The open tables and consumer of one writing attempt, which starts at the offsets stored in the
+/// table.
 struct Run<'a> {
     tables: TopicTables,
     consumer: Consumer,
@@ -283,7 +284,8 @@ impl Writer {
         self.commit(run).await.map(|()| End::TopicChanged)
     }
 
-    /// Counts the topic's partitions; a deleted topic has none. `None` if another has its name.
+    /// Returns the topic's partition count, which is 0 if it was deleted; `None` if it was
+    /// recreated and no longer has this `id`.
     async fn check_topic(&self, id: &str) -> Result<Option<usize>> {
         match self.lake.admin.describe_topic(&self.topic).await {
             Ok(topic) => Ok((topic.id.to_string() == id).then_some(topic.partitions.len())),
@@ -346,8 +348,8 @@ impl Writer {
 }
 
 impl Run<'_> {
-    /// Counts the offsets without records that the consumer has passed. Every record that it has
-    /// given has to be written.
+    /// Advances the table's offsets to the consumer's positions, past offsets without records such
+    /// as transaction markers. Every polled record has to be written already.
     async fn pass_markers(&mut self) -> Result {
         for (index, partition) in self.partitions.iter().enumerate() {
             self.tables.pass_to(index, self.consumer.position(partition).await?);

@@ -24,7 +24,7 @@ const CAUSE_WAIT: Duration = Duration::from_secs(1);
 /// The failures of an address are forgotten after this time without another.
 const FAILURES_KEPT: Duration = Duration::from_secs(60);
 
-/// The reconnection backoff and the write timeout of links.
+/// The reconnect backoff and the write timeout of broker connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     /// `reconnect.backoff.ms`
@@ -46,7 +46,7 @@ impl Default for Timing {
     }
 }
 
-/// The open links of one client. Dropping it closes them.
+/// The open broker connections of one client. Dropping it closes them.
 #[derive(Debug)]
 pub struct Connections {
     runtime: Handle,

@@ -38,7 +38,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client that uses no proxy, for the nodes and parts of a cluster.
+    /// Creates a client that uses no proxy, for requests to the cluster's own nodes and services.
     pub fn direct(tls: Option<Connector>) -> Self {
         Self::new(Dialer { tls, proxies: Proxies::default(), connect_timeout: None })
     }
@@ -53,7 +53,8 @@ impl Client {
         Self::with_pool(tls, proxies, connect_timeout, &Self::pool())
     }
 
-    /// Makes a [configured](Self::configured) client with its own [pool](Self::pool).
+    /// Creates a client with explicit settings for TLS, proxies, the connect timeout and the
+    /// connection pool.
     #[doc(hidden)]
     pub fn with_pool(
         tls: rustls::ClientConfig,

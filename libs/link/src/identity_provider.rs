@@ -123,7 +123,8 @@ fn verify(key: &Json, algorithm: &str, text: &[u8], signed: &[u8]) -> Option<()>
     }
 }
 
-/// A client's tokens: from a file, or by the grant `client_credentials`.
+/// A caching source of a client's OAuth tokens, read from a file or obtained by the grant
+/// `client_credentials`.
 pub struct Tokens {
     endpoint: Endpoint,
     grant: Grant,

@@ -15,7 +15,8 @@ const VARIABLES: [&str; 10] = [
     "JVMFLAGS",
 ];
 
-/// Returns the variable that sets a property, and the property's value.
+/// Looks up a Java system property given as `-Dname=value` in an environment variable such as
+/// `KAFKA_OPTS`. Returns that variable's name and the value.
 pub fn find(name: &str) -> Option<(&'static str, String)> {
     let prefix = format!("-D{name}=");
     VARIABLES.into_iter().find_map(|variable| {

@@ -35,7 +35,8 @@ const READ_BYTES: usize = 64 << 10;
 
 static ROUTES: OnceLock<Vec<[(String, u16); 2]>> = OnceLock::new();
 
-/// Opens links with the configured TLS and login. The default is plaintext, without a login.
+/// The TLS and SASL settings with which connections to brokers are opened. The default is
+/// plaintext, without a login.
 #[derive(Clone, Debug, Default)]
 pub struct Dialer {
     pub tls: Option<Connector>,

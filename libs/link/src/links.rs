@@ -40,7 +40,7 @@ pub fn wait<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-/// The open links of one client.
+/// The open broker connections of a synchronous client, which report their events on a channel.
 #[derive(Debug)]
 pub struct Links<E> {
     connections: Connections,

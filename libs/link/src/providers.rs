@@ -18,6 +18,8 @@ type LookUp<'a> = dyn Fn([&str; 3]) -> Result<Option<String>, String> + 'a;
 #[derive(Debug)]
 pub struct Providers(Vec<(String, Provider)>);
 
+/// A config provider (KIP-297), which resolves `${...}` references from the environment, a file, a
+/// directory or a plugin.
 #[derive(Debug)]
 enum Provider {
     /// Environment variables. If there is a pattern, only those whose whole name matches it.

@@ -132,6 +132,7 @@ fn unseal(
     Ok(false)
 }
 
+/// Processes the TLS records received so far. On an error it tries to send the alert to the peer.
 fn decrypt(tls: &mut Connection, socket: &TcpStream) -> io::Result<()> {
     tls.process_new_packets().map(drop).map_err(|error| {
         // Send the alert, which tells the peer the reason.
@@ -230,6 +231,7 @@ fn send_sealed(tls: &mut Connection, socket: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
+/// Maps `WouldBlock` to true and success to false, and passes other errors on.
 fn is_blocked(outcome: io::Result<()>) -> io::Result<bool> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(true),

@@ -25,7 +25,7 @@ pub(crate) struct TargetBatch {
     pub(crate) ends: OffsetPair,
 }
 
-/// The batches for the records of one fetch.
+/// A converter of one fetch from the source cluster into batches to produce to the target.
 pub(crate) struct Batches<'a> {
     leg: &'a Leg,
     bytes_max: usize,
@@ -36,8 +36,9 @@ pub(crate) struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Converts the records that follow `copied`. Also returns the source's gaps before those
-    /// records.
+    /// Converts the fetched records after the offsets `copied` into batches for the target cluster,
+    /// merging small ones up to `bytes_max`. Also returns the skipped source offsets, which have no
+    /// record to copy.
     pub(crate) fn convert(
         leg: &'a Leg,
         copied: OffsetPair,

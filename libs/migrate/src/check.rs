@@ -24,6 +24,8 @@ const ALWAYS: [&str; 3] = [
     "Topics and groups that this user may not describe are not seen.",
 ];
 
+/// The result of `--check`: counts of the things to migrate, notes on those left behind, and
+/// conflicts that block the migration.
 #[derive(Default)]
 struct Findings {
     counts: Vec<String>,
@@ -31,6 +33,7 @@ struct Findings {
     conflicts: Vec<String>,
 }
 
+/// Runs `--check`: prints what would and would not be migrated, and fails if there are conflicts.
 pub(crate) async fn run(migration: &Migration) -> Result<()> {
     let Findings { counts, notes, conflicts } = find(migration).await?;
     say(format_args!(
@@ -136,7 +139,8 @@ async fn scram_users(cluster: &Cluster) -> BTreeSet<String> {
     response.into_iter().flat_map(|response| response.results).map(|result| result.user.into()).collect()
 }
 
-/// Joins names for a sentence, unless there are none.
+/// Joins up to `NAMES_MAX` names with commas and counts the rest, for a message; `None` if there
+/// are none.
 pub(crate) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
     let first = Vec::from_iter(names.by_ref().take(NAMES_MAX).map(|name| name.escape_debug().to_string()));
     (!first.is_empty()).then(|| match names.count() {

@@ -23,7 +23,8 @@ const RETRY_TIME: Duration = Duration::from_secs(20);
 const BACKOFF: Duration = Duration::from_millis(100);
 const CONCURRENT_REQUESTS: usize = 8;
 
-/// The cluster OLD or NEW, regardless of the direction of copying.
+/// One of a migration's two clusters: the one migrated from (OLD) or to (NEW). They keep these
+/// names when `--back` reverses the copying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Side {
@@ -39,6 +40,8 @@ impl fmt::Display for Side {
 
 pub(crate) type Topics = BTreeMap<String, TopicDescription>;
 
+/// One of a migration's two Kafka clusters: its admin client, and its brokers and topics as last
+/// listed.
 pub(crate) struct Cluster {
     pub(crate) side: Side,
     pub(crate) admin: Admin,
@@ -83,7 +86,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Describes a failed request. `what` follows "cannot", as in "list its groups".
+    /// Returns a function that turns a Kafka error into the message that this cluster cannot do
+    /// `what`, such as "list its groups".
     pub(crate) fn cannot(&self, what: impl fmt::Display) -> impl Fn(ottla_kafka::Error) -> Error {
         move |error| Error::of(format_args!("{self} cannot {what}"), &error)
     }

@@ -108,7 +108,8 @@ fn is_same(one: &Record, other: &Record) -> bool {
         == (other.timestamp, &other.key, &other.value, &other.headers)
 }
 
-/// The offsets of the records of one side that the other side should have, and lacks.
+/// The offsets of one cluster's records that the other cluster should have but lacks, found while
+/// comparing a partition.
 #[derive(Default)]
 struct Unmatched {
     /// In a compacted topic, the unmatched offset of each key, until a later record has that key.
@@ -118,7 +119,8 @@ struct Unmatched {
 }
 
 impl Unmatched {
-    /// Notes a record. It has to be called for each record of the side, in order.
+    /// Notes whether a record is missing from the other cluster. In a compacted topic, a later
+    /// record of the same key clears that. It has to be called for each record, in order.
     fn pass(&mut self, record: &Record, is_unmatched: bool, is_compacted: bool) {
         match &record.key {
             _ if !is_compacted => self.first = self.first.or(is_unmatched.then_some(record.offset)),

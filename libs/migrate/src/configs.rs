@@ -23,7 +23,7 @@ pub(crate) struct Config {
 
 pub(crate) type Configs = BTreeMap<String, Config>;
 
-/// Returns the settings by topic. It makes one attempt.
+/// Fetches the effective settings of each topic from `broker`, without retrying.
 pub(crate) async fn describe(
     cluster: &Cluster,
     broker: Destination,

@@ -187,8 +187,8 @@ impl Copier {
         Ok(has_advanced && is_behind)
     }
 
-    /// Handles the outcome of a partition's first queued batch. Returns whether to send its next
-    /// one now.
+    /// Handles the target's produce response for a partition's first queued batch. Returns whether
+    /// to send its next one now.
     async fn settle(
         &mut self,
         migration: &mut Migration,

@@ -8,6 +8,7 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 /// The outcome of a request, while the caller may still act on its error code.
 pub(crate) type Reply<T> = Result<T, ottla_kafka::Error>;
 
+/// A migration's error message, classified by whether a retry can help.
 #[derive(Debug)]
 pub(crate) enum Error {
     /// An error after which a running migration waits and retries.

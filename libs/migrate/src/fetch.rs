@@ -31,7 +31,8 @@ impl Log {
         Self { partition: partition.clone(), topic_id: cluster.topic_id(&partition.topic) }
     }
 
-    /// Tells whether an entry of a response is for this log. Newer versions name no topics.
+    /// Tells whether a response's topic is this partition's: by id if it has one, since newer API
+    /// versions omit names, or else by name.
     pub(crate) fn is_in(&self, topic: &str, topic_id: Uuid) -> bool {
         if topic_id.is_zero() { self.partition.topic == topic } else { self.topic_id == topic_id }
     }
@@ -169,7 +170,8 @@ impl<'a> Reader<'a> {
         Self { cluster, partition, offsets, fetch_offset, batches, records, bytes: 0 }
     }
 
-    /// Returns `None` at the end of the range, or at the last stable offset if that comes first.
+    /// Returns the next committed record; `None` at the end of the range, or at the last stable
+    /// offset if that comes first.
     pub(crate) async fn next(&mut self) -> Reply<Option<Record>> {
         loop {
             if let Some(record) = self.records.pop_front() {

@@ -74,8 +74,9 @@ pub(crate) async fn only_in_target(
     concurrently(found).await.map(|found| found.into_iter().flatten().collect())
 }
 
-/// Translates a position in the source. One beyond the copy becomes the copy's end, so that a group
-/// which is switched too early reads records again, and skips none.
+/// Translates a group's offset in the source cluster to the target; `None` if the partition's copy
+/// has not begun. One beyond the copy becomes the copy's end, so that a group which is switched too
+/// early reads records again, and skips none.
 pub(crate) fn translate(
     migration: &Migration,
     plan: &Plan,
@@ -96,7 +97,8 @@ pub(crate) fn translate(
 pub(crate) struct Positions(BTreeMap<(String, TopicPartition), i64>);
 
 impl Positions {
-    /// Commits in the target for the groups that have no members there.
+    /// Commits each group's translated source offsets in the target cluster, unless the group has
+    /// members there.
     pub(crate) async fn sync(&mut self, migration: &Migration, plan: &Plan, groups: &[Group]) -> Result<()> {
         let (target, mut commits) = (&migration.target, Vec::new());
         self.delete_stale(migration, plan, groups).await;
@@ -132,7 +134,8 @@ impl Positions {
         Ok(())
     }
 
-    /// Deletes the positions that this run has set and the source no longer has.
+    /// Deletes from the target cluster the group offsets that this run has set and the source no
+    /// longer has.
     async fn delete_stale(&mut self, migration: &Migration, plan: &Plan, groups: &[Group]) {
         let (target, known) =
             (&migration.target, BTreeMap::from_iter(groups.iter().map(|it| (&it.id, &it.source))));

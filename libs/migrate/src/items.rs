@@ -32,7 +32,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Returns the kinds that a migration copies.
+    /// Returns the kinds of metadata (ACLs, schemas, quotas, group settings) that `--without` does
+    /// not exclude from the migration.
     pub(crate) fn of(migration: &Migration) -> Vec<Self> {
         Self::value_variants()
             .iter()
@@ -58,7 +59,8 @@ impl Kind {
     }
 }
 
-/// The items of one kind in both clusters.
+/// The ACLs, schemas, quotas or group settings of both clusters as keys and values, with any
+/// conflicts between them.
 #[derive(Default)]
 pub(crate) struct Inventory {
     pub(crate) source: Items,
@@ -94,8 +96,9 @@ impl Inventory {
         changes.chain(self.conflicts.iter().chain(&self.surplus).cloned()).collect()
     }
 
-    /// Copies the items to the target, and records them in the state. Once a topic is switched, the
-    /// target is in use, and only the source's changes are copied.
+    /// Copies one kind of metadata, such as ACLs, to the target, and records it in the migration's
+    /// state. Once a topic is switched, the target is in use, and only the source's changes are
+    /// copied.
     pub(crate) async fn sync(&self, migration: &mut Migration, kind: Kind, is_switched: bool) -> Result<()> {
         let copied = copied(migration, kind);
         let changes = self.changes(copied, is_switched);
@@ -137,7 +140,8 @@ impl Inventory {
     }
 }
 
-/// Returns the items of a kind as they were last copied.
+/// Returns the ACLs, schemas, quotas or group settings as they were last copied, from the
+/// migration's stored state.
 fn copied(migration: &Migration, kind: Kind) -> &Items {
     static NONE: Items = Items::new();
     migration.state.items.get(&kind).unwrap_or(&NONE)

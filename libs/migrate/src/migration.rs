@@ -50,11 +50,13 @@ impl Migration {
         Ok(Self { source, target, options, state })
     }
 
-    /// Orders a value of the source and one of the target as OLD and NEW.
+    /// Orders a value of the source and one of the target as `[old cluster, new cluster]`, which
+    /// swaps them under `--back`.
     pub(crate) fn by_side<T>(&self, source: T, target: T) -> [T; 2] {
         if self.options.back { [target, source] } else { [source, target] }
     }
 
+    /// Returns the topic's ids in the old and the new cluster, in that order.
     pub(crate) fn topic_ids(&self, topic: &str) -> [Uuid; 2] {
         self.by_side(&self.source, &self.target).map(|cluster| cluster.topic_id(topic))
     }
@@ -64,7 +66,8 @@ impl Migration {
         self.state.maps.get(partition).filter(|map| map.topic_ids == self.topic_ids(&partition.topic))
     }
 
-    /// Tells whether NEW had this topic id or ACL before the migration.
+    /// Tells whether the new cluster had this topic id or ACL key before the migration. It is true
+    /// for all until the first run has recorded them.
     pub(crate) fn is_preexisting(&self, name: &str) -> bool {
         self.state.preexisting.as_ref().is_none_or(|names| names.contains(name))
     }
@@ -78,7 +81,8 @@ impl Migration {
         self.state.refresh(if self.options.back { &self.source } else { &self.target }).await
     }
 
-    /// Appends events to the state in NEW. See [`State::store`].
+    /// Appends events to the migration's state topic in the new cluster, and applies them. Fails if
+    /// another run has taken over.
     pub(crate) async fn store(&mut self, events: Vec<Event>) -> Result<()> {
         self.state.store(if self.options.back { &self.source } else { &self.target }, events).await
     }

@@ -9,14 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Side;
 
-/// An offset in the source of a [`Leg`], and its counterpart in the target.
+/// An offset in the source cluster's partition, and the corresponding offset in the target's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OffsetPair {
     pub(crate) source: i64,
     pub(crate) target: i64,
 }
 
-/// The part of a partition that was copied in one direction.
+/// A range of a partition copied in one direction between the clusters, with the start offsets and
+/// gaps that translate its offsets.
 #[derive(Debug)]
 pub(crate) struct Leg {
     pub(crate) source: Side,
@@ -44,7 +45,8 @@ impl Leg {
         self.starts.target.saturating_add(records)
     }
 
-    /// Returns the offset after the original of the record before `target_offset`.
+    /// Translates a target offset back to the source: the offset just after the original of the
+    /// last record before `target_offset`.
     pub(crate) fn source_offset(&self, target_offset: i64) -> i64 {
         let mut low = self.starts.source + (target_offset - self.starts.target).max(0);
         let mut high = low + self.gaps.len() as i64;
@@ -60,13 +62,14 @@ impl Leg {
         (target_offset - self.starts.target) as i32 & i32::MAX
     }
 
-    /// Returns the offset at which this leg begins in the cluster `side`.
+    /// Returns the offset at which this copied range begins in the cluster `side`.
     fn start(&self, side: Side) -> i64 {
         if side == self.source { self.starts.source } else { self.starts.target }
     }
 }
 
-/// The legs of one partition. Each begins at the verified ends of the one before it.
+/// The translation of one partition's offsets between the clusters. Each reversal of the copying
+/// adds a range, which begins at the verified end offsets of the one before it.
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
     /// The topic's ids in OLD and in NEW.
@@ -76,7 +79,8 @@ pub(crate) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// Translates a position on one side to one with the same next record on the other.
+    /// Translates an offset in the cluster `from` to the offset with the same next record in the
+    /// other cluster.
     pub(crate) fn translate(&self, from: Side, offset: i64) -> i64 {
         let mut legs = self.earlier.iter().chain([&self.current]).rev();
         let leg =

@@ -40,6 +40,8 @@ pub(crate) struct Partition {
     pub(crate) status: Status,
 }
 
+/// The stage of a partition's migration: missing in the target, ready to copy, being copied, or
+/// with its producers switched to the target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     /// The target does not have the partition.
@@ -125,8 +127,9 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Tells whether the switch of a topic was permitted, so that its source may be emptied while
-    /// its copy is needed. If all producers have stayed with the source, that was only a rehearsal.
+    /// Tells whether clients may have moved to the topic's copy after `--verify`, so that its
+    /// source may be emptied while the copy is needed. If all producers have stayed with the
+    /// source, that was only a rehearsal.
     pub(crate) fn may_be_switched(&self, migration: &Migration, topic: &str) -> bool {
         let has_grown = |at: TopicPartition| {
             let ends = migration.offset_map(&at).and_then(|map| map.current.verified);
@@ -233,7 +236,7 @@ async fn status(
     })
 }
 
-/// The reason why the end of a copy does not tell where to continue.
+/// The reason why copying cannot safely resume from a target partition's end offset.
 enum Flaw {
     /// Another producer has written since the leg began.
     Foreign,
@@ -243,8 +246,9 @@ enum Flaw {
     Emptied(i64),
 }
 
-/// Checks that only the migration has written since the leg began. Any other record would have
-/// shifted the offsets against the sequence numbers, so the last batch is proof enough.
+/// Returns why copying cannot resume, or `None` if only the migration has written to the target
+/// partition since this copy began. Any other record would have shifted the offsets against the
+/// sequence numbers, so the last batch is proof enough.
 async fn flaw(
     migration: &Migration,
     partition: &TopicPartition,

@@ -48,7 +48,8 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    /// Returns the rule that a produce error shows to be violated, or `None` for other errors.
+    /// Returns the topic restriction, on timestamps, size or keys, that caused this produce error;
+    /// `None` for other errors.
     pub(crate) fn broken_by(code: ErrorCode) -> Option<Self> {
         match code {
             ErrorCode::InvalidTimestamp => Some(Self::TimestampLimits),
@@ -128,6 +129,7 @@ fn number(configs: &Configs, key: &str) -> Option<i64> {
     configs.get(key)?.value.parse().ok()
 }
 
+/// Returns whether the setting's value contains `value` as a substring.
 pub(crate) fn has_value(configs: &Configs, key: &str, value: &str) -> bool {
     configs.get(key).is_some_and(|config| config.value.contains(value))
 }
@@ -174,7 +176,8 @@ fn wanted(migration: &Migration, topic: &str, source: &Configs, target: &Configs
 #[derive(Default)]
 pub(crate) struct Settings(BTreeMap<String, Topic>);
 
-/// A copied topic's settings, and the rules that are suspended for it in the target.
+/// A copied topic's settings, and the restrictions that are lifted in the target so that it accepts
+/// the records unchanged.
 #[derive(Default)]
 struct Topic {
     settings: TopicSettings,
@@ -183,7 +186,8 @@ struct Topic {
 }
 
 impl Topic {
-    /// Returns the settings that must be set in the target, allowing for the suspended rules.
+    /// Returns the settings to alter in the target so that it matches the source, except for
+    /// restrictions that are lifted during copying.
     fn changes(&self) -> Vec<(String, String)> {
         let TopicSettings { wanted, target, .. } = &self.settings;
         let change = |(key, config): (&String, &configs::Config)| {
@@ -197,7 +201,8 @@ impl Topic {
 }
 
 impl Settings {
-    /// Copies the settings that have changed, and restores the rules of quiet topics.
+    /// Copies changed topic settings to the target, and restores the restrictions lifted for
+    /// copying on topics without recent writes.
     pub(crate) async fn sync(&mut self, migration: &Migration, plan: &Plan) -> Result<()> {
         let topics = &plan.topics;
         let read = TopicSettings::read(migration, topics).await?;
@@ -215,7 +220,7 @@ impl Settings {
         self.apply(&migration.target, topics.iter().map(String::as_str).collect()).await
     }
 
-    /// Puts all suspended rules back in force in the target.
+    /// Restores all of the target's topic settings that were relaxed to accept copied records.
     pub(crate) async fn restore(&mut self, target: &Cluster) -> Result<()> {
         self.0.values_mut().for_each(|topic| topic.suspended.clear());
         let names = Vec::from_iter(self.0.keys().cloned());
@@ -228,7 +233,8 @@ impl Settings {
         ["max.message.bytes", "segment.bytes"].into_iter().filter_map(limit).fold(1 << 20, i64::min) as usize
     }
 
-    /// Suspends a rule from the next write on. Tells whether that changes anything.
+    /// Lifts a restriction of the target topic, such as its size limit, from the next write on.
+    /// Returns whether any setting then has to change.
     pub(crate) fn suspend(&mut self, topic: &str, rule: Rule) -> bool {
         self.0.get_mut(topic).is_some_and(|topic| {
             topic.suspended.insert(rule);

@@ -74,6 +74,8 @@ pub(crate) enum Event {
 }
 
 impl Event {
+    /// Builds the event that records a partition's source offsets without a record to copy, or
+    /// withdraws them if `is_withdrawn`.
     pub(crate) fn gaps(partition: &TopicPartition, gaps: &RoaringTreemap, is_withdrawn: bool) -> Self {
         let mut bytes = Vec::new();
         gaps.serialize_into(&mut bytes).expect("a vector takes all bytes");
@@ -81,7 +83,7 @@ impl Event {
     }
 }
 
-/// The migration's state, as rebuilt from its event log in NEW.
+/// The migration's state, as rebuilt from its event log in the new cluster.
 #[derive(Default)]
 pub(crate) struct State {
     topic: String,

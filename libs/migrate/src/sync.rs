@@ -25,7 +25,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause when the source has no more records.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Checks for conflicts, then claims the migration and records what NEW had before it.
+/// Checks for conflicts, makes this run the migration's owner, and records the topics and ACLs that
+/// the new cluster had beforehand.
 async fn start(migration: &mut Migration) -> Result<()> {
     check::refuse_conflicts(migration).await?;
     migration.claim().await?;

@@ -23,6 +23,8 @@ use crate::{count, say};
 const DIFFERENCES_MAX: usize = 50;
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Runs `--verify`: compares both clusters and, if they agree, stores their end offsets so that
+/// applications may switch.
 pub(crate) async fn run(migration: &mut Migration) -> Result<()> {
     let plan = Plan::make(migration, |_, _| false).await?;
     // A running migration has stored the gaps of all records that the plan has seen by now.
@@ -116,6 +118,8 @@ async fn uncopied(
     Ok(is_open.then(|| format!("{partition} has an open transaction in {source}. Wait until it ends.")))
 }
 
+/// Compares each planned partition's records with their copies, and describes its first difference,
+/// if any. `compared` counts the records that both clusters have.
 async fn compare_records(
     migration: &Migration,
     plan: &Plan,

@@ -23,6 +23,8 @@ pub(crate) struct Brokers {
     last: Mutex<LastCheck>,
 }
 
+/// The cached result of the last check that a broker is reachable, with the brokers then
+/// advertised.
 #[derive(Debug, Default)]
 struct LastCheck {
     outcome: Option<(Instant, Result<(), String>)>,

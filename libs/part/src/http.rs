@@ -25,7 +25,8 @@ use crate::process;
 const START_WAIT_MAX: Duration = Duration::from_secs(30);
 const READY_POLL: Duration = Duration::from_millis(20);
 
-/// A part's running HTTP server. Dropping it closes the listeners and their connections.
+/// The running HTTP server of an Ottla service, such as the schema registry. Dropping it closes the
+/// listeners and their connections.
 #[derive(Debug)]
 pub struct Http {
     server: Server,

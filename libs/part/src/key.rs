@@ -28,27 +28,28 @@ macro_rules! keys {
     };
 }
 
+/// The definition of a configuration key: its name, and its type `K` with any default.
 #[derive(Debug)]
 pub struct Key<K: ?Sized> {
     pub name: &'static str,
     pub kind: K,
 }
 
-/// A key with its help text. The text is kept apart from the key, so that the playground does not
-/// download it.
+/// A configuration key with its help text. The text is kept apart from the key, so that the browser
+/// playground does not download it.
 #[derive(Debug)]
 pub struct Declaration {
     pub key: &'static Key<dyn Kind>,
     pub meaning: &'static str,
 }
 
-/// The type of a key.
+/// The value type of a configuration key, such as a text, a flag or a bounded number.
 pub trait Kind: Debug + Sync {
     /// Describes the allowed values and the default, for help texts.
     fn describe(&self) -> (String, String);
 }
 
-/// Any text, with its default.
+/// The type of a setting that takes any text. The field is its default.
 #[derive(Debug)]
 pub struct Text(pub &'static str);
 /// A comma-separated list. The field describes what applies if it is empty.
@@ -60,7 +61,8 @@ pub struct Flag(pub bool);
 /// A whole number, with its default and its bounds.
 #[derive(Debug)]
 pub struct Number(pub i64, pub RangeInclusive<i64>);
-/// A value that its reader parses: the default, and the allowed values in words.
+/// The type of a setting whose value the caller parses. The fields are the default, and a
+/// description of the allowed values.
 #[derive(Debug)]
 pub struct Choice(pub &'static str, pub &'static str);
 /// A text without a fixed default. The field describes what applies if it is not set.
@@ -73,10 +75,12 @@ pub struct OptionalFlag(pub &'static str);
 /// bounds.
 #[derive(Debug)]
 pub struct OptionalNumber(pub &'static str, pub RangeInclusive<i64>);
-/// The key `listeners`, with its default.
+/// The type of the `listeners` setting, which lists the URLs to serve HTTP on. The field is the
+/// default URL.
 #[derive(Debug)]
 pub struct Listeners(pub &'static str);
-/// All keys that begin with the name, which ends in a dot. A client or a plugin reads them.
+/// The type of a key whose name ends in a dot and stands for all settings that begin with it. A
+/// client or a plugin reads them.
 #[derive(Debug)]
 pub struct Prefix;
 

@@ -47,7 +47,8 @@ pub fn settings(command: &str, arguments: &[String], files_max: usize) -> Result
     Ok(settings)
 }
 
-/// Adds keys from `ottla up` to the [`settings`] of this process, each with its value and origin.
+/// Stores settings passed down by `ottla up`, each as key, value and origin. They override this
+/// process's own when [`settings`] reads those.
 pub fn inherit(settings: Vec<[String; 3]>) {
     _ = INHERITED.set(settings);
 }

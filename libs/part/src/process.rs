@@ -54,7 +54,7 @@ pub fn runtime(threads: &mut Builder) -> Result<Runtime, String> {
     built.map_err(|error| format!("no thread can be started: {error}"))
 }
 
-/// Asks for a shutdown, and does not count as a signal.
+/// Requests a graceful shutdown. It does not count towards the two signals that force an exit.
 pub fn request_shutdown() {
     IS_SHUTTING_DOWN.send_replace(true);
 }

@@ -4,6 +4,7 @@ use ottla_auth::Keys;
 
 use crate::key::Declaration;
 
+/// All configuration keys of one Ottla service: those that it reads, ignores or does not support.
 #[derive(Debug)]
 pub struct Table {
     /// The part's name, as in `ottla config --scope NAME`.
@@ -16,7 +17,8 @@ pub struct Table {
     pub not_built: &'static [&'static [NotBuilt]],
 }
 
-/// A key of the replaced product that Ottla does not support, and must not silently ignore.
+/// A setting of the product that an Ottla service replaces, which is not implemented and must not
+/// be silently ignored.
 #[derive(Debug)]
 pub struct NotBuilt {
     name: &'static str,
@@ -38,6 +40,8 @@ pub struct Row {
     pub default: String,
 }
 
+/// The treatment of a configuration key: it takes effect, is accepted without effect, or is not
+/// implemented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Support {
@@ -47,6 +51,7 @@ pub enum Support {
 }
 
 impl Table {
+    /// Describes every configuration key for help texts, including ignored and unsupported ones.
     pub fn rows(&self) -> impl Iterator<Item = Row> {
         let honoured = self.keys.iter().copied().flatten().map(|Declaration { key, meaning }| {
             let (takes, default) = key.kind.describe();

@@ -29,7 +29,7 @@ use crate::subject::{self, DEFAULT_CONTEXT};
 /// The release of Confluent's registry whose API this is.
 const API_VERSION: &str = "8.5.0";
 
-/// The outcome of a request that is not refused.
+/// A successful response's body, with the `_schemas` records to commit before it is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Answer {
@@ -40,7 +40,8 @@ pub struct Answer {
     pub records: Vec<Record>,
 }
 
-/// The facts outside the store that a response depends on.
+/// The context of a request beyond the stored schemas: the Kafka cluster's id, and the subjects
+/// that the caller may read.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Scene {
@@ -176,7 +177,7 @@ impl Request {
     }
 }
 
-/// One request, with the state that it is answered from.
+/// One REST request being handled, with the schema store and the caller's context.
 #[derive(Clone, Copy)]
 struct Call<'a> {
     store: &'a Store,
@@ -184,7 +185,8 @@ struct Call<'a> {
     scene: &'a Scene,
 }
 
-/// A version as responses show it. Routes leave out the members that they do not have.
+/// The JSON form of a schema version in responses. Each route leaves out the members that it does
+/// not return.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Shown<'a> {
@@ -271,6 +273,7 @@ impl<'a> Call<'a> {
     }
 }
 
+/// Builds a JSON response that needs no records to be committed.
 fn answer(body: &impl Serialize) -> Result<Answer, Error> {
     answer_after(Vec::new(), body)
 }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use crate::content::Metadata;
 use crate::rules::RuleSet;
 
-/// The settings that the registry acts on, read from a stored [`Members`].
+/// The typed configuration of a subject, a context or the registry, parsed from its stored JSON.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Config {

@@ -13,6 +13,7 @@ use crate::rules::RuleSet;
 /// The property of metadata that holds the version, if a registration has named one.
 const VERSION_PROPERTY: &str = "confluent:version";
 
+/// The parts of a schema version that decide its id: format, text, references, metadata and rules.
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
     pub(crate) format: Format,
@@ -25,7 +26,8 @@ pub(crate) struct Content {
     pub(crate) forms: OnceLock<Option<Box<Forms>>>,
 }
 
-/// The digests of a schema's equivalent texts.
+/// The digests of a schema's canonical, normalised and reference-resolved texts, by which
+/// equivalent schemas are found.
 #[derive(Clone, Debug)]
 pub(crate) struct Forms {
     pub(crate) canonical: Guid,
@@ -90,6 +92,7 @@ impl Metadata {
         self
     }
 
+    /// Returns whether the metadata has the property that states the schema's version number.
     pub(crate) fn has_version(&self) -> bool {
         self.properties.contains_key(VERSION_PROPERTY)
     }

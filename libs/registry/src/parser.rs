@@ -61,8 +61,9 @@ impl<'a> Parser<'a> {
         Ok(formatted.unwrap_or_else(|| content.text.to_string()))
     }
 
-    /// Returns the digests of a version's equivalent texts. They are cached in the content, so that
-    /// lookups parse each version only once.
+    /// Returns the digests of a schema's canonical, normalised and reference-resolved texts; `None`
+    /// if it cannot be parsed. They are cached in the content, so that lookups parse each version
+    /// only once.
     pub(crate) fn forms<'c>(&mut self, subject: &str, content: &'c Content) -> Option<&'c Forms> {
         let compute = || {
             let parsed = self.parse(subject, content, false).ok()?;

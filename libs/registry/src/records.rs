@@ -134,8 +134,9 @@ pub(crate) struct DeleteSubjectValue {
     pub(crate) version: i32,
 }
 
-/// The value of a NOOP, which other registries ignore. It outlives the tombstones of a hard
-/// delete, so that their ids are never given again.
+/// The highest schema id of each context, stored as the value of a `NOOP` record, which other
+/// registries ignore. It outlives the tombstones of a hard delete, so that their ids are never
+/// given again.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct HighestIds {

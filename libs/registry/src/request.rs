@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use crate::error::{Code, Error};
 use crate::subject::{self, ANY_CONTEXT, DEFAULT_CONTEXT};
 
-/// A request that names one of the routes.
+/// A parsed request of the registry's REST API: its route, query parameters and body.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub(crate) route: Route,

@@ -97,7 +97,8 @@ impl Store {
         (self.subjects.len(), self.contexts.values().map(|context| context.uses.len()).sum(), self.skipped)
     }
 
-    /// Returns the reasons for the first skipped records.
+    /// Returns a message for each of the first `_schemas` records that could not be applied and
+    /// were skipped.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -201,6 +202,7 @@ impl Store {
         }))
     }
 
+    /// Applies one record of `_schemas` to the store. The error says why it has to be skipped.
     fn replay(&mut self, record: &ConsumerRecord) -> Result<(), String> {
         let bytes = record.key.as_deref().ok_or("it has no key")?;
         let (key, expected_offset) = Key::decode(bytes).map_err(|reason| format!("its key: {reason}"))?;
@@ -393,7 +395,8 @@ impl Version {
         })
     }
 
-    /// Returns the version's entries for [`Store::references`].
+    /// Yields, for each schema that this version refers to, that schema's subject and version
+    /// paired with this one's.
     fn references(&self, subject: &Arc<str>) -> impl Iterator<Item = (Place, Place)> {
         self.content.references.iter().map(|reference| {
             let target = subject::within(subject::context_of(subject), &reference.subject);
@@ -402,7 +405,8 @@ impl Version {
     }
 }
 
-/// Returns a scope and those that it inherits from, the nearest first.
+/// Returns the names under which a subject's or context's settings are looked up, in order: itself,
+/// its context and the whole registry.
 fn enclosing(scope: &str) -> [String; 3] {
     [scope.to_owned(), subject::join(subject::context_of(scope), ""), GLOBAL_SCOPE.to_owned()]
 }

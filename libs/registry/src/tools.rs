@@ -58,7 +58,8 @@ kafka-console-consumer, and these properties (--property KEY=VALUE, or --formatt
 
 const URL: &str = "schema.registry.url";
 
-/// Turns the JSON in a record's key and value into their format.
+/// The console producer's serialiser of JSON keys and values into Avro, Protobuf or JSON Schema
+/// records.
 #[derive(Debug)]
 pub struct Encoder {
     key: Option<Key>,
@@ -74,7 +75,8 @@ enum Key {
     Integer(usize),
 }
 
-/// The schema of the keys, or of the values.
+/// The schema, codec and registry settings with which the console producer serialises either keys
+/// or values.
 #[derive(Debug)]
 struct Side {
     registry: Arc<dyn Registry>,
@@ -85,7 +87,8 @@ struct Side {
 }
 
 impl Encoder {
-    /// Loads the schemas that the reader's properties name.
+    /// Creates an encoder with the key and value schemas that the console producer's `--property`
+    /// options name.
     pub fn new<'a>(
         format: Format,
         properties: impl Iterator<Item = (&'a str, &'a str)>,
@@ -202,7 +205,8 @@ impl Side {
     }
 }
 
-/// Loads the schema of the keys or values, and returns it after the property or file that gave it.
+/// Loads the schema that the properties give for `side`, which is `key` or `value`. Returns the
+/// name of its property or file, for messages, and the schema.
 fn definition(
     format: Format,
     keys: &Keys,

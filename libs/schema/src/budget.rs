@@ -35,7 +35,8 @@ impl Budget {
         Self { values, values_max: values }
     }
 
-    /// Creates a budget of a fixed size, independent of any record's length.
+    /// Creates a budget of a fixed size for work on a schema, such as translating it or expanding
+    /// its defaults.
     #[cfg(feature = "formats")]
     pub(crate) fn of_schema() -> Self {
         Self { values: MAX_SPARE_VALUES, values_max: MAX_SPARE_VALUES }

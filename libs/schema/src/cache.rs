@@ -29,7 +29,8 @@ impl<K: Eq + Hash, V> Cache<K, V> {
         self.entries.get(key)
     }
 
-    /// Adds an entry that stands for `bytes` of text.
+    /// Adds an entry that counts as `bytes` towards the size limit, first clearing the cache if it
+    /// is full.
     pub fn insert(&mut self, bytes: usize, key: K, value: V) {
         if self.entries.len() >= self.capacity || self.bytes + bytes > MAX_CACHED_BYTES {
             *self = Self::new(self.capacity);

@@ -95,6 +95,8 @@ impl Codec {
         }
     }
 
+    /// Creates the codec of a schema, translating it to a Connect schema. For Protobuf, `message`
+    /// selects the message.
     fn of(
         parsed: &ParsedSchema,
         message: Option<MessageDescriptor>,
@@ -108,7 +110,8 @@ impl Codec {
         Ok(Self { parsed: parsed.clone(), message, schema, options })
     }
 
-    /// Creates the codec of the message with the same name as `other`'s, or else of the first.
+    /// Creates the codec of a schema, choosing in Protobuf the message with the same name as
+    /// `other`'s, or else the first.
     pub(crate) fn like(
         parsed: &ParsedSchema,
         other: Option<&Self>,
@@ -127,7 +130,7 @@ impl Codec {
         Self { schema: self.schema.map(versioned), ..self }
     }
 
-    /// Returns the schema in its own format.
+    /// Returns the original Avro, Protobuf or JSON schema, as opposed to its Connect translation.
     pub fn parsed(&self) -> &ParsedSchema {
         &self.parsed
     }
@@ -138,7 +141,7 @@ impl Codec {
         self.schema.as_ref()
     }
 
-    /// Returns the full name of the record or the message, or the title.
+    /// Returns the full name of the Avro record or Protobuf message, or the JSON Schema's title.
     pub fn name(&self) -> Option<&str> {
         self.message.as_ref().map(MessageDescriptor::full_name).or(self.parsed.name())
     }
@@ -148,7 +151,7 @@ impl Codec {
         self.message.as_ref().map(protobuf::indexes)
     }
 
-    /// Reads a payload.
+    /// Decodes a record's bytes, without the registry's prefix, into a Connect value.
     pub fn decode(&self, payload: &[u8]) -> Result<Value, DataError> {
         let schema = self.schema.as_ref().ok();
         match self.target()? {
@@ -162,7 +165,8 @@ impl Codec {
         }
     }
 
-    /// Reads a payload, with [`Options::exact`].
+    /// Decodes a record's bytes, without the registry's prefix, into a value with its schema and
+    /// format, noting any unread data. It is meant for a codec made with [`Options::exact`].
     #[doc(hidden)]
     pub fn read<'a>(&self, payload: &'a [u8]) -> Result<Decoded<'a>, DataError> {
         let schema = self
@@ -253,7 +257,8 @@ impl Codec {
         }
     }
 
-    /// Appends the payload of a text such as [`Codec::to_json`] gives.
+    /// Encodes JSON text, in the form that [`Codec::to_json`] gives, in the schema's format and
+    /// appends it to `out`.
     pub fn from_json(&self, text: &[u8], out: &mut Vec<u8>) -> Result<(), DataError> {
         let tree = Json::parse(text)?;
         match self.target()? {
@@ -263,8 +268,8 @@ impl Codec {
         }
     }
 
-    /// Appends the payload of a text such as [`Decoded::to_json`] gives, in which Avro values have
-    /// their logical types.
+    /// Encodes JSON as it is displayed to users by [`Decoded::to_json`], with Avro's logical types
+    /// in readable form, and appends it to `out`. Fails if the result cannot be read back.
     #[doc(hidden)]
     pub fn encode_shown(&self, text: &str, out: &mut Vec<u8>) -> Result<(), DataError> {
         let start = out.len();
@@ -290,6 +295,7 @@ impl Codec {
         schema.validate(&Json::parse(text)?).map_err(invalid)
     }
 
+    /// Returns the Avro schema, Protobuf message or JSON Schema that this codec reads and writes.
     fn target(&self) -> Result<Target<'_>, DataError> {
         target(&self.parsed, self.message.as_ref())
     }
@@ -305,6 +311,8 @@ pub(crate) fn is_avro_union(schema: &Schema) -> bool {
     schema.name() == Some(avro::UNION)
 }
 
+/// Returns the Protobuf `message` if given, or else the Avro or JSON schema in `parsed`. Fails for
+/// Protobuf without a message.
 fn target<'a>(
     parsed: &'a ParsedSchema,
     message: Option<&'a MessageDescriptor>,
@@ -314,8 +322,8 @@ fn target<'a>(
     target.ok_or_else(|| DataError::new("the schema has no message"))
 }
 
-/// The bounds of a translation. A named type is translated once for each of its uses, so a short
-/// schema can stand for a vast one.
+/// The size budget and recursion check for translating a schema to a Connect schema. A named type
+/// is translated once for each of its uses, so a short schema can stand for a vast one.
 struct Translation<Id> {
     budget: Budget,
     /// The types that enclose the current one, from the outermost.
@@ -340,8 +348,8 @@ impl<Id: PartialEq> Translation<Id> {
         Ok(())
     }
 
-    /// Replaces a recursive type at `depth` with JSON text, if the options are exact. The outermost
-    /// type keeps its fields.
+    /// Returns `translated`, or a schema of JSON text if the type at `depth` has failed as
+    /// recursive and `options.is_exact` is set. The outermost type keeps its fields.
     fn or_json(
         &mut self,
         translated: Result<Schema, DataError>,

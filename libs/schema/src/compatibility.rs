@@ -14,7 +14,8 @@ const MAX_STEPS: usize = 20_000_000;
 /// The most bytes of an old schema that an error repeats, as in Confluent's registry.
 const MAX_OLD_SCHEMA_BYTES: usize = 10 << 10;
 
-/// The versions that a new schema must read, or be read by.
+/// A schema registry's compatibility level: which earlier versions a new schema must read, or be
+/// read by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[non_exhaustive]
@@ -212,7 +213,8 @@ impl fmt::Display for Incompatibility {
     }
 }
 
-/// Says which of the two schemas is the new one, since only that one can still be changed.
+/// The direction of a compatibility check, which says whether the reader's or the writer's schema
+/// is the new one. Only that one can still be changed.
 #[derive(Clone, Copy)]
 pub(crate) enum Direction {
     /// The new schema is the reader.
@@ -235,7 +237,7 @@ impl Direction {
     }
 }
 
-/// The settings of one comparison, and the work that it may still do.
+/// The direction and policy of one schema compatibility check, with its depth and remaining steps.
 pub(crate) struct Comparison {
     pub(crate) direction: Direction,
     pub(crate) policy: JsonPolicy,
@@ -256,7 +258,8 @@ impl Comparison {
         Ok(())
     }
 
-    /// Goes one level down, until `leave`.
+    /// Enters a nested type, until `leave` is called. Fails if the limit on depth or steps is
+    /// exceeded.
     pub(crate) fn enter(&mut self) -> Result<(), TooComplex> {
         self.depth += 1;
         // A union that is read by a union takes two levels.

@@ -29,7 +29,8 @@ fn not_finite(value: f64) -> String {
     if value.is_nan() { "NaN" } else { infinity }.into()
 }
 
-/// Lays out the shortest digits of `value`.
+/// Reformats `text`, the shortest round-trip digits of `value`, as Java does: with an exponent, as
+/// in `1.0E7`, for non-zero magnitudes below 0.001 or from ten million.
 fn shortest(text: &str, value: f64) -> String {
     if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
         return text.into();

@@ -179,8 +179,9 @@ impl ParsedSchema {
         }
     }
 
-    /// Returns the schema that a Protobuf descriptor was compiled from, if it declares options
-    /// itself. Those are not in the descriptor's own text, as they are not in Confluent's registry.
+    /// Returns a variant of a schema given as a Protobuf descriptor that keeps the custom options
+    /// declared in that same file; `None` if there are none. The usual text omits them, as
+    /// Confluent's registry does.
     #[doc(hidden)]
     pub fn with_own_options(&self) -> Option<Self> {
         let Body::Protobuf(schema) = &self.0.body else { return None };
@@ -273,8 +274,9 @@ fn transitive(
     Ok(all)
 }
 
-/// Converts a JSON error, and rewrites non-integer numbers with `reprint`. Java parses those into a
-/// type that prints them in its own way.
+/// Prepares the result of parsing a schema's JSON: converts its error to a `SchemaError`, or
+/// rewrites non-integer numbers with `reprint`. Java parses those into a type that prints them in
+/// its own way.
 fn parse_json(read: Result<Json, JsonError>, reprint: fn(&Number) -> Json) -> Result<Json, SchemaError> {
     let place = |error: &JsonError| format!("line {}, column {}", error.line, error.column);
     let mut json = read.map_err(|error| SchemaError::new(place(&error), error.message))?;

@@ -138,8 +138,8 @@ impl Schema {
         Self::partial_map(Some(key), Some(value))
     }
 
-    /// Creates a required map whose keys or values may be of mixed types, as in a header that was
-    /// parsed.
+    /// Creates a required map whose key or value schema may be `None`, for mixed types such as
+    /// those parsed from a header's text.
     #[doc(hidden)]
     pub fn partial_map(key: Option<Schema>, value: Option<Schema>) -> Self {
         Self::of(Type::Map).change(|inner| (inner.key, inner.value) = (key, value))

@@ -98,7 +98,8 @@ impl Reader {
         }
     }
 
-    /// Reads bytes that have to name a schema. `None` without a registry.
+    /// Decodes a key or value by its schema from the registry, and fails if it has no schema id.
+    /// Returns `None` without a registry.
     #[cfg(feature = "formats")]
     pub fn registered<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Option<Result<Decoded<'a>, Error>> {
         let (deserializer, topic) = self.registry.as_ref()?;
@@ -110,6 +111,7 @@ impl Reader {
         Some(opened.and_then(|opened| Ok(opened.codec.read(opened.payload)?)))
     }
 
+    /// Returns `None`, since decoding by a registry's schema needs the feature `formats`.
     #[cfg(not(feature = "formats"))]
     fn registered<'a>(&self, _: &'a [u8], _: &Headers) -> Option<Result<Decoded<'a>, Error>> {
         None
@@ -127,7 +129,8 @@ impl Decoded<'_> {
         }
     }
 
-    /// Whether `json` shows each value in its logical type already.
+    /// Returns whether the record's raw JSON can be shown as it is: it has no schema, or a JSON
+    /// Schema without bytes or logical types to convert.
     pub fn is_plain_json(&self) -> bool {
         self.schema.as_ref().is_none_or(|it| self.origin == Origin::JsonSchema && !needs_schema(it))
     }
@@ -141,6 +144,7 @@ pub fn schema_id(bytes: &[u8], headers: &Headers, is_key: bool) -> Option<Schema
     wire::split(prefix).ok().map(|(id, _)| id).filter(|id| !matches!(id, SchemaId::Id(..1)))
 }
 
+/// Returns the value of the last header that carries the key's or the value's schema id.
 #[inline]
 fn header(headers: &Headers, is_key: bool) -> Option<&[u8]> {
     headers.iter().rfind(|(name, _)| name == wire::header_name(is_key))?.1.as_deref()

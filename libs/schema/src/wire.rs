@@ -41,7 +41,7 @@ pub fn split(bytes: &[u8]) -> Result<(SchemaId, &[u8]), DataError> {
     })
 }
 
-/// Appends the bytes that [`split`] reads.
+/// Appends the magic byte and the schema's id or GUID, as [`split`] reads them.
 pub fn prefix(id: SchemaId, out: &mut Vec<u8>) {
     match id {
         SchemaId::Id(id) => out.extend([0].into_iter().chain(id.to_be_bytes())),
@@ -64,7 +64,8 @@ pub fn split_indexes(mut bytes: &[u8]) -> Result<(Vec<u32>, &[u8]), DataError> {
     ))
 }
 
-/// Appends the bytes that [`split_indexes`] reads. The first message is the single byte 0.
+/// Appends a Protobuf message's indexes, after their count, as the zigzag varints that
+/// [`split_indexes`] reads. The first message is the single byte 0.
 pub fn write_indexes(indexes: &[u32], out: &mut Vec<u8>) {
     let indexes = if indexes == [0] { &[] } else { indexes };
     varint::write_signed(out, indexes.len() as i64);

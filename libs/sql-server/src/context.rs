@@ -33,7 +33,8 @@ pub(crate) struct Context {
     pub(crate) access: Option<Access>,
 }
 
-/// A caller at a server.
+/// The SQL server that runs a statement, with the authenticated caller and the headers for acting
+/// on its behalf.
 #[derive(Clone)]
 pub(crate) struct Access {
     pub(crate) server: Arc<Server>,
@@ -63,7 +64,8 @@ impl Clients {
         self.producer.get_or_init(|| Ok(Producer::new(&self.config)?)).clone()
     }
 
-    /// Ends when the brokers show the topic, whoever has created it.
+    /// Creates a topic unless it exists, then waits a limited time for the brokers to show it,
+    /// whoever has created it.
     pub(crate) async fn create_topic(&self, name: &str, topic: &NewTopic) -> Result {
         match self.admin()?.create_topic_with(topic).await {
             Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {

@@ -91,7 +91,7 @@ pub(crate) fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }
 
-/// A body, line by line.
+/// A reader that splits a streamed HTTP body into lines of limited length.
 pub(crate) struct Lines {
     chunks: BodyDataStream,
     buffer: Vec<u8>,

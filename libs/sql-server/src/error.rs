@@ -44,7 +44,8 @@ impl Code {
 }
 
 impl Error {
-    /// Adds the line of the statement with a mark under the place, if there is one.
+    /// Adds to the message the offending line of `statement` with a mark under the error, if its
+    /// position is known. `first_line` is the statement's line in its script.
     pub(crate) fn within(mut self, statement: &str, first_line: usize) -> Self {
         if let Some(cause) = &self.cause {
             let advice = self.message.strip_prefix(&cause.to_string()).unwrap_or_default();
@@ -53,12 +54,13 @@ impl Error {
         self
     }
 
-    /// Marks its place in this statement.
+    /// Adds to the message the offending line of this statement with a mark under the error, if its
+    /// position is known.
     pub(crate) fn at(self, parsed: &Parsed) -> Self {
         self.within(&parsed.text, parsed.line)
     }
 
-    /// Adds lines that may explain it.
+    /// Appends notices that may explain the error to its message, one per line.
     pub(crate) fn with_notices(mut self, notices: &BTreeSet<String>) -> Self {
         self.message.extend(notices.iter().flat_map(|notice| ["\n", notice]));
         self

@@ -163,7 +163,8 @@ impl Host for Context {
     }
 }
 
-/// Returns the first records of each span.
+/// Reads up to `each` records from the start of each partition's offset range, stopping at
+/// `SAMPLE_BYTES_MAX` in all.
 async fn first(context: &Context, spans: Spans, each: i64) -> Result<Vec<ConsumerRecord>> {
     let config = context.clients.config.clone().set("max.partition.fetch.bytes", "262144");
     let (mut scan, mut by_partition, mut bytes) =

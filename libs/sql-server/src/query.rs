@@ -23,7 +23,8 @@ pub(crate) const MEMORY_BYTES_DEFAULT: usize = 256 << 20;
 /// How often the caller of a push query is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Ends when the columns are known, and the offsets at which the query begins.
+/// Starts a `SELECT` or `PRINT`, and returns its stream of rows once the columns and the starting
+/// offsets are known.
 pub(crate) async fn start(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
     let started = contain_future(start_by_kind(context, session, parsed)).await?;
     started.inspect_err(|error| context.audit_refusal(parsed, error)).map_err(|error| error.at(parsed))
@@ -39,6 +40,7 @@ pub(crate) async fn close(context: &Context, id: &str) -> Result<bool> {
     Ok(is_closed)
 }
 
+/// Starts the statement as a bounded `SELECT`, a push query or a `PRINT`, whichever it is.
 async fn start_by_kind(context: &Context, session: &Session, parsed: &Parsed) -> Result<Rows> {
     let executor = &Executor::new(context, session)?;
     match &parsed.body {
@@ -66,7 +68,8 @@ fn new_id(prefix: &str) -> String {
     format!("{prefix}_{}", seed() >> 1)
 }
 
-/// Runs a query that has no end of its own. A server counts it, and may close it.
+/// Spawns a query that has no end of its own, such as a push query. A server counts it against its
+/// limit, and ends it on request or when the caller loses Read on one of `topics`.
 fn spawn_endless<Work: Future<Output = Result> + Send + 'static>(
     context: &Context,
     (id, text, topics): (String, &str, Vec<String>),
@@ -89,7 +92,8 @@ fn spawn_endless<Work: Future<Output = Result> + Send + 'static>(
     }))
 }
 
-/// Brokers end a query whose user loses Read, but not one whose address does.
+/// Waits until the caller loses Read on one of the topics, checking periodically. Brokers end a
+/// query whose user loses Read, but not one whose client address does.
 async fn revocation(caller: &Caller, topics: &[String]) -> Refusal {
     loop {
         tokio::time::sleep(RECHECK_INTERVAL).await;

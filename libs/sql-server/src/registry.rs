@@ -18,7 +18,8 @@ pub(crate) fn open(keys: &Keys) -> Result<Option<Arc<HttpRegistry>>, String> {
     keys.get(URL).map(open).transpose().map_err(|error| error.to_string())
 }
 
-/// Tells whether the subject exists, the id, or the id within the subject.
+/// Tells whether the registry has the given subject, the given schema id or, if both are given,
+/// that id under that subject.
 pub(crate) fn has_schema(
     registry: Option<&dyn Registry>,
     subject: Option<&str>,

@@ -141,6 +141,7 @@ fn respond(status: StatusCode, media_type: &'static str, body: impl Into<Body>) 
     (status, [(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body.into()).into_response()
 }
 
+/// Builds a 200 response with a JSON body.
 fn ok(body: &Json) -> Response {
     respond(StatusCode::OK, JSON, body.to_string())
 }

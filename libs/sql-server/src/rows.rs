@@ -47,7 +47,8 @@ pub(crate) struct Row<V = Value> {
     pub(crate) is_tombstone: bool,
 }
 
-/// The reading end. Dropping it ends the query; an error is its last item.
+/// The result stream of a running query, with its id and columns. Dropping it ends the query; an
+/// error is its last item.
 #[derive(Debug)]
 pub(crate) struct Rows {
     pub(crate) id: String,
@@ -62,7 +63,7 @@ pub(crate) struct Rows {
     items: mpsc::Receiver<Result<Item>>,
 }
 
-/// The writing end.
+/// The sending end of the bounded channel that carries a query's results.
 #[derive(Debug)]
 pub(crate) struct Output<T = Item>(mpsc::Sender<Result<T>>);
 
@@ -85,7 +86,8 @@ impl Rows {
         }
     }
 
-    /// Waits for the final columns.
+    /// Waits until the query sends its final columns, if those in `columns` are only inferred from
+    /// a sample. Items before them are discarded.
     pub(crate) async fn settle(&mut self) -> Result {
         while self.is_guess
             && let Some(item) = self.items.recv().await
@@ -125,7 +127,8 @@ impl<T: Send + 'static> Output<T> {
         items
     }
 
-    /// Ends when the reader has gone. The rows do not end while it exists.
+    /// Returns a future that completes when the receiver is dropped. The future holds a sender, so
+    /// the result stream does not end while it exists.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<T> {
         let sender = self.0.clone();
         async move { sender.closed().await }

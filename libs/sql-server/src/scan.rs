@@ -62,7 +62,8 @@ pub(crate) async fn spans_of(admin: &Admin, topic: &str) -> Result<Spans> {
     Ok(starts.into_iter().map(span).collect())
 }
 
-/// Leaves out the offsets at which no record within these bounds can be.
+/// Narrows the offset ranges in `spans` to the given partitions and offsets, and starts each no
+/// earlier than its first record at or after `from_ms`.
 pub(crate) async fn narrow(
     admin: &Admin,
     mut spans: Spans,
@@ -106,7 +107,7 @@ impl Scan {
         Ok(Self { consumer, left: spans })
     }
 
-    /// Returns the offsets that are still to be read.
+    /// Returns the number of offsets that are still to be read.
     pub(crate) fn left(&self) -> u64 {
         count(&self.left)
     }
@@ -169,7 +170,8 @@ impl Scan {
         Ok(self.left() < before)
     }
 
-    /// Reads nothing of a partition before this position.
+    /// Moves the start of a partition's unread range up to `position`, and pauses the partition
+    /// once nothing is left.
     pub(crate) fn advance(&mut self, partition: TopicPartition, position: i64) -> Result {
         let Some(span) = self.left.get_mut(&partition) else { return Ok(()) };
         span.start = span.start.max(position);

@@ -154,7 +154,8 @@ impl Server {
         Context { access: Some(Access { server: Arc::clone(self), caller, headers }), ..context }
     }
 
-    /// Gives a context the catalogue of now, with the changes that other servers have confirmed.
+    /// Waits up to `CATCH_UP_PATIENCE` to read other servers' changes from the command topic, then
+    /// gives `context` the current catalogue.
     pub(crate) async fn refresh(&self, context: &mut Context) {
         _ = tokio::time::timeout(CATCH_UP_PATIENCE, self.commands.catch_up()).await;
         context.catalog = Arc::clone(&self.commands.read().catalog);

@@ -21,6 +21,7 @@ pub(crate) fn parse(session: &Session, written: &str, line: usize, types: &Custo
         .map_err(|(error, text)| Error::from(error).within(&text, line))
 }
 
+/// Executes a statement other than a query, and returns its JSON entities for the `/ksql` response.
 pub(crate) async fn execute(context: &Context, session: &mut Session, parsed: &Parsed) -> Result<Vec<Json>> {
     let entities = match session.apply(parsed).map_err(|error| Error::from(error).at(parsed))? {
         Some(entities) => entities,
@@ -38,7 +39,8 @@ pub(crate) async fn execute(context: &Context, session: &mut Session, parsed: &P
     Ok(entities.into_iter().map(complete).collect())
 }
 
-/// Returns a statement's text for a response. A connector's statement may hold passwords.
+/// Returns a statement's text for a response, omitting the properties of `CREATE CONNECTOR`, which
+/// may hold passwords.
 pub(crate) fn echo(parsed: &Parsed) -> String {
     match parsed.statement() {
         Some(Statement::CreateConnector { name, is_source, .. }) => {

@@ -184,7 +184,7 @@ impl Plan {
         self.feed(|reader, context, report| reader.read(record, context, report))
     }
 
-    /// Takes a row of an input that was made by [`Input::rows`].
+    /// Feeds a ready row to the current scan, whose input was made by [`Input::rows`].
     pub fn push_row(&mut self, row: Vec<Value>) -> Result<()> {
         self.feed(|reader, context, _| {
             reader.row = reader.admits(&row, 0, context).then_some(row);

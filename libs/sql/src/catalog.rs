@@ -22,7 +22,7 @@ pub use crate::format::{Encoding, Format};
 use crate::syntax::{CustomTypes, Name, Query, SourceKind};
 use crate::{Error, Result};
 
-/// Everything that statements have created.
+/// The streams, tables, custom types and persistent queries that SQL statements have created.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     sources: BTreeMap<String, Source>,

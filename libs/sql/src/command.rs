@@ -60,7 +60,7 @@ pub(crate) enum Change {
     },
 }
 
-/// The context in which a statement is decided.
+/// The settings, user, topic metadata and schema registry against which a statement is validated.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
     /// The server's properties, with those of the session on top.
@@ -91,7 +91,8 @@ pub struct TopicFacts {
     pub retention_ms: Option<i64>,
 }
 
-/// The outcome of a statement that is not refused.
+/// The result of validating a statement: the command to write, its effects on topics and subjects,
+/// and the response to the user.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Decision {
@@ -129,7 +130,8 @@ pub enum Effect {
 }
 
 impl Command {
-    /// Sets [`PersistentQuery::is_restricted`] on the command's query, if it has one.
+    /// Limits the command's query, if it has one, to decoding the schemas of its own topics'
+    /// subjects: see [`PersistentQuery::is_restricted`].
     #[doc(hidden)]
     pub fn restrict(&mut self) {
         if let Change::Put { query: Some(query), .. } = &mut self.change {

@@ -144,7 +144,8 @@ impl Error {
         self
     }
 
-    /// Gives the error a place, unless it has one: the innermost place is the most exact.
+    /// Sets the error's position in the statement, unless it has one, since the innermost position
+    /// is the most exact.
     pub fn at(mut self, span: Span) -> Error {
         if span.end > 0 {
             self.0.span.get_or_insert(span);
@@ -162,8 +163,8 @@ impl Error {
         self.0.span
     }
 
-    /// Returns the line that a text of [`Error::show`] names. ksqlDB's REST has no other field for
-    /// it.
+    /// Parses the line number from a message formatted by [`Error::show`]. ksqlDB's REST API has no
+    /// separate field for it.
     #[doc(hidden)]
     pub fn shown_line(shown: &str) -> Option<usize> {
         shown.strip_prefix("line ")?.split_once(':')?.0.parse().ok()

@@ -38,12 +38,15 @@ pub const NEEDS_SERVER: &str =
 /// The replica count of each partition, by the topic's name.
 pub type Topics = BTreeMap<String, Vec<usize>>;
 
-/// The cluster as one caller sees it. The defaults are those of a cluster without logins.
+/// The executor's access to the catalogue, topics and permissions, on behalf of one caller. The
+/// default methods suit a cluster without authentication.
 pub trait Host {
     type Error: From<Error> + Display;
 
     fn catalog(&self) -> &Arc<Catalog>;
 
+    /// Returns the services that statements and queries use, such as the schema registry and the
+    /// clock.
     fn environment(&self) -> Environment;
 
     /// Returns a persistent query's status, or `None` without a server.
@@ -58,15 +61,17 @@ pub trait Host {
     /// Describes a topic, or returns `None` if it does not exist.
     async fn facts(&self, topic: &str) -> Result<Option<TopicFacts>, Self::Error>;
 
-    /// Returns the consumers and the groups of each topic.
+    /// Returns the number of consumers and the number of consumer groups for each topic.
     async fn consumers(&self) -> Result<BTreeMap<String, (usize, usize)>, Self::Error>;
 
-    /// Returns a line on the records that a query has skipped.
+    /// Returns a one-line summary for `DESCRIBE` of the records that a query has skipped, if there
+    /// are any.
     fn skipped(&self, _: &PersistentQuery) -> Option<String> {
         None
     }
 
-    /// Returns an entry of `queryOffsetSummaries`.
+    /// Returns the offsets of a query's consumer group, as an entry of `queryOffsetSummaries` in
+    /// `DESCRIBE … EXTENDED`.
     async fn offsets(&self, _: &PersistentQuery) -> Option<Json> {
         None
     }
@@ -76,7 +81,8 @@ pub trait Host {
         Vec::new()
     }
 
-    /// Returns the first properties of a session, and further ones that are only shown.
+    /// Returns the default properties of a new session, and further ones that only `SHOW
+    /// PROPERTIES` lists.
     fn properties(&self) -> (Settings, &[(String, String)]) {
         Default::default()
     }
@@ -121,7 +127,7 @@ pub enum Permission<'a> {
     Write(&'a str),
 }
 
-/// A persistent query at one server.
+/// The state and recent errors of a persistent query on one server.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
     /// The server's `host:port`.
@@ -132,7 +138,8 @@ pub struct Status {
     pub errors: Vec<(i64, String)>,
 }
 
-/// The part of a statement that is left to the host.
+/// The result of executing a statement: a finished response, or the work that the caller must still
+/// do.
 #[derive(Debug)]
 pub enum Outcome {
     /// A result in the form of ksqlDB's `/ksql`.

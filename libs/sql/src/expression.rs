@@ -73,17 +73,19 @@ impl Expression {
         self.0.root.ty.as_ref()
     }
 
-    /// Returns the implied time type, as of a string that holds timestamps: see `times.rs`.
+    /// Returns the time type that the result represents although its SQL type differs, as with a
+    /// string that holds timestamps: see `times.rs`.
     pub(crate) fn times(&self) -> Option<&Type> {
         self.0.root.times.as_deref()
     }
 
-    /// Gives a bare parameter this type, unless it has one.
+    /// Infers `ty` as the type of a `$n` parameter, if the expression is just that parameter and it
+    /// has no type yet.
     pub(crate) fn expect(&self, ty: &Type) {
         self.0.root.expect(ty);
     }
 
-    /// Returns the start of its SQL.
+    /// Returns the first 100 characters of the expression's SQL text, for messages.
     pub(crate) fn text(&self) -> &str {
         &self.0.text
     }

@@ -74,7 +74,8 @@ pub(crate) enum Nullables {
     Wrapper,
 }
 
-/// A schema in full, so that a query starts without the registry.
+/// The full text and references of the schema with which records are written, stored so that a
+/// query can start without the schema registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WrittenSchema {
     /// The schema's id, or `None` until it is registered.

@@ -107,7 +107,7 @@ pub struct Signature {
     pub result: String,
 }
 
-/// Returns all listed functions.
+/// Returns the functions that `SHOW FUNCTIONS` lists.
 pub fn all() -> impl Iterator<Item = &'static Function> + Clone {
     TABLE.iter().copied().flatten()
 }

@@ -12,7 +12,8 @@ const PLAUSIBLE_MS: std::ops::Range<i64> = 1_000_000_000_000..10_000_000_000_000
 /// The name of a format, and bytes of it as text.
 type Guess = (&'static str, String);
 
-/// Turns records into lines, and names their formats whenever those change.
+/// A formatter for `PRINT` that guesses the format of each key and value, and announces the format
+/// whenever it changes.
 #[derive(Clone, Debug, Default)]
 pub struct Guesser {
     formats: [Option<String>; 2],
@@ -69,7 +70,8 @@ fn guess(bytes: &[u8], is_key: bool, registered: impl FnOnce(&[u8]) -> Option<Gu
     }
 }
 
-/// Returns a key without its window, the window's kind, and its bounds.
+/// Splits a key that ends in plausible window timestamps into the inner key, the window's kind and
+/// its bounds as text. Returns `None` for any other key.
 fn unwindowed(key: &[u8]) -> Option<(&[u8], &'static str, String)> {
     fn time(key: &[u8]) -> Option<(&[u8], i64)> {
         let (rest, ms) = key.split_last_chunk()?;

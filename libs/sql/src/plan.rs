@@ -34,6 +34,8 @@ pub(crate) enum Target<'a> {
     Stores,
 }
 
+/// A push or persistent query with its names resolved and its types checked, from which its
+/// topology is built.
 pub(crate) struct Plan {
     pub inputs: Vec<Input>,
     /// The join of each input after the first.
@@ -68,8 +70,9 @@ pub(crate) struct Input {
 }
 
 impl Plan {
-    /// Plans a query. `sources` has one entry for each of its relations. So has `partitions`,
-    /// unless all sources count as partitioned alike: in one task, and in version 1 of the planner.
+    /// Plans a push or persistent query. `sources` has one entry for each of its relations, and
+    /// `partitions` their partition counts. The latter is empty where all sources count as
+    /// co-partitioned: in a single task, and in version 1 of the planner.
     pub(crate) fn new(
         query: &Query,
         sources: Vec<Source>,
@@ -148,8 +151,8 @@ impl Plan {
             || self.aggregation.as_ref().is_some_and(deletes_groups)
     }
 
-    /// Tells whether an input's records need their keys, apart from the key's columns in their
-    /// rows.
+    /// Tells whether the records of input `index` need their whole key decoded, as a table's do,
+    /// and not just the key columns that expressions use.
     pub(crate) fn reads_key(&self, index: usize) -> bool {
         match (self.joins.get(index.saturating_sub(1)), &self.aggregation) {
             _ if self.inputs[index].source.kind == SourceKind::Table => true,
@@ -159,7 +162,7 @@ impl Plan {
         }
     }
 
-    /// Tells whether an input meets the other side of its join in the partitions of its own topic.
+    /// Tells whether input `index` is joined by its existing key, without repartitioning.
     pub(crate) fn joins_in_place(&self, index: usize) -> bool {
         let side =
             self.joins.get(index.saturating_sub(1)).map(|it| if index == 0 { &it.left } else { &it.right });
@@ -174,7 +177,8 @@ impl Plan {
         is_asked || (is_table && !self.joins.is_empty())
     }
 
-    /// Returns the position in the key of each column of the first input's rows.
+    /// Returns, for each column in the first input's rows, its index among the key columns, or
+    /// `None` if it is not one.
     pub(crate) fn key_columns(&self) -> Vec<Option<usize>> {
         let Input { source, fields } = &self.inputs[0];
         fields
@@ -272,7 +276,8 @@ fn check_persistent(query: &Query, relations: &Relations) -> Result<()> {
     Ok(())
 }
 
-/// Returns the qualified expressions of the new key.
+/// Validates `PARTITION BY` and returns its expressions with their columns qualified. The list is
+/// empty for `PARTITION BY NULL`, and `None` without the clause.
 fn partition_by(query: &Query, relations: &Relations, joins: &Joins) -> Result<Option<Vec<Expr>>> {
     let Some(first) = query.partition_by.first() else { return Ok(None) };
     let is_null = |key: &Expr| key.kind == ExprKind::Literal(Literal::Null);

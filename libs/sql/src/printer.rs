@@ -39,7 +39,8 @@ impl FromStr for Format {
     }
 }
 
-/// The kind of thing that standard output is.
+/// The destination of standard output, which decides how CSV is escaped and whether it gets a byte
+/// order mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Medium {
     Terminal,
@@ -93,7 +94,7 @@ impl Cell {
     }
 }
 
-/// Prints one result.
+/// A writer of one query result as a table, as CSV or as JSON lines.
 #[derive(Clone, Debug)]
 pub struct Printer<W> {
     out: W,

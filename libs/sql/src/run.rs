@@ -28,7 +28,8 @@ pub use self::topology::Job;
 use crate::expression::Context;
 use crate::format::Registry;
 
-/// Everything outside of a query that it may use. The default has no registry and no clock.
+/// The external services that a query uses: schema registry, clock, random seed and error log. The
+/// default has no registry and no clock.
 #[derive(Clone)]
 pub struct Environment {
     /// The registry that has the schemas of records.

@@ -48,7 +48,7 @@ pub enum Outcome {
     Failed(String),
 }
 
-/// The cluster of one case.
+/// The simulated cluster in which one test case runs: its catalogue, topics, schemas and records.
 struct Run<'a> {
     case: &'a Case,
     catalog: Catalog,

@@ -20,7 +20,7 @@ pub struct Names {
 }
 
 impl Names {
-    /// Avoids the names of these columns.
+    /// Creates a generator of column names that avoids the `existing` ones.
     pub fn new<'a>(existing: impl IntoIterator<Item = &'a str>) -> Names {
         let mut names = Names::default();
         for (stem, number) in existing.into_iter().map(stem_and_number) {
@@ -43,7 +43,8 @@ impl Names {
         if number == 0 && stem != GENERATED { stem.to_owned() } else { format!("{stem}_{number}") }
     }
 
-    /// Returns the name of a column, a free name after a struct's field, or else a generated one.
+    /// Chooses the name of a selected expression without an alias: a column's own name, a struct
+    /// field's name made unique, or else a generated one.
     pub fn for_expr(&mut self, expr: &Expr) -> String {
         match &expr.kind {
             ExprKind::Column { name, .. } => name.text.clone(),
@@ -70,8 +71,9 @@ pub fn expand(
     expand_with_sources(items, scope, star, |_| None, names)
 }
 
-/// Expands a select list in which `->*` may follow a map of an undeclared topic. `origin` is called
-/// for each such map, and gives the source and column at its position in the scope.
+/// Expands a select list into named expressions, also expanding `->*` on a map of an undeclared
+/// topic to its sampled keys. `origin` is called for each such map, and returns the source and
+/// column at its position in the scope.
 pub(crate) fn expand_with_sources<'a>(
     items: &[SelectItem],
     scope: &Scope,
@@ -119,8 +121,8 @@ pub(crate) fn check_count(count: usize, things: &str) -> Result<()> {
     if count > MAX_COLUMNS { Err(error()) } else { Ok(()) }
 }
 
-/// Limits the size of a query, in which each use of an alias and each field of `->*` copies an
-/// expression.
+/// Fails at `place` if the number of copied expression nodes exceeds `MAX_COPIED_NODES`. Each use
+/// of an alias and each field of `->*` copies an expression.
 pub(crate) fn check_copies(nodes: usize, place: &Expr) -> Result<()> {
     let message = || {
         format!("Aliases and short forms stand for more than {MAX_COPIED_NODES} terms (MAX_COPIED_NODES).")
@@ -171,7 +173,8 @@ fn sampled_keys<'a>(
     source.observed.as_ref()?.map_keys(column, path, !scope.rules.is_postgres)
 }
 
-/// Returns the outermost calls of some kind of function, qualified, each once.
+/// Collects from `outputs` the outermost calls of the functions whose names satisfy `is_wanted`,
+/// with their columns qualified and without duplicates.
 pub(crate) fn calls<'a>(
     scope: &Scope,
     outputs: impl IntoIterator<Item = &'a Expr>,
@@ -267,7 +270,8 @@ impl Explosion {
         self.functions.iter().flat_map(Expression::columns).copied()
     }
 
-    /// Returns as many rows as the longest function has values. The others are padded with NULL.
+    /// Expands an input row into copies, each with the next value of every table function appended.
+    /// There are as many as the longest function has values, and the others are padded with NULL.
     pub fn rows<'a>(
         &self,
         row: &'a [Value],
@@ -282,7 +286,8 @@ impl Explosion {
     }
 }
 
-/// Returns the values of table functions, side by side.
+/// Evaluates table functions for a row, and returns an iterator that yields one value of each
+/// function for every output row.
 pub(crate) fn explode(functions: &[Expression], row: &[Value], context: &mut Context) -> Exploded {
     Exploded(
         functions

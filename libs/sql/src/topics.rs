@@ -9,13 +9,14 @@ pub const SERVICE_ID_DEFAULT: &str = "default_";
 pub const COMMAND_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
-/// Returns the topic whose records add up to the catalogue.
+/// Returns the name of a service's command topic, which is replayed to build the catalogue.
 pub fn of_commands(service_id: &str) -> String {
     format!("_ottla-sql-{service_id}_commands")
 }
 
-/// Tells whether a topic belongs to the brokers or to a part. Such a topic is listed only on
-/// request, and never written or deleted by a statement.
+/// Tells whether a topic is internal to the brokers or to a service such as Connect, the schema
+/// registry or SQL. Such a topic is listed only on request, and never written or deleted by a
+/// statement.
 pub fn is_internal(topic: &str) -> bool {
     const NAMES: [&str; 5] =
         ["_schemas", "connect-configs", "connect-offsets", "connect-status", "connect-statuses"];

@@ -210,7 +210,8 @@ impl Type {
         }
     }
 
-    /// Refuses a type that custom types or lambdas have made larger than a statement could spell.
+    /// Returns the type, or fails if it exceeds `MAX_TYPE_PARTS` or `MAX_DEPTH`. Custom types and
+    /// lambdas can build larger types than a statement could spell out.
     pub(crate) fn bounded(self) -> Result<Type> {
         let (size, depth) = self.size_and_depth();
         if size > MAX_TYPE_PARTS || depth > syntax::MAX_DEPTH {

@@ -39,6 +39,8 @@ impl Barriers {
         barrier <= self.passed
     }
 
+    /// Returns the end of the backoff before the next ListOffsets request, if a barrier is pending
+    /// and that time is after `now`.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         Some(self.call.not_before).filter(|at| self.passed < self.latest && *at > now)
     }

@@ -17,7 +17,8 @@ use crate::{Config, Error, Record, State, StateTopic};
 
 const SLEEP_MAX_MS: i64 = 60_000;
 
-/// One instance's copy of the state. Its task ends when this is dropped.
+/// A local copy of the state in a topic, which a background task keeps current and other tasks read
+/// and change. The task ends when this is dropped.
 #[derive(Debug)]
 pub struct SharedState<S> {
     shared: Arc<Shared<S>>,

@@ -45,7 +45,8 @@ pub(crate) struct Preparation {
     is_size_refused: bool,
 }
 
-/// The inputs and outputs of one tick.
+/// The time, configuration, admin client and warning list for one tick of creating or checking the
+/// topic.
 pub(crate) struct Tick<'a> {
     pub(crate) now: Instant,
     pub(crate) config: &'a Config,
@@ -226,6 +227,8 @@ impl Preparation {
     }
 }
 
+/// Returns the startup step that looks up the transaction coordinator, and warns if there is none
+/// after `COORDINATOR_PATIENCE_MS`.
 fn finding_coordinator(now: Instant) -> Step {
     Step::FindCoordinator { warn_at: now.plus_ms(COORDINATOR_PATIENCE_MS) }
 }

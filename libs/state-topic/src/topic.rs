@@ -60,7 +60,8 @@ impl StateTopic {
         }
     }
 
-    /// Sets a barrier at this moment. A tick has to follow.
+    /// Returns a barrier that passes once every record committed before this call has been applied.
+    /// The caller must then call `tick`.
     pub fn catch_up(&mut self) -> Barrier {
         self.barriers.set()
     }
@@ -150,7 +151,8 @@ impl StateTopic {
         all.into_iter().flatten().min().filter(|_| self.failure.is_none())
     }
 
-    /// Takes the network effects that the shell has to carry out.
+    /// Takes the pending requests to open, send on and close connections, which the caller must
+    /// perform.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         let admin = self.admin.session_mut().take_effects().into_iter().map(|effect| (ADMIN, effect));
         let reader = self.reader.iter_mut().flat_map(|reader| reader.session().take_effects());

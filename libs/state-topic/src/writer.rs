@@ -32,6 +32,8 @@ pub(crate) struct Read {
     pub(crate) version: i64,
 }
 
+/// The state machine that appends records in a transaction, which commits only if nothing else was
+/// appended since the state that they are based on.
 #[derive(Clone, Debug)]
 pub(crate) struct Writer {
     rng: Rng,

@@ -176,6 +176,7 @@ pub(crate) fn is_legal_name(name: &str) -> bool {
     is_plain && name.len() <= 200 && !matches!(name, "" | "." | "..")
 }
 
+/// Reads the connection settings, such as `bootstrap.servers` and the timeouts, from the keys.
 fn session(keys: &Keys) -> Result<SessionConfig, String> {
     let bootstrap = addresses(keys, "bootstrap.servers")?;
     if bootstrap.is_empty() {

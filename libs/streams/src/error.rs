@@ -46,6 +46,7 @@ impl Error {
         ErrorKind::Processing.because(cause)
     }
 
+    /// Creates the error for a state store that cannot be read or written.
     pub(crate) fn state(cause: impl Display) -> Self {
         ErrorKind::State.because(cause)
     }

@@ -58,7 +58,8 @@ pub use self::{
     topology::{Decoder, Encoder, Stage},
 };
 
-/// A function that all threads of an application may call.
+/// A shorthand for `Send + Sync + 'static`, the bound on functions that all threads of an
+/// application may call.
 pub trait Shared: Send + Sync + 'static {}
 
 impl<T: Send + Sync + 'static> Shared for T {}

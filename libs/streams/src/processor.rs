@@ -149,7 +149,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
     }
 }
 
-/// A call of a node, whose types the task does not know.
+/// A type-erased call from a task to a processor: initialise, process a record, or punctuate.
 pub(crate) enum Call<'a> {
     Init,
     /// Holds an `Option<Record<K, V>>`, so that a record moves on without an allocation.
@@ -159,7 +159,7 @@ pub(crate) enum Call<'a> {
 
 pub(crate) type Instance = Box<dyn Untyped>;
 
-/// A processor as its task holds it.
+/// A processor with its key and value types erased, so that a task can hold it as a trait object.
 pub(crate) trait Untyped: Send {
     fn call(&mut self, task: &mut Task, node: NodeId, call: Call<'_>) -> Result;
 
@@ -197,7 +197,7 @@ impl<K: Data, V: Data, KOut: Data, VOut: Data, P: Processor<K, V, KOut, VOut>> U
     }
 }
 
-/// A processor without fields, which all tasks share.
+/// A stateless processor that calls a closure for each record. All tasks share the closure.
 pub(crate) struct Step<K, V, KOut, VOut>(
     pub std::sync::Arc<dyn Fn(&mut Context<'_, KOut, VOut>, Record<K, V>) -> Result + Send + Sync>,
 );

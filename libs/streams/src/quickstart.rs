@@ -19,7 +19,8 @@ const PROGRAMS: [(&[&str], &str, fn(&StreamsBuilder)); 6] = [
     (&["PageViewUntypedDemo"], "streams-pageview-untyped", |builder| page_views(builder, false)),
 ];
 
-/// Returns the classes of all programs, without their packages.
+/// Returns the Java class names, without their packages, of the built-in Kafka Streams demo
+/// programs.
 pub fn classes() -> impl Iterator<Item = &'static str> {
     PROGRAMS.iter().map(|(names, ..)| names[0])
 }
@@ -34,6 +35,7 @@ pub fn program(class: &str) -> Option<(Topology, StreamsConfig)> {
     Some((builder.build(), StreamsConfig::new(id, "localhost:9092").set("statestore.cache.max.bytes", 0)))
 }
 
+/// Builds Kafka's pipe demo, which copies its input topic to `streams-pipe-output`.
 fn pipe(builder: &StreamsBuilder) {
     builder.stream::<Option<Bytes>, Option<Bytes>>(LINES).to("streams-pipe-output");
 }
@@ -50,7 +52,8 @@ fn word_count(builder: &StreamsBuilder) {
     words.group_by(|_, word| word.clone()).count().to_stream().to("streams-wordcount-output");
 }
 
-/// Java's `split("\\W+")`: an empty first word is kept, unless the line has only separators.
+/// Splits a line into words as Java's `split("\\W+")` does: an empty first word is kept, unless the
+/// line has only separators.
 fn words(line: &str) -> Vec<String> {
     let parts = line.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').enumerate();
     let words: Vec<String> =
@@ -58,7 +61,8 @@ fn words(line: &str) -> Vec<String> {
     if words == [""] && !line.is_empty() { Vec::new() } else { words }
 }
 
-/// The highest reading of every five seconds, if it is above 20.
+/// Builds Kafka's temperature demo, which emits the highest reading of every five seconds if it is
+/// above 20.
 fn temperature(builder: &StreamsBuilder) {
     let degrees = |reading: &str| reading.parse::<i32>().ok();
     builder
@@ -72,7 +76,8 @@ fn temperature(builder: &StreamsBuilder) {
         .to("iot-temperature-max");
 }
 
-/// The views of the last week by region, for every second. Typed objects name their type in `_t`.
+/// Builds Kafka's page view demo, which counts the last week's views by region, for every second.
+/// With `is_typed`, objects name their type in `_t`.
 fn page_views(builder: &StreamsBuilder, is_typed: bool) {
     let time = |value: &Json<Value>| value["timestamp"].as_i64().unwrap_or(-1);
     let views = Consumed::from("streams-pageview-input")

@@ -38,7 +38,8 @@ pub trait Serde: Data {
         None
     }
 
-    /// Completes a key that was just read: the bytes of a time window lack its end.
+    /// Sets the window's end in a windowed key that was just deserialised, since its bytes hold
+    /// only the start. Other types are returned unchanged.
     #[must_use]
     fn with_window_size(self, _size_ms: i64) -> Self {
         self

@@ -90,7 +90,8 @@ impl TopologyTest {
         self.task.bounds.held_time.get_or_insert(-1);
     }
 
-    /// Advances the stream times to the records that [`Self::pipe_placed`] has processed early.
+    /// Advances the stream times to the highest timestamp that [`Self::pipe_placed`] has held back,
+    /// closing the windows that become due.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result {
         self.task.bounds.held_time = self.task.bounds.held_time.map(|_| self.stream_time());

@@ -47,7 +47,8 @@ pub const LAG_TABLE: Table =
 /// The default of `socket.request.max.bytes`.
 const REQUEST_BYTES_MAX: usize = 100 << 20;
 
-/// Returns the keys of the console's file, apart from those of its Kafka client.
+/// Returns the property names that the console's configuration file accepts, apart from those of
+/// its Kafka client.
 pub fn keys() -> impl Iterator<Item = &'static str> {
     Server::KEYS.iter().chain(lag::Settings::KEYS).copied().chain(Parts::keys())
 }
@@ -80,7 +81,8 @@ pub fn run(keys: Keys, connection: Connection) -> Result<(), String> {
     })
 }
 
-/// Serves the console and the manual. The playground would take this server for a node.
+/// Serves the static files of the console and the manual. The playground is left out, since it
+/// would take this server for a cluster node.
 async fn file(request: Request) -> Response<Body> {
     match request.uri().path().split('/').nth(1) {
         Some("console" | "docs") => page::serve(request).await,

@@ -94,7 +94,8 @@ pub(crate) async fn serve_with(
     axum::serve(listener, service).with_graceful_shutdown(stop).await
 }
 
-/// Serves probes, until it is dropped, for a broker that has waited long for its controllers.
+/// Answers `/health` with 200 and all else with 503 while a broker waits for its controllers. It
+/// begins after 5 s and runs until it is dropped.
 pub(crate) async fn serve_probes(
     listeners: &[(tokio::net::TcpListener, bool)],
     limits: Limits,
@@ -191,6 +192,8 @@ async fn kafka(
     open_tunnel(upgrade, node, way, pass).await
 }
 
+/// Connects to broker `node` with the address and dialer in `way`, and relays the WebSocket to it.
+/// Responds with 404 without a `way`, and with 502 if the connection fails.
 pub(crate) async fn open_tunnel(
     upgrade: WebSocketUpgrade,
     node: i32,
@@ -213,6 +216,7 @@ pub(crate) async fn open_tunnel(
     }
 }
 
+/// Serves `/events`: a WebSocket that streams the node's events. A page of another origin gets 403.
 async fn events(
     State(web): State<Web>,
     Extension(pass): Extension<Option<Pass>>,

@@ -132,6 +132,8 @@ impl Lag {
 }
 
 impl Start {
+    /// Runs the lag monitor on this thread, publishing each report and feeding the webhook, until
+    /// `is_stopped` is set.
     fn run(self, node: Option<i32>, is_stopped: &AtomicBool) {
         let mut webhook =
             self.settings.webhook.map(|(endpoint, threshold)| Webhook::start(endpoint, threshold, node));

@@ -16,7 +16,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, reload};
 
-/// The log of this process.
+/// The process's current log levels, with the handle that applies changes to them.
 struct Log {
     levels: Mutex<Levels>,
     filter: reload::Handle<Targets, Registry>,

@@ -56,9 +56,9 @@ pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
     run_with(config, started, Box::new(|_, _| Box::new(())))
 }
 
-/// Runs a node, and calls `start` with the bound ports and the console's parts once clients can
-/// connect. The result of `start` is dropped before the node stops, so the clients that it has
-/// started can exit cleanly.
+/// Runs a node, and calls `start` with the bound ports and the console's table of services once
+/// clients can connect. The result of `start` is dropped before the node stops, so the clients that
+/// it has started can exit cleanly.
 #[doc(hidden)]
 pub fn run_with(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     system::keep_few_heaps();
@@ -298,8 +298,9 @@ fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
     }
 }
 
-/// Adds what a start and a format must know of this machine: which directories are the same, and
-/// which of the controllers it is.
+/// Adapts the configuration to this machine, for a start or a format. It recognises a
+/// `metadata.log.dir` that is one of `log.dirs` under another name, and fills in the host of
+/// advertised controller listeners that have none.
 #[doc(hidden)]
 pub fn localize(config: &mut BrokerConfig) {
     lock::unify_metadata_dir(config);
@@ -328,7 +329,8 @@ fn machine_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Binds `ottla.http.listeners`. If the default port is taken, the broker runs without the page.
+/// Binds the HTTP and HTTPS listeners, and returns each with whether it has TLS. If the default
+/// port of `ottla.http.listeners` is taken, the broker runs without it.
 async fn bind_http(config: &BrokerConfig) -> Result<Vec<(TcpListener, bool)>, String> {
     let is_default = config.settings.text("ottla.http.listeners").is_none();
     let mut bound = Vec::new();

@@ -59,6 +59,7 @@ pub trait Objects: Send + Sync {
     fn check(&self, key: &str) -> Result<(), StoreFailure>;
     /// Writes an object, which is durable when the call returns.
     fn put(&self, key: &str, parts: Parts<'_>) -> Result<(), StoreFailure>;
+    /// Reads an object, or only the bytes in `range`, into `into`.
     fn get(&self, key: &str, range: Option<Range<u64>>, into: &mut Vec<u8>) -> Result<(), StoreFailure>;
     fn delete(&self, key: &str) -> Result<(), StoreFailure>;
 
@@ -86,6 +87,7 @@ pub trait Objects: Send + Sync {
     }
 }
 
+/// The object store of tiered storage, with its own threads for uploads, reads and deletions.
 pub(crate) struct RemoteStore {
     runtime: Option<Runtime>,
     segments: Arc<Segments>,
@@ -137,7 +139,8 @@ impl RemoteStore {
         Ok(Some(store))
     }
 
-    /// Begins to watch the store's marker. Call it before the first request.
+    /// Starts watching the marker object that shows which copy of the cluster owns the store. Call
+    /// it before the first request.
     pub(crate) fn start(&self, cluster: Weak<dyn Cluster>, config: &BrokerConfig) -> Result<(), String> {
         let ownership = Arc::clone(self.ownership.get_or_init(|| Arc::new(Ownership::new(cluster))));
         let round = Duration::from_millis(config.remote_log_manager_task_interval_ms.unsigned_abs());
@@ -266,6 +269,7 @@ impl Segments {
         outcome
     }
 
+    /// Downloads the index or the range of records that `load` asks for from a remote segment.
     fn load(&self, load: &Load) -> Result<Content, StoreFailure> {
         let stem = self.layout.stem(&load.segment)?;
         let (key, range) = match load.piece {
@@ -295,8 +299,8 @@ impl Segments {
     }
 }
 
-/// Repeats a later request of an upload while the store is unavailable, since giving up would
-/// send the whole segment again.
+/// Retries a request for up to `RETRIES_MAX` while the store is unavailable. An upload's later
+/// requests need this, since giving up would send the whole segment again.
 #[doc(hidden)]
 pub fn with_retries<T>(mut request: impl FnMut() -> Result<T, StoreFailure>) -> Result<T, StoreFailure> {
     let mut first_failure = None;

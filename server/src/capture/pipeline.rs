@@ -30,6 +30,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// A connector's configuration.
 pub(super) type Keys = BTreeMap<String, String>;
 
+/// One named capture of a PostgreSQL database: its connectors' configurations, and a client of the
+/// node that runs them.
 pub(super) struct Pipeline {
     pub(super) name: String,
     pub(super) node: NodeApi,
@@ -40,7 +42,7 @@ pub(super) struct Pipeline {
     target: Option<Keys>,
 }
 
-/// A table in the lake or in the second database.
+/// The progress and health of a source table's copy, in the lake or in the target database.
 #[derive(Default)]
 pub(super) struct CopyStatus {
     /// The table's name in the lake.
@@ -56,7 +58,8 @@ pub(super) struct CopyStatus {
 }
 
 impl Pipeline {
-    /// Asks the worker for the capture's connectors, which it may not have.
+    /// Looks up the connectors of the capture `name` in the node's Connect worker; the capture need
+    /// not exist yet. Fails if `ottla capture` did not create a connector of that name.
     pub(super) fn find(name: String, node: NodeApi) -> Result<Self, String> {
         let all = node.call("GET", "connect/connectors?expand=info", &Value::Null)?;
         let mut pipeline = Self { name, node, exists: false, source: None, target: None };
@@ -73,7 +76,8 @@ impl Pipeline {
         Ok(pipeline)
     }
 
-    /// A capture's name has no dot, so no two captures share a connector.
+    /// Returns the names of the capture's source and sink connectors. A capture's name has no dot,
+    /// so no two captures share a connector.
     fn connectors(&self) -> [String; 2] {
         [format!("capture-{}", self.name), format!("capture-{}.to", self.name)]
     }
@@ -88,8 +92,9 @@ impl Pipeline {
         format!("the node has no capture {}", self.name)
     }
 
-    /// Takes the databases that the command names. The worker hides the passwords that it has, so
-    /// those of the others come from the environment.
+    /// Applies the source and target connection settings from the command line, and fails if an
+    /// existing capture uses other databases. The worker hides stored passwords, so that of a
+    /// database not given comes from the environment.
     pub(super) fn take_logins(&mut self, source: Option<Keys>, target: Option<Keys>) -> Result<(), String> {
         let differs = |stored: Option<&Keys>, given: &Keys, keys: &[&str]| {
             let address =
@@ -129,7 +134,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// A capture that exists keeps its choices, unless they are given again.
+    /// Sets the source connector's table filters, and whether it leaves replica identities
+    /// unchanged. An existing capture keeps its choices, unless they are given again.
     pub(super) fn choose_tables(
         &mut self,
         included: Option<String>,
@@ -192,8 +198,8 @@ impl Pipeline {
         Ok((source, target.map_err(|why| format!("the second database: {}", advise(why)))?))
     }
 
-    /// Refuses a new capture into the lake's tables of a removed one, which may be the last copy of
-    /// their source.
+    /// Fails if a new capture would overwrite the lake tables left by a removed capture of the same
+    /// name, which may be the last copy of their source.
     pub(super) fn check_name_is_free(&self) -> Result<(), String> {
         if self.exists || self.target.is_some() {
             return Ok(());
@@ -208,8 +214,8 @@ impl Pipeline {
         ))
     }
 
-    /// Makes or updates the reader and then the source, and starts the connectors that have failed
-    /// or were paused.
+    /// Creates or updates the lake's capture or the sink connector, and then the source connector.
+    /// Restarts the connectors that have failed or were paused.
     pub(super) fn create(&self, commit_ms: Option<u32>) -> Result<(), String> {
         if self.target.is_none() {
             let commit_ms = commit_ms.or((!self.exists).then_some(COMMIT_MS));
@@ -338,7 +344,8 @@ impl Pipeline {
         }
     }
 
-    /// Why a connector does not run. Their warnings are shown.
+    /// Returns why one of the capture's connectors or tasks is failed, paused, stopped or missing,
+    /// or `None` if none is. Shows their warnings on `display`.
     fn failure(&self, display: &mut Display) -> Result<Option<String>, String> {
         let all = self.node.call("GET", "connect/connectors?expand=status", &Value::Null)?;
         for name in self.connectors().iter().take(1 + usize::from(self.target.is_some())) {
@@ -391,7 +398,8 @@ fn database_tables(target: &mut Target) -> Result<BTreeMap<String, CopyStatus>, 
     Ok(target.progress()?.into_iter().map(copy).collect())
 }
 
-/// Whatever the worker's defaults are, events are JSON with their schemas, and none is skipped.
+/// Builds a connector's configuration from `own` and the settings common to all captures. Whatever
+/// the worker's defaults are, events are JSON with their schemas, and none is skipped.
 fn with_common_keys(own: &[(&str, &str)]) -> Keys {
     let converter = "org.apache.kafka.connect.json.JsonConverter";
     let common = [
@@ -429,6 +437,7 @@ impl Display {
         }
     }
 
+    /// Erases the progress line, if standard error is a terminal.
     fn clear() {
         _ = stderr().is_terminal().then(|| write!(stderr(), "\r\x1b[K"));
     }

@@ -21,6 +21,8 @@ struct Faults {
     left_out: u64,
 }
 
+/// Compares the captured tables with their copies, and fails if any differ. With `repairs`, the
+/// differing tables are first copied and compared again.
 pub(super) fn run(pipeline: &Pipeline, repairs: bool) -> Result<(), String> {
     if !pipeline.exists {
         return Err(pipeline.unknown());
@@ -52,7 +54,8 @@ pub(super) fn run(pipeline: &Pipeline, repairs: bool) -> Result<(), String> {
     }
 }
 
-/// Compares the tables of some topics, or all, and prints the results.
+/// Compares source tables with their copies, and prints the results. With `topics`, only the tables
+/// of those topics are compared.
 fn compare(
     pipeline: &Pipeline,
     source: &mut Source,
@@ -109,7 +112,8 @@ fn compare(
     Ok(faults)
 }
 
-/// Prints the result of one table, and returns whether it is sound.
+/// Prints the outcome of comparing one table with its copy, and returns whether the copy is sound.
+/// `of_writer` is a problem that the copy's writer has reported.
 fn report(
     table: &str,
     Outcome { rows, differences, undecided, problem }: Outcome,

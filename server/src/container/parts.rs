@@ -40,8 +40,8 @@ pub(super) fn rename_debeziums(variables: &mut BTreeMap<String, String>) {
     }
 }
 
-/// Returns the part that the command names. For the image's default command, returns the part whose
-/// brokers a variable names.
+/// Returns the service, such as the registry or Connect, that a container's command names. For the
+/// image's default command, returns the service whose bootstrap servers a variable sets.
 pub(super) fn meant(script: &str, variables: &BTreeMap<String, String>) -> Option<&'static Part> {
     let has_brokers = |part: &Part| {
         let name = part.bootstrap_key.to_ascii_uppercase().replace('.', "_");
@@ -57,8 +57,8 @@ pub(super) fn meant(script: &str, variables: &BTreeMap<String, String>) -> Optio
     PARTS.into_iter().find(|part| script == part.command || is_unnamed && has_brokers(part))
 }
 
-/// Runs a part with the settings of the variables, which override those of a file that its command
-/// names.
+/// Runs a service, such as the registry or Connect, with the settings of the environment variables.
+/// These override those of a file that its command names.
 pub(super) fn run(
     part: &Part,
     script: &str,

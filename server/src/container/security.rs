@@ -31,7 +31,8 @@ pub const NAMES: [&str; 15] = [
     "CONTROLLER_PASSWORD",
 ];
 
-/// Adds the settings that follow from the variables, and returns warnings.
+/// Adds to `settings` the TLS and SASL settings that follow from the environment variables in
+/// `all`, and returns warnings.
 pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
     let text = |key: &str| settings.get(key).map_or("", String::as_str).to_ascii_lowercase();
     let (listeners, controllers) = (text("listeners"), text("controller.listener.names"));

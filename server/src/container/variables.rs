@@ -186,6 +186,7 @@ impl Variables {
         self.settings.is_empty() && self.speak_of_zookeeper()
     }
 
+    /// Tells whether any environment variable configures a ZooKeeper server.
     fn speak_of_zookeeper(&self) -> bool {
         // Often one of these is all that Bitnami's image is given.
         let logins = ["ALLOW_ANONYMOUS_LOGIN", "ZOO_ENABLE_AUTH"];
@@ -229,6 +230,8 @@ impl Variables {
         !self.in_force("zookeeper.connect").is_empty() && self.in_force("process.roles").is_empty()
     }
 
+    /// Tells whether `zookeeper.connect` points at `localhost`, as when ZooKeeper shares the
+    /// broker's container.
     pub fn has_local_zookeeper(&self) -> bool {
         self.in_force("zookeeper.connect").starts_with("localhost:")
     }

@@ -18,8 +18,8 @@ const OF_OTHERS: [&str; 6] = [
     "/kafka",
 ];
 
-/// Returns the data directory of another image that holds a node's data, or else one that is
-/// mounted.
+/// Chooses among the data directories that other Kafka images use: one that is formatted, or else
+/// one that is mounted. Skips the paths for which `is_taken` holds.
 pub fn data_directory(is_taken: impl Fn(&str) -> bool) -> Option<&'static str> {
     let device = |path: &str| std::fs::metadata(path).ok().filter(|it| it.is_dir()).map(|it| it.dev());
     let paths = Vec::from_iter(OF_OTHERS.into_iter().filter(|path| !is_taken(path)));

@@ -29,6 +29,7 @@ const STEPS: &str = "Add this node by these steps, as in docs/migrating.md:
 - ottla kafka-metadata-quorum --bootstrap-server BROKER --command-config FILE add-controller
 - Give it replicas by ottla kafka-reassign-partitions.";
 
+/// A blocking client of the brokers that `--join` names.
 pub(super) struct Broker {
     /// The addresses of `--join`. The first one gets the next request.
     targets: Vec<Target>,
@@ -59,6 +60,7 @@ impl Broker {
         })
     }
 
+    /// Returns the address that gets the next request.
     pub(super) fn target(&self) -> &Target {
         &self.targets[0]
     }

@@ -32,6 +32,8 @@ pub(super) struct Workspace {
 }
 
 impl Workspace {
+    /// Creates a test cluster's directory and cleanup process, after removing the directories that
+    /// earlier runs abandoned. With `is_kept`, the directory outlives the run.
     pub(super) fn create(is_kept: bool) -> Result<Self, String> {
         let parent = std::env::temp_dir();
         let failed = |error| format!("{}: {error}. Name another directory in TMPDIR", parent.display());
@@ -54,7 +56,8 @@ impl Workspace {
         Ok(Self { lock: Some(create_locked(&path).map_err(failed)?), path, launcher, cleanup })
     }
 
-    /// Tells the cleanup process the [target](send_signal) of the user's command; 0 for none.
+    /// Tells the cleanup process the [target](send_signal) to kill if `ottla test` dies: the
+    /// process id of the user's command, its negated group id, or 0 for none.
     pub(super) fn set_command(&self, target: i32) {
         _ = (&self.cleanup.socket).write_all(format!("{target}\n").as_bytes());
     }
@@ -71,7 +74,8 @@ impl Drop for Workspace {
     }
 }
 
-/// Runs the cleanup process.
+/// Runs the cleanup process, which waits for `ottla test` to end. It then kills the user's command
+/// and the cluster's processes, and removes `directory` unless it is to be kept.
 pub(super) fn run(directory: &str) -> Result<ExitCode, String> {
     let survived =
         [SignalKind::user_defined1(), SignalKind::hangup(), SignalKind::terminate(), SignalKind::interrupt()];
@@ -102,6 +106,8 @@ fn finish(directory: &Path, group: Pid) {
     _ = kill_process_group(group, Signal::KILL);
 }
 
+/// Creates a private directory, and returns a handle that locks it, so that other runs do not
+/// remove it as abandoned.
 fn create_locked(path: &str) -> io::Result<File> {
     // Until it is locked, another run may take the directory for abandoned.
     loop {

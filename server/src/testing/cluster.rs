@@ -18,7 +18,8 @@ use crate::up::children::START_MAX;
 
 const POLL: Duration = Duration::from_millis(5);
 
-/// The methods take a node's index, which is one below its id.
+/// The node processes of a test cluster, with their proxies and fault rules. The methods take a
+/// node's index, which is one below its id.
 pub(super) struct Cluster {
     pub plan: Plan,
     pub rules: Arc<Rules>,
@@ -26,6 +27,7 @@ pub(super) struct Cluster {
     nodes: Vec<Mutex<Node>>,
 }
 
+/// A test node's process and the proxy in front of it.
 #[derive(Default)]
 struct Node {
     child: Option<Child>,
@@ -139,6 +141,7 @@ impl Cluster {
             .collect()
     }
 
+    /// Returns a node's id, state and client address as JSON.
     pub(super) fn describe(&self, index: usize) -> Value {
         let mut node = self.node(index);
         let state = node.pid().map_or("stopped", |_| if node.is_paused { "paused" } else { "running" });
@@ -190,6 +193,8 @@ impl Cluster {
         self.node(index).pid().map(drop).ok_or_else(|| self.launcher.explain(&name(index), "it has exited"))
     }
 
+    /// Returns the address of a node's internal listener, which bypasses the proxy and its fault
+    /// rules.
     fn address(&self, index: usize) -> SocketAddr {
         self.plan.ports[index].internal.address
     }
@@ -199,6 +204,7 @@ impl Cluster {
     }
 }
 
+/// Returns the name of the node at `index`: `node-1` for index 0.
 fn name(index: usize) -> String {
     format!("node-{}", index + 1)
 }

@@ -26,7 +26,8 @@ const VARIABLES: [(&str, &str); 5] = [
     (crate::default_cluster::VARIABLE, "config"),
 ];
 
-/// The signals to this process. The end of its parent or of its input counts as SIGTERM.
+/// A receiver of the signals that stop `ottla test`. The end of its parent or of its input counts
+/// as SIGTERM.
 pub(super) struct Stops(mpsc::UnboundedReceiver<Signal>);
 
 impl Stops {
@@ -121,7 +122,8 @@ pub(super) async fn run(
     Ok(status.code().map_or_else(|| code_of(status.signal().unwrap_or(0)), exit_code))
 }
 
-/// Gives the command and its children time to end, also if a wrapper among them ends at once.
+/// Sends SIGTERM to the user's command and its descendants, and SIGKILL to those left after
+/// `STOP_MAX`. They get that time even if a wrapper among them ends at once.
 async fn terminate(target: i32) {
     let (mut left, give_up) = (with_descendants(target), Instant::now() + STOP_MAX);
     left.iter().for_each(|target| send_signal(*target, Signal::TERM));

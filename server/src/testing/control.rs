@@ -25,7 +25,8 @@ struct Json(Value);
 /// An HTTP error response, with its status and message.
 struct Refusal(StatusCode, String);
 
-/// The members to evict; all, if it is empty.
+/// The body of a request to evict consumer group members, by member id or client id. With neither,
+/// all are evicted.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Eviction {
@@ -61,10 +62,12 @@ async fn check(request: Request, next: Next) -> Result<Response, Refusal> {
     Ok(next.run(request).await)
 }
 
+/// Responds with the id, state and address of each node.
 async fn nodes(State(cluster): State<Arc<Cluster>>) -> Json {
     Json((0..cluster.plan.ports.len()).map(|index| cluster.describe(index)).collect())
 }
 
+/// Kills, stops, starts, restarts, pauses or unpauses the node that the path names.
 async fn act_on_node(
     State(cluster): State<Arc<Cluster>>,
     Path((id, action)): Path<(String, String)>,

@@ -10,7 +10,8 @@ use ottla_protocol::{
 
 use super::rules::TopicFilter;
 
-/// How a request that a rule has hit is answered. All bytes here are bodies, without headers.
+/// The way in which an injected error is returned for a request: for all of it, or for a part. All
+/// bytes here are bodies, without headers.
 pub(super) enum Failure {
     /// The broker never sees the request, and the client gets this response.
     Whole(Bytes),
@@ -20,7 +21,8 @@ pub(super) enum Failure {
 
 pub(super) type Amend = Box<dyn FnOnce(Bytes) -> Option<Bytes> + Send + Sync>;
 
-/// The request that a rule has hit.
+/// A request that a fault rule has matched: its API and version, the error to inject, and the topic
+/// to which that is limited.
 pub(super) struct Hit {
     pub api: ApiKey,
     pub version: i16,
@@ -64,6 +66,7 @@ impl Hit {
         })
     }
 
+    /// Builds a failure that sets the injected error on each partition of an OffsetFetch response.
     /// Returns `None` for an error of the whole group.
     fn fail_fetched_offsets(&self, body: &Bytes) -> Option<Failure> {
         let (version, failed) = (self.version, (self.error.code(), -1));
@@ -83,7 +86,8 @@ impl Hit {
         is_of_partition.then(|| Failure::Partial(body.clone(), Box::new(amend)))
     }
 
-    /// Takes the rule's topic out of a request. Returns `None` if nothing would be left.
+    /// Takes the fault rule's topic out of a request, so that only that topic fails and the others
+    /// reach the broker. Returns `None` if the rule names no topic, or nothing would be left.
     fn split<R: Request, T: Struct, U: Send + Sync + 'static>(
         &self,
         body: &Bytes,
@@ -105,6 +109,8 @@ impl Hit {
         Some(Failure::Partial(encode(R::SPEC, version, &passed)?, Box::new(amend)))
     }
 
+    /// Sets the injected error on the matching partitions of a Fetch response, and drops their
+    /// records. A fetch session error replaces the whole response.
     pub(super) fn fail_fetch(&self, response: &mut FetchResponse) {
         if self.error.name().contains("FETCH_SESSION") {
             *response = FetchResponse { error_code: self.error.code(), ..Default::default() };
@@ -122,6 +128,8 @@ impl Hit {
         }
     }
 
+    /// Sets the injected error on the matching topics of a Metadata response, and drops their
+    /// partitions.
     pub(super) fn fail_metadata(&self, response: &mut MetadataResponse) {
         if self.error == ErrorCode::RebootstrapRequired {
             response.error_code = self.error.code();

@@ -18,13 +18,15 @@ impl Process {
     }
 }
 
-/// A process is in its parent's session or in its own, unless it has been adopted.
+/// Tells whether this process's original parent has exited. It goes by sessions: a process is in
+/// its parent's session or in its own, unless it has been adopted.
 pub(super) fn is_orphan() -> bool {
     let own = Process::read(std::process::id().cast_signed()).filter(|own| own.session != own.id);
     own.is_some_and(|own| Process::read(own.parent).is_some_and(|parent| parent.session != own.session))
 }
 
-/// Adds its descendants to a [target](send_signal) that is one process.
+/// Returns a [target](send_signal) followed by the ids of all its descendant processes. A process
+/// group, which is negative, is returned alone.
 pub(super) fn with_descendants(target: i32) -> Vec<i32> {
     let entries = std::fs::read_dir("/proc").into_iter().filter(|_| target > 0).flatten().flatten();
     let mut others =

@@ -38,7 +38,8 @@ struct Exchange {
     amend: Option<Amend>,
 }
 
-/// Listens until the task is aborted, which closes all connections.
+/// Starts a proxy at `address` that forwards to `broker` and applies the fault rules. It listens
+/// until the task is aborted, which closes all connections.
 pub(super) fn start(
     address: SocketAddr,
     broker: SocketAddr,
@@ -66,6 +67,7 @@ pub(super) fn halves(stream: TcpStream) -> (Sender, Receiver) {
     ottla_link::link::halves(Transport::plain(stream))
 }
 
+/// Proxies one client's connection to the broker, applying the fault rules, until it closes.
 async fn serve(client: TcpStream, broker: SocketAddr, rules: Arc<Rules>) -> Option<()> {
     let (mut to_broker, from_broker) = halves(TcpStream::connect(broker).await.ok()?);
     let (to_client, from_client) = halves(client);
@@ -108,7 +110,8 @@ async fn pass_requests(
     }
 }
 
-/// Returns the frame for the broker and the exchange to wait for, or `None` to close.
+/// Applies the fault rules to a request. Returns the frame to forward to the broker and the
+/// response to wait for, each if there is one, or `None` to close the connection.
 fn judge(frame: Bytes, rules: &Rules) -> Option<(Option<Bytes>, Option<Exchange>)> {
     let mut input = Decoder::new(frame.clone());
     let Ok((api, header)) = decode_request_header(&mut input) else {
@@ -231,6 +234,7 @@ fn with_body(frame: &[u8], old: &[u8], new: &[u8]) -> Bytes {
     [&frame[..frame.len() - old.len()], new].concat().into()
 }
 
+/// Sends a frame with its length prefix. Returns `None` if that fails.
 async fn send(to: &mut Sender, frame: Bytes) -> Option<()> {
     let length = u32::try_from(frame.len()).ok()?.to_be_bytes();
     to.send((&length[..]).chain(frame)).await.ok()

@@ -41,7 +41,8 @@ pub(super) async fn create_topics(node: SocketAddr, topics: &[Topic]) -> Result<
     }
 }
 
-/// Checks that a client's first requests need no retry. Asking creates the coordinators' topics.
+/// Fails unless the node knows `topics` and its coordinators are ready, so that a client's first
+/// requests need no retry. Asking creates the coordinators' topics.
 pub(super) async fn is_serving(node: SocketAddr, topics: &[Topic]) -> Result<(), String> {
     let find = |key_type| {
         send(node, 3, FindCoordinatorRequest { key: CLIENT_ID.into(), key_type, ..Default::default() })

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 const TOPIC_FIELDS: [&str; 6] =
     ["Topic", "TopicName", "TopicNames", "TopicId", "SubscribedTopicNames", "Topics"];
 
-/// A rule as the user writes it.
+/// A fault injection rule as the user writes it, before validation.
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
@@ -27,6 +27,7 @@ struct Fields {
     delay_ms: Option<u32>,
 }
 
+/// A validated fault injection rule, with the number of requests that it has matched.
 #[derive(Clone)]
 pub(super) struct Rule {
     fields: Fields,
@@ -42,7 +43,7 @@ enum Fault {
     Delay(Duration),
 }
 
-/// What happens to one request.
+/// The faults to inject into one request: an error, a lost response or a delay.
 #[derive(Default)]
 pub(super) struct Faults {
     /// The error, and the topic to which it is limited.
@@ -57,10 +58,11 @@ pub(super) struct TopicFilter {
     ids: Vec<Uuid>,
 }
 
-/// The rules of a whole cluster, so that a count holds across its nodes.
+/// The fault injection rules of a whole cluster, so that a rule's `count` holds across its nodes.
 #[derive(Default)]
 pub(super) struct Rules(Mutex<State>);
 
+/// The fault rules by id, and the topic names learnt from Metadata responses.
 #[derive(Default)]
 struct State {
     rules: BTreeMap<u64, Rule>,
@@ -69,7 +71,7 @@ struct State {
 }
 
 impl Rule {
-    /// Reads `api=Produce,error=NOT_ENOUGH_REPLICAS,count=2`.
+    /// Parses a fault rule from text such as `api=Produce,error=NOT_ENOUGH_REPLICAS,count=2`.
     pub(super) fn from_pairs(text: &str) -> Result<Self, String> {
         let members = text.split(',').map(|pair| {
             let (key, value) = pair.trim().split_once('=').unwrap_or((pair.trim(), "true"));
@@ -140,6 +142,7 @@ impl Rules {
         rules
     }
 
+    /// Adds a fault rule under a new id, and returns its description as JSON.
     pub(super) fn add(&self, rule: Rule) -> Value {
         let State { rules, last_id, .. } = &mut *self.lock();
         *last_id += 1;
@@ -165,8 +168,9 @@ impl Rules {
             .extend(topics.filter_map(|topic| Some((topic.topic_id, topic.name.as_ref()?.detached()))));
     }
 
-    /// Counts the hits of a message: all matching delays, and the oldest other rule that matches.
-    /// `can_fail` is false for a response without a place for an error.
+    /// Returns the faults to inject for a message, and counts a hit for each rule used: all
+    /// matching delays, and the oldest other rule that matches. `can_fail` is false for a response
+    /// without a place for an error.
     pub(super) fn apply(&self, api: ApiKey, client_id: &str, message: &dyn Struct, can_fail: bool) -> Faults {
         let State { rules, topics, .. } = &mut *self.lock();
         let mut faults = Faults::default();
@@ -217,10 +221,12 @@ impl TopicFilter {
     }
 }
 
+/// Tells whether this field of a protocol structure holds topic names.
 fn names_topic(schema: &Schema, field: &str) -> bool {
     TOPIC_FIELDS.contains(&field) || field == "Name" && schema.name.contains("Topic")
 }
 
+/// Tells whether a protocol structure has a field with topic names, at any depth.
 fn has_topics(schema: &Schema) -> bool {
     schema.fields.iter().any(|field| match field.kind {
         Kind::Struct(inner) | Kind::Array(&Kind::Struct(inner)) => has_topics(inner),

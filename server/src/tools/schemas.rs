@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_registry::tools::{self, Decoder, Encoder};
 use ottla_tools::{Rewrite, Tool};
 
+/// Returns the names of Confluent's console producers and consumers that use a schema registry.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
     tools::TOOLS.iter().map(|(name, _)| *name)
 }

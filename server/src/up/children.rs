@@ -23,11 +23,12 @@ pub(crate) const START_MAX: Duration = Duration::from_secs(60);
 /// How long a default port is waited for: until the parts of a killed node have exited.
 const DEFAULT_PORT_WAIT: Duration = Duration::from_secs(STOP_MAX.as_secs() + 2);
 
-/// The supervisor threads of the parts. Dropping it stops the parts, and waits for them.
+/// The threads that supervise the child processes of services such as the registry and Connect.
+/// Dropping it stops the services, and waits for them.
 #[derive(Debug)]
 pub(crate) struct Children(Vec<(Sender<()>, JoinHandle<()>)>);
 
-/// A step in the life of a part.
+/// A lifecycle event of a service that runs as a child process.
 pub(crate) enum Event {
     /// Another process has this address, which is tried again.
     PortBusy(String),
@@ -50,8 +51,8 @@ struct Shared {
     places: Vec<Place>,
 }
 
-/// A part's URL, once its port is free. Until then nobody is sent there, since the port may lead to
-/// the part of another cluster.
+/// A service's URL, which is published only once its port is free. Until then the port may lead to
+/// a service of another cluster.
 struct Place {
     part: &'static Part,
     url: OnceLock<String>,
@@ -59,7 +60,8 @@ struct Place {
 }
 
 impl Children {
-    /// Starts the parts as clients of one of the node's listeners.
+    /// Starts each service as a supervised child process, connected to the node's `listener`.
+    /// `reporter` makes the handler of each one's lifecycle events.
     pub(crate) fn start<R: FnMut(Event) + Send + 'static>(
         launcher: Launcher,
         node: &BrokerConfig,
@@ -95,6 +97,7 @@ impl Drop for Children {
     }
 }
 
+/// The state of the thread that runs one service's process, and restarts it when it exits.
 struct Supervisor {
     shared: Arc<Shared>,
     wanted: PlannedPart,
@@ -104,7 +107,8 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    /// Runs the part, and restarts it whenever it exits. Returns only when the node stops.
+    /// Runs the service's process, and restarts it whenever it exits. Returns only when the node
+    /// stops.
     fn run(&mut self, index: usize) -> Option<()> {
         let (shared, _reserved) = (Arc::clone(&self.shared), self.reserve_port());
         self.wait_for_port(&shared.places[index])?;
@@ -140,7 +144,8 @@ impl Supervisor {
         }
     }
 
-    /// Replaces port 0 in the part's first listener, so that it has one URL through all restarts.
+    /// Replaces port 0 in the service's first listener with a reserved port, so that it has one URL
+    /// through all restarts.
     fn reserve_port(&mut self) -> Option<ReservedPort> {
         let listeners = self.wanted.keys.list("listeners");
         let without_port = listeners.first()?.trim_end_matches('/').strip_suffix(":0")?;
@@ -173,12 +178,15 @@ impl Supervisor {
         Some(())
     }
 
-    /// Returns the registry and Connect, as far as they run and this part calls them.
+    /// Returns the entries of the services that this one calls: the registry and, for SQL only,
+    /// Connect. A service that is not run is `None`.
     fn peers(&self) -> [Option<&Place>; 2] {
         let find = |part| self.shared.places.iter().find(|place| place.part == part);
         [find(&REGISTRY), find(&CONNECT).filter(|_| *self.wanted.part == SQL)]
     }
 
+    /// Returns the URLs of the registry and of Connect, each if this service calls it and its URL
+    /// is published.
     fn urls_of_peers(&self) -> [Option<String>; 2] {
         self.peers().map(|peer| peer?.url.get().cloned())
     }

@@ -21,6 +21,7 @@ use crate::tools;
 const SUPER_USERS: &str = "super.users";
 const USER_INFO: &str = "basic.auth.user.info";
 
+/// The SASL credentials generated for one service of `ottla up`.
 #[derive(Clone)]
 pub(super) struct Login {
     /// The user name. It includes the node's id, since each node generates its own passwords.
@@ -29,8 +30,8 @@ pub(super) struct Login {
     mechanism: Mechanism,
 }
 
-/// Generates a login for each part that needs one. PLAIN users and super users, which only this
-/// node knows, take effect at its start.
+/// Generates a SASL login for each service that needs one. PLAIN users and super users, which only
+/// this node knows, take effect at its start.
 pub(super) fn draw(
     node: &BrokerConfig,
     listener: &str,
@@ -73,7 +74,7 @@ fn allows_everyone(node: &BrokerConfig) -> bool {
         .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Stores a part's ACLs and user in the cluster, as the node's own user.
+/// Stores a service's ACLs and generated user in the cluster, using the node's inter-broker login.
 pub(super) fn register(node: &BrokerConfig, wanted: &PlannedPart) -> Result<(), String> {
     let Some(Login { user, password, mechanism }) = &wanted.login else { return Ok(()) };
     let dialer = listeners::to_brokers(node, &Keys::of_node(&node.settings))?;
@@ -137,6 +138,7 @@ fn acls(PlannedPart { part, keys, .. }: &PlannedPart, principal: &str) -> Vec<Ac
 }
 
 impl Login {
+    /// Returns the `sasl.mechanism` and `sasl.jaas.config` properties for this login.
     pub(super) fn client_keys(&self) -> [(&'static str, String); 2] {
         let Self { user, password, mechanism } = self;
         let module =
@@ -153,8 +155,8 @@ impl Login {
     }
 }
 
-/// Returns the keys by which a registry's client logs in as a Kafka client with these keys does.
-/// There are none for a login that the part itself will refuse.
+/// Derives a schema registry client's login properties from a Kafka client's SASL properties.
+/// Returns `None` without SASL, or for a login that the service itself will refuse.
 pub(super) fn registry_keys(client: &Keys) -> Option<Vec<(&'static str, String)>> {
     client.get("security.protocol").filter(|protocol| protocol.to_ascii_uppercase().starts_with("SASL"))?;
     let mechanism = Mechanism::parse(client.get("sasl.mechanism")?).ok()?;

@@ -17,8 +17,8 @@ const TRUST_STORE: &str = "ssl.truststore.";
 const REGISTRY_LOGINS: [&str; 3] =
     ["basic.auth.user.info", "bearer.auth.token", "bearer.auth.issuer.endpoint.url"];
 
-/// Chooses the listener that the parts use. With a file, one with SASL is preferred, so that the
-/// parts require logins too.
+/// Chooses the node's listener that the services of `ottla up` connect to. With a configuration
+/// file, one with SASL is preferred, so that the services require logins too.
 pub(super) fn listener(node: &BrokerConfig, has_file: bool) -> Option<&Listener> {
     let listeners = node.advertised_listeners.iter().filter(|it| !node.is_controller_listener(&it.name));
     listeners.min_by_key(|it| {
@@ -59,7 +59,8 @@ fn needs_certificate(node: &BrokerConfig, listener: &str) -> bool {
 }
 
 impl PlannedPart {
-    /// Tells whether the part can log in at the listener, and says so if it cannot.
+    /// Tells whether the service can connect to the listener, and prints a notice if it lacks a
+    /// login for it.
     pub(super) fn can_connect(&self, node: &BrokerConfig, listener: &str) -> bool {
         let needs_login = node.security_protocol(listener).has_sasl() || needs_certificate(node, listener);
         if needs_login && self.login.is_none() && !self.has_own_login() {
@@ -72,7 +73,8 @@ impl PlannedPart {
         address(node, listener).is_some()
     }
 
-    /// Adds the settings that lead to the node and to other parts. The user's take precedence.
+    /// Adds the settings by which the service reaches the node, the registry and Connect. The
+    /// user's own settings take precedence.
     pub(super) fn complete(
         &mut self,
         node: &BrokerConfig,
@@ -120,7 +122,8 @@ impl PlannedPart {
         })
     }
 
-    /// Returns the part's name for a key of its Kafka client.
+    /// Returns a Kafka client property's name with the prefix that this service expects before it,
+    /// if any.
     pub(super) fn client_key(&self, key: &str) -> String {
         self.part.bootstrap_key.replace("bootstrap.servers", key)
     }
@@ -179,8 +182,8 @@ impl PlannedPart {
         }
     }
 
-    /// Copies each group of the node's settings to the part, unless the part has a key of that
-    /// group.
+    /// Copies to the service, under `prefix`, the listener's settings that begin with each of
+    /// `groups`. A group is skipped if the service already has a setting in it.
     fn copy(&mut self, prefix: &str, of_listener: &Keys, groups: &[&str]) {
         for group in groups {
             if self.keys.below(&format!("{prefix}{group}")).iter().next().is_none() {

@@ -4,6 +4,7 @@ use std::error::Error;
 
 use wasm_bindgen_cli_support::Bindgen;
 
+/// Generates the JavaScript bindings of a WebAssembly module, as `wasm-bindgen --target web` does.
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let (module, folder, keeps_names) = match &arguments[..] {

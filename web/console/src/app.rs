@@ -54,6 +54,7 @@ fn name() -> Html {
     el("div", "name", [link(&Route::to("cluster"), all(logo))])
 }
 
+/// Renders the links to the console's sections, marking the one whose path is `open` as current.
 fn navigation(open: &str) -> Html {
     let sections = sections().into_iter().filter(|(path, _)| PAGES.iter().any(|page| page.path == *path));
     el(

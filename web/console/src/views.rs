@@ -46,7 +46,7 @@ pub(crate) const PAGES: &[Page] = &[
     Page { path: "access", section: "access", view: || html! { <access::Access/> } },
 ];
 
-/// The navigation.
+/// Returns the path and the translated label of each entry in the navigation.
 pub(crate) fn sections() -> [(&'static str, &'static str); 9] {
     [
         ("cluster", t("클러스터", "Cluster")),

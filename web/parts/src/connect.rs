@@ -22,6 +22,8 @@ use crate::refused;
 /// Every checkpoint of the timeline holds a copy of each.
 const WORKERS_MAX: usize = 6;
 
+/// The playground's simulated Connect workers: the REST calls in flight, the files that they share,
+/// and their history.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Workers {
     /// The requests under way by their numbers: the worker that has each, and its caller.
@@ -142,7 +144,8 @@ impl Workers {
         }
     }
 
-    /// Tells whether a Connect goal, given as words, is met. An unknown goal is not.
+    /// Tells whether a playground goal for Connect is met, such as `workers GROUP COUNT` split into
+    /// words. An unknown goal is not.
     pub(crate) fn holds(&self, sight: Sight<'_>, goal: &[&str]) -> bool {
         match *goal {
             ["workers", group, count] => {
@@ -156,7 +159,8 @@ impl Workers {
         }
     }
 
-    /// Whether `from` has at least `count` lines, and sinks have written each to `to`.
+    /// Tells whether the file `from` has at least `count` lines, and sink connectors have written
+    /// each of them to the file `to`.
     fn is_piped(&self, sight: Sight<'_>, from: &str, to: &str, count: usize) -> bool {
         let lines = |path| sight.files.read(path).unwrap_or_default().lines();
         lines(from).count() >= count

@@ -35,6 +35,7 @@ const FLAGS: [(&str, char); 7] = [
     ("help", 'h'),
 ];
 
+/// The playground's `curl`, which sends one request to a simulated server and prints the response.
 #[derive(Clone, Debug)]
 pub(crate) struct Curl {
     pub(crate) port: u16,
@@ -135,7 +136,7 @@ impl Process for Curl {
     }
 }
 
-/// Each option by its letter, with its value. A URL counts as `--url`.
+/// Parses `curl`'s arguments into each option's letter and value. A bare URL counts as `--url`.
 fn options(arguments: &[String]) -> Result<Vec<(char, &str)>, String> {
     let (mut options, mut words) = (Vec::new(), arguments.iter());
     while let Some(word) = words.next() {
@@ -171,7 +172,8 @@ fn data<'a>(command: &'a Command, value: &'a str) -> Result<&'a str, Exit> {
     text.ok_or_else(|| refused(26, format!("curl: (26) {path}: No such file or directory")))
 }
 
-/// The port, and the path with its query.
+/// Splits a URL into its port and its path with the query. Fails as `curl` would unless it is plain
+/// HTTP to the local host.
 pub(crate) fn locate(url: &str) -> Result<(u16, String), Exit> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));

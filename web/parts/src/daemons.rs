@@ -6,7 +6,7 @@ use ottla_sim::ProcessId;
 /// A log keeps its newest lines up to this size.
 const LOG_BYTES_MAX: usize = 16 << 10;
 
-/// Each with the path of its log.
+/// The playground's background processes, each with the path of its log file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Daemons(Vec<(ProcessId, String)>);
 

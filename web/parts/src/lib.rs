@@ -78,7 +78,7 @@ impl Parts for Machine {
     }
 }
 
-/// A command that has done all its work.
+/// Builds the exit of a command that succeeds with `text` on standard output.
 fn printed(text: impl Into<String>) -> Exit {
     Exit { stdout: text.into() + "\n", stderr: String::new(), code: 0 }
 }
@@ -88,7 +88,8 @@ fn refused(code: i32, reason: impl Into<String>) -> Exit {
     Exit { stdout: String::new(), stderr: reason.into() + "\n", code }
 }
 
-/// The first of these times. Work that is due at once takes a moment, so the clock never stands.
+/// Returns the earliest of the deadlines, but at least 100 µs after `now`, so that work which is
+/// due at once never stops the clock.
 fn earliest(now: Now, deadlines: impl IntoIterator<Item = Option<Instant>>) -> Option<Instant> {
     const MOMENT_US: u64 = 100;
     Some(deadlines.into_iter().flatten().min()?.max(Instant(now.monotonic.0 + MOMENT_US)))

@@ -13,7 +13,8 @@ use send_wrapper::SendWrapper;
 /// The inputs that are kept. An idle file source has ten a second.
 const INPUTS_MAX: usize = 500_000;
 
-/// The same inputs bring it to the same state.
+/// A state machine that the same inputs always bring to the same state, so that it can be rebuilt
+/// by replaying them.
 pub(crate) trait Deterministic: 'static {
     type Input: Send + Sync;
     type Output;
@@ -21,6 +22,8 @@ pub(crate) trait Deterministic: 'static {
     fn apply(&mut self, input: &Self::Input) -> Self::Output;
 }
 
+/// A wrapper that makes a state machine cloneable by recording its inputs. A clone rebuilds its own
+/// machine from them when it is first used.
 pub(crate) struct Replayed<M: Deterministic> {
     start: Arc<dyn Fn() -> M + Send + Sync>,
     inputs: VectorSync<M::Input>,

@@ -37,7 +37,8 @@ const BOOTSTRAP: &str = "localhost:9092,localhost:9093,localhost:9094";
 /// The most persistent queries. Every checkpoint of the timeline holds a copy of each.
 const QUERIES_MAX: usize = 8;
 
-/// The things that prompts have done, for the picture and the goals.
+/// The latest results and start offsets of the queries run at SQL prompts, for the SQL tab and the
+/// lessons' goals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queries {
     /// The last of each kind, and the process that has asked.
@@ -48,7 +49,8 @@ pub(crate) struct Queries {
     last: Option<Kind>,
 }
 
-/// An event that a prompt reports.
+/// An event that a SQL prompt reports: a query's result, a persistent query's start offsets, or a
+/// change of the catalogue.
 #[derive(Clone, Debug)]
 enum News {
     Answered(Answer),
@@ -116,11 +118,13 @@ impl Queries {
     }
 }
 
+/// Returns the playground's SQL server, if it is running.
 fn server(sight: Sight<'_>) -> Option<&Server> {
     sight.processes::<Server>().map(|(_, server)| server).find(|server| server.exit_code().is_none())
 }
 
-/// Returns a prompt that has news, wants a table, or does not know the server's state.
+/// Finds a SQL prompt that has events to report, waits for a table's rows, or has an outdated copy
+/// of the server's state.
 fn unserved(sight: Sight<'_>) -> Option<ProcessId> {
     let state = || server(sight).map(|server| &server.state);
     let mut prompts = sight.processes::<Prompt>().map(|(id, prompt)| (id, &prompt.cx));

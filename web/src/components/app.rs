@@ -60,7 +60,7 @@ pub fn run() {
     yew::Renderer::<App>::with_root(place).render();
 }
 
-/// One pane at a time on a phone; all of them on wider screens.
+/// A section of the page. A phone shows one at a time, and wider screens all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pane {
     Steps,
@@ -175,7 +175,8 @@ pub enum Msg {
     LessonFile(Option<String>, bool),
 }
 
-/// Callbacks are made once: a new one would make its component draw again.
+/// The callbacks that the root component passes to its children. They are made once, since a new
+/// one would make its component draw again.
 #[derive(Clone, Debug)]
 struct Calls {
     on_type: Callback<String>,
@@ -612,7 +613,7 @@ impl App {
         Tab::home(self.settings.lesson, self.settings.setup)
     }
 
-    /// The picture of a part, if its tab is chosen.
+    /// Returns the content of the Connect or SQL tab, if one of them is selected.
     fn board(&self) -> Option<&Board> {
         match self.settings.tab {
             Tab::Connect => Some(&self.boards.connect),
@@ -621,7 +622,7 @@ impl App {
         }
     }
 
-    /// Virtual seconds per second.
+    /// Returns the simulation's speed, in virtual seconds per real second.
     fn speed(&self) -> f64 {
         match self.tempo {
             Some(Tempo::Slow(speed)) => speed,
@@ -629,8 +630,9 @@ impl App {
         }
     }
 
-    /// At a desk the visitor can type at once. A phone would cover the picture with its keyboard,
-    /// and on a projector the keys work the clock.
+    /// Focuses the terminal's prompt after the next render, so that the user can type at once. It
+    /// does not on a phone, whose keyboard would cover the picture, or in presentation mode, where
+    /// the keys control the clock.
     fn focus_prompt(&mut self) {
         if self.settings.is_presented {
             self.afterwards = Some(document::blur);

@@ -7,6 +7,7 @@ use crate::caption::Caption;
 use crate::i18n::Lang;
 use crate::playground::parts::{Board, Card, Phrase};
 
+/// Renders the cards of the Connect or SQL tab.
 pub fn board(lang: Lang, board: &Board) -> Html {
     // The keyboard scrolls only a picture that can have the focus.
     html! { <div class="board" tabindex="0">{ for cards(lang, &board.cards) }</div> }

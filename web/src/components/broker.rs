@@ -7,7 +7,8 @@ use super::parts::{button, element, emits, icon, words};
 use crate::i18n::Text;
 use crate::playground::{BrokerView, Operation, Subject};
 
-/// `cut` names the broker's links that are cut.
+/// Renders a broker's header, with its name, state and actions. `cut` names the broker's network
+/// links that are cut.
 pub fn head(props: &ClusterProps, broker: &BrokerView, cut: Option<&str>) -> Html {
     let (lang, id) = (props.lang, broker.id);
     let name = button("broker-name", &lang.broker(id), emits(&props.on_select, Some(Subject::Broker(id))));

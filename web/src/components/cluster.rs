@@ -52,7 +52,8 @@ pub struct AnnotatedProps {
     pub annotations: Rc<Annotations>,
 }
 
-/// The cluster as its view alone has it.
+/// Renders the cluster's brokers and partitions from the view alone, without the engine's
+/// annotations.
 #[component]
 pub fn Cluster(props: &ClusterProps) -> Html {
     cluster(props, &Annotations::default())

@@ -72,6 +72,8 @@ pub fn Editor(props: &EditorProps) -> Html {
     region("section", "editor", lang.pick("편집기", "Editor"), parts)
 }
 
+/// Renders the editor's top bar: a tab for each file, and the buttons for a new file and for
+/// closing.
 fn head(EditorProps { lang, paths, path, on_edit, .. }: &EditorProps) -> Html {
     let tab = |own: &String| {
         let (onclick, current) = (emits(on_edit, Edit::Open(own.clone())), (own == path).then_some("true"));
@@ -85,6 +87,8 @@ fn head(EditorProps { lang, paths, path, on_edit, .. }: &EditorProps) -> Html {
     element("div", "editor-head", parts)
 }
 
+/// Renders the editor's bottom bar: the buttons that run, stop and save, and whether the file is
+/// stored.
 fn foot(props: &EditorProps) -> Html {
     let EditorProps { lang, ref path, is_running, ref on_edit, .. } = *props;
     let mut parts = Vec::new();

@@ -45,7 +45,8 @@ pub struct JudgedLagProps {
 /// Gives the status and the reason of a group's offset.
 type Judge<'a> = &'a dyn Fn(&GroupView, &OffsetView, &GroupPast) -> (&'a str, &'a str);
 
-/// For programs without an engine: it guesses the verdicts from the lags alone.
+/// Renders the groups tab for programs without an engine, guessing each partition's status from its
+/// lags alone.
 #[component]
 pub fn Lag(props: &LagProps) -> Html {
     groups(props, &use_state(|| None), &|group, offset, past| {
@@ -151,7 +152,8 @@ fn groups(props: &LagProps, chosen: &UseStateHandle<Option<String>>, judge: Judg
     )
 }
 
-/// Members in order of appearance: c1, c2.
+/// The ids of a group's members in order of first appearance, which gives their short names `c1`,
+/// `c2` and so on.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Names(Vec<String>);
 

@@ -69,7 +69,8 @@ pub fn replica(row: &Row, log: &ReplicaView, scale: &Scale) -> Html {
     drawing(class, x + row.width, y + height, vec![element("g", "", title), group("", x, y, shapes)])
 }
 
-/// A record below the high watermark: its offset, and a text on the hue of its key.
+/// Draws the cell of a record below the high watermark: its offset, and `text` on the colour of its
+/// key.
 pub fn tile(offset: i64, text: &str, hue: usize, width: f64) -> Vec<Html> {
     vec![
         rect("box", [0.0, 0.0, width, 31.0], 3.0),
@@ -79,12 +80,13 @@ pub fn tile(offset: i64, text: &str, hue: usize, width: f64) -> Vec<Html> {
     ]
 }
 
-/// Marks a cell.
+/// Draws the outline that highlights a record's cell.
 pub fn ring(width: f64) -> Html {
     rect("ring", [0.0, 0.0, width, 31.0], 3.0)
 }
 
-/// The start of the value, or the letters of the key.
+/// Returns the text in a record's cell: as much of its value as fits `width`, or else an
+/// abbreviation of its key.
 pub fn cell_text(record: &CellView, width: f64) -> String {
     match shows_value(record) && !record.value.is_empty() {
         true => fit(&record.value, width - 2.0).to_owned(),
@@ -132,7 +134,8 @@ impl Replica<'_> {
         shapes
     }
 
-    /// Left of a lane in a stack.
+    /// Draws the broker's name to the left of the replica in the stacked layout, with the leader
+    /// and ISR marks if there is room.
     fn name(&self, height: f64) -> Vec<Html> {
         let mut shapes = vec![label("owner", 0.0, 15.0, &self.row.lang.broker(self.log.broker))];
         if height > LANE {
@@ -142,7 +145,7 @@ impl Replica<'_> {
         shapes
     }
 
-    /// The lane's border, hatched outside of the ISR.
+    /// Draws the border of the replica's lane, hatched if the replica is outside the ISR.
     fn frame(&self, height: f64) -> Html {
         let width = self.row.width;
         let (mut data, mut numbers, mut x) = (String::new(), Vec::new(), 9.0);
@@ -155,7 +158,7 @@ impl Replica<'_> {
         element("g", "", vec![rect("lane", [0.0, 0.0, width, height], 5.0), path("hatch", &data, &numbers)])
     }
 
-    /// At a glance: records without their numbers.
+    /// Draws the replica as a compact bar, with its records as coloured marks without offsets.
     fn bar(&self) -> Vec<Html> {
         let Row { lang, width, ref hues, ref down, .. } = *self.row;
         let mut shapes = vec![self.frame(18.0), path("hw", "M# 0v18", &[self.lane.high_watermark_x])];
@@ -236,7 +239,8 @@ impl Replica<'_> {
         if self.row.highlight.broker == self.log.broker { &self.row.highlight.offsets } else { &[] }
     }
 
-    /// An outline for each record that is gone, and a bracket over each of the leader's segments.
+    /// Draws the effects of log cleanup: an outline for each removed record, and a bracket over
+    /// each of the leader's segments.
     fn cleanup(&self) -> Html {
         let (Replica { log, scale, .. }, gone) = (self, &self.row.log);
         let mut shapes = Vec::new();
@@ -306,7 +310,8 @@ impl Replica<'_> {
         target(offset as u64, classes!("place"), (x, CELL_TOP), vec![cell], emits(&row.on_select, subject))
     }
 
-    /// The high watermark's tag: its left edge from the line, its width and its text.
+    /// Returns the high watermark's label: its left edge relative to the watermark's line, its
+    /// width and its text.
     fn tag(&self) -> (f64, f64, String) {
         let number = self.log.high_watermark;
         let text = if self.leads { format!("HW {number}") } else { number.to_string() };
@@ -314,7 +319,8 @@ impl Replica<'_> {
         (if self.lane.high_watermark_x + width > self.row.width { 1.0 - width } else { -1.0 }, width, text)
     }
 
-    /// High watermark, log end, last stable offset. Followers show the watermark that they know.
+    /// Draws the marks of the high watermark, the log end and the last stable offset. Followers
+    /// show the watermark that they know.
     fn lines(&self) -> Html {
         let (x, (left, width, text)) = (self.lane.high_watermark_x, self.tag());
         let tag = group(
@@ -350,7 +356,8 @@ impl Replica<'_> {
         element("g", "", runs.filter_map(bracket).collect())
     }
 
-    /// Over the cells from one edge to the other, with a text where there is room.
+    /// Draws a bracket over the cells between the x positions `from` and `to`, with `text` if there
+    /// is room.
     fn bracket(&self, class: &'static str, from: f64, to: f64, text: &str) -> Html {
         let (tag_left, tag_width, _) = self.tag();
         let (tag_x, end) = (self.lane.high_watermark_x + tag_left, from + 5.0 + text_width(text));
@@ -361,7 +368,8 @@ impl Replica<'_> {
         element("g", class, shapes)
     }
 
-    /// Committed offsets are filled and point left, positions are hollow and point right.
+    /// Draws the consumers' offsets as flags: committed offsets are filled and point left,
+    /// positions are hollow and point right.
     fn flags(&self, labels: &mut Labels) -> Html {
         let x_of = |offset: Option<i64>| offset.map(|offset| self.scale.boundary(offset));
         let mut shapes = Vec::new();
@@ -396,7 +404,7 @@ impl Replica<'_> {
     }
 }
 
-/// The stretch that a replica has not got yet, and its length.
+/// Draws a line over the offsets that a replica has not yet fetched, labelled with their number.
 fn gap(Missing { from_x, to_x, count }: Missing) -> Html {
     let text = format!("−{count}");
     let (from, width) = (from_x + 5.0, 8.0 + mono_width(text.chars().count()));

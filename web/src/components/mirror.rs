@@ -57,7 +57,8 @@ fn table(lang: Lang, view: &View) -> Html {
     element("div", "unseen", vec![element("table", "replicas", table)])
 }
 
-/// The view, with its updates slowed to reading speed.
+/// Returns the view, updated at most once per `UPDATE_INTERVAL` so that a screen reader can keep
+/// up.
 #[hook]
 fn use_throttled(view: &Rc<View>) -> Rc<View> {
     let shown = use_state(|| view.clone());

@@ -31,22 +31,24 @@ pub fn choice(
     html! { <button {class} aria-current={is_current.then_some("true")} {onclick}>{ for children }</button> }
 }
 
-/// A button that shows a sign, and has its name for screen readers and tooltips.
+/// Renders a button that shows the SVG path `sign` as an icon, with `name` for screen readers and
+/// as its tooltip.
 pub fn sign_button(class: &'static str, name: &str, sign: &str, onclick: Callback<MouseEvent>) -> Html {
     html! { <button {class} aria-label={name.to_owned()} title={name.to_owned()} {onclick}>{ icon("", sign) }</button> }
 }
 
-/// A landmark with a name.
+/// Renders a landmark element, such as `nav` or `section`, with `name` as its `aria-label`.
 pub fn region(tag: &'static str, class: &'static str, name: &str, children: Vec<Html>) -> Html {
     html! { <@{tag} {class} aria-label={name.to_owned()}>{ for children }</@> }
 }
 
-/// A click that emits a value.
+/// Returns a click handler that passes `value` to `callback`.
 pub fn emits<T: Clone + 'static>(callback: &Callback<T>, value: T) -> Callback<MouseEvent> {
     callback.reform(move |_| value.clone())
 }
 
-/// An event that emits a value, if it holds one.
+/// Returns an event handler that passes `callback` the value extracted from the event, if there is
+/// one.
 pub fn may_emit<E, T: 'static>(
     callback: &Callback<T>,
     value: impl Fn(E) -> Option<T> + 'static,
@@ -57,7 +59,7 @@ pub fn may_emit<E, T: 'static>(
 
 pub const CROSS: &str = "M4 4l8 8M12 4l-8 8";
 
-/// A path in a square of 16.
+/// Renders SVG path data as an icon of 16 by 16 units.
 pub fn icon(class: &'static str, data: &str) -> Html {
     html! { <svg class="icon" viewBox="0 0 16 16" aria-hidden="true">{ path(class, data, &[]) }</svg> }
 }
@@ -67,7 +69,7 @@ pub fn drawing(class: Classes, width: f64, height: f64, children: Vec<Html>) -> 
     html! { <svg {class} width={px(width)} height={px(height)} aria-hidden="true">{ for children }</svg> }
 }
 
-/// A path whose data has a `#` for each of the numbers.
+/// Renders an SVG path, replacing each `#` in `data` with the next of `numbers`.
 pub fn path(class: &'static str, data: &str, numbers: &[f64]) -> Html {
     let mut d = String::new();
     for (at, part) in data.split('#').enumerate() {
@@ -85,12 +87,13 @@ pub fn label(class: &'static str, x: f64, y: f64, text: &str) -> Html {
     html! { <text {class} x={px(x)} y={px(y)}>{ text }</text> }
 }
 
-/// Shapes that move together.
+/// Renders an SVG group of shapes, translated to `x` and `y`.
 pub fn group(class: &'static str, x: f64, y: f64, children: Vec<Html>) -> Html {
     html! { <g {class} transform={translate(x, y)}>{ for children }</g> }
 }
 
-/// Shapes that can be chosen, and keep their identity while their neighbours come and go.
+/// Renders a clickable SVG group at a position. Its `key` keeps its identity while its neighbours
+/// come and go.
 pub fn target(
     key: u64,
     class: Classes,
@@ -137,7 +140,8 @@ pub fn types(text: &str, on_type: &Callback<String>) -> Html {
     choice("types", false, vec![command(text)], emits(on_type, text.to_owned()))
 }
 
-/// `**strong**` and code between backquotes; nothing else is marked up.
+/// Renders text in which `**strong**` becomes bold and text between backquotes becomes code;
+/// nothing else is marked up.
 pub fn prose(tag: &'static str, text: &str) -> Html {
     let parts = text.split("**").enumerate().map(|(at, part)| {
         let parts = part.split('`').enumerate().map(|(at, part)| match at % 2 {
@@ -151,7 +155,7 @@ pub fn prose(tag: &'static str, text: &str) -> Html {
     element(tag, "", parts.collect())
 }
 
-/// No line breaks between a broker or an offset and its number.
+/// Puts a non-breaking space between the word for a broker or an offset and the number after it.
 fn unbroken(text: &str) -> String {
     let mut joined = String::new();
     for word in text.split_inclusive(' ') {

@@ -10,6 +10,8 @@ use crate::i18n::Text;
 use crate::layout::{LEFT, READER};
 use crate::readers::{Delivery, Reader};
 
+/// Draws a consumer's row under the brokers, with its isolation level and the records of a
+/// transactional log that it has received.
 pub fn row(props: &ClusterProps, reader: &Reader<'_>) -> Html {
     let ClusterProps { lang, ref layout, .. } = *props;
     let level = if reader.client.is_read_committed { "read_committed" } else { "read_uncommitted" };

@@ -8,6 +8,8 @@ use crate::playground::{Shape, Sketch};
 /// The factor by which `drawing.css` enlarges a sketch.
 pub const ZOOM: f64 = 1.25;
 
+/// Renders as SVG the texts and paths that the engine has laid out, or nothing if their height
+/// is 0.
 pub fn sketch(sketch: &Sketch) -> Html {
     let shapes = sketch.shapes.iter().map(|Shape { class, x, y, text, path, .. }| {
         let (tag, x, y) = (if path.is_empty() { "text" } else { "path" }, px(*x as f64), px(*y as f64));

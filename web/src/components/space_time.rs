@@ -120,7 +120,8 @@ pub fn SpaceTime(props: &SpaceTimeProps) -> Html {
     }
 }
 
-/// Returns the partition whose leader has a thick line, and its current leader.
+/// Returns the name and current leader of the partition whose leadership the diagram highlights:
+/// the selected one, or else the first.
 fn focus(props: &SpaceTimeProps) -> Option<(String, i32)> {
     let own = props.view.topics.iter().filter(|topic| !topic.internal);
     let mut all =

@@ -88,7 +88,8 @@ pub fn FirstSteps(props: &FirstStepsProps) -> Html {
     element("article", "lesson", parts)
 }
 
-/// One type of hook for all controls keeps the page small.
+/// Creates a numeric state that starts at `first`. All controls share this one type of hook, which
+/// keeps the page small.
 #[hook]
 fn use_number(first: usize) -> UseStateHandle<usize> {
     use_state(move || first)
@@ -103,7 +104,7 @@ fn slider(name: &'static str, state: &UseStateHandle<usize>, [min, max, step]: [
     element("label", "", vec![words("span", "", name), input, words("code", "", &value)])
 }
 
-/// One of several values, by its place.
+/// Renders a row of buttons for choosing one of `names`, whose index `state` holds.
 fn segments(state: &UseStateHandle<usize>, names: &[&str]) -> Html {
     let choices = names.iter().enumerate().map(|(at, name)| {
         let state = state.clone();

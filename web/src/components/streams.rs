@@ -53,7 +53,7 @@ pub fn Streams(props: &StreamsProps) -> Html {
     html! { <div class={classes!("streams", (room.width < NARROW).then_some("narrow"))} tabindex="0">{ for parts }</div> }
 }
 
-/// The picture while it is drawn.
+/// The Streams tab's properties and column widths, from which its diagram is drawn.
 struct Sheet<'a> {
     props: &'a StreamsProps,
     width: f64,
@@ -103,7 +103,8 @@ impl<'a> Sheet<'a> {
         element("section", "", rows)
     }
 
-    /// Neighbouring tasks of an instance share a card, as do rows that are shared out alike.
+    /// Returns the part of an instance's card that lies under task `at` of sub-topology `row`.
+    /// Neighbouring tasks of an instance share a card, as do rows whose tasks are assigned alike.
     fn card(&self, it: &ApplicationView, row: usize, at: usize) -> Card {
         let owners = |row: usize| Some(streams::owners(&self.props.view, it.subtopologies.get(row)?));
         let here = owners(row).unwrap_or_default();
@@ -154,7 +155,8 @@ impl<'a> Sheet<'a> {
         })
     }
 
-    /// The newest records that fit. The one before `next` is the last that its task has processed.
+    /// Draws as many of a partition's newest records as fit `width`. The one before offset `next`
+    /// is the last that its task has processed.
     fn lane(&self, topic: &str, at: usize, width: f64, next: Option<i64>) -> Html {
         let StreamsProps { view, hues, on_select, .. } = self.props;
         let Some(log) = streams::topic(view, topic).and_then(|it| it.partitions.get(at)?.led()) else {
@@ -221,7 +223,8 @@ impl<'a> Sheet<'a> {
         )
     }
 
-    /// Every task may write to every partition. The way of the newest record lights up.
+    /// Draws the lines from every task of `writer` to every partition of a repartition topic, and
+    /// highlights the path of the newest record.
     fn shuffle(&self, writer: &SubtopologyView, topic: &str) -> Html {
         let view = &self.props.view;
         let way = |class, from: usize, to: usize| {

@@ -191,8 +191,8 @@ impl ScrollPosition {
         }
     }
 
-    /// A scroll event comes a frame late, when the log may have grown. Only a move up is the
-    /// visitor's.
+    /// Notes, on a scroll event, whether the user has scrolled away from the log's end. The event
+    /// comes a frame late, when the log may have grown, so only a move up counts as the user's.
     fn scrolled(&mut self, log: &Element) {
         // A pane that is not shown has no height and stands nowhere.
         if log.client_height() > 0 {
@@ -202,7 +202,8 @@ impl ScrollPosition {
         }
     }
 
-    /// A new command brings the visitor back to its output.
+    /// Resumes scrolling to the log's end if `lines` hold newly typed input, so that the user sees
+    /// its output.
     fn note_typed(&mut self, lines: &[LineView]) {
         let typed = lines.iter().filter(|line| matches!(line.kind, LineKind::Prompt | LineKind::Input));
         let (count, last) = typed.fold((0, ""), |(count, _), line| (count + 1, &line.text));
@@ -222,7 +223,8 @@ const TOUCH_KEYS: [(&str, fn(&Keys)); 7] = [
     ("Enter", Keys::enter),
 ];
 
-/// The lines in the page's language. The last command says so if a button `ran` it.
+/// Renders a terminal's lines in the page's language. If the last command equals `ran`, it is
+/// marked as run by a button.
 fn text_lines(lang: Lang, terminal: &TerminalView, ran: Option<&str>) -> Vec<Html> {
     let last = terminal.lines.iter().rposition(|line| line.kind == LineKind::Prompt);
     let lines = terminal.lines.iter().enumerate().filter_map(|(at, line)| {
@@ -348,8 +350,8 @@ impl Keys {
         self.set(String::new());
     }
 
-    /// Pasted lines go to the shell together, which tells commands from their input and output.
-    /// Without a final line break they wait for Enter.
+    /// Handles a paste. Several lines go to the shell together, which tells commands from their
+    /// input and output; without a final line break they wait for Enter.
     fn pasted(&self, event: &Event) {
         let data = event.dyn_ref::<ClipboardEvent>().and_then(ClipboardEvent::clipboard_data);
         let Some(text) = data.and_then(|data| data.get_data("text").ok()) else { return };
@@ -391,7 +393,8 @@ impl Keys {
         newer.into_iter().for_each(|line| self.set(line));
     }
 
-    /// False if there was nothing to complete: then Tab moves the focus.
+    /// Completes the input's last word, or lists the candidates. Returns false if nothing matches,
+    /// so that Tab moves the focus.
     fn complete(&self) -> bool {
         match complete(&self.value(), &self.view) {
             Completion::None => return false,
@@ -401,7 +404,7 @@ impl Keys {
         true
     }
 
-    /// Ctrl C copies where something is selected.
+    /// Tells whether any text is selected, in which case Ctrl-C copies it instead of interrupting.
     fn is_selecting(&self) -> bool {
         let in_field = self.field.cast::<HtmlInputElement>().is_some_and(|input| {
             input.selection_start().ok().flatten() != input.selection_end().ok().flatten()

@@ -69,7 +69,8 @@ pub fn Timeline(props: &TimelineProps) -> Html {
     }
 }
 
-/// A gap in the line between two slashes, with the seconds that it leaves out.
+/// Draws a compressed stretch of the timeline as a gap between two slashes, with the seconds that
+/// it leaves out if given.
 fn cut(Fold { x, seconds }: Fold) -> Html {
     let half = if seconds.is_some() { 26.0 } else { 2.5 };
     let mut parts = vec![
@@ -88,7 +89,8 @@ fn class(kind: MomentKind) -> &'static str {
     }
 }
 
-/// ◇ command, ○ rebalance, ◐ ISR, ◆ election, ⊗ fault, ● healed, □ notice.
+/// Returns the SVG path of a timeline mark: ◇ command, ○ rebalance, ◐ ISR, ◆ election, ⊗ fault, ●
+/// healed, □ notice.
 fn shape(kind: MomentKind) -> &'static str {
     match kind {
         MomentKind::Command => "M0-5L5 0 0 5-5 0z",

@@ -27,7 +27,8 @@ pub struct WireProps {
 /// As [`Annotations::cuts`](crate::playground::Annotations::cuts) has them.
 type Cuts = [(i32, i32)];
 
-/// The wires of a cluster whose links are all whole.
+/// Draws the clients, connections and frames in flight of a cluster in which no network link is
+/// cut.
 #[component]
 pub fn Wire(props: &WireProps) -> Html {
     wires(props, &[])
@@ -61,7 +62,8 @@ pub fn wires(props: &WireProps, cuts: &Cuts) -> Html {
     element("div", "wire", vec![drawing(Classes::new(), layout.width, layout.height, layers)])
 }
 
-/// A cut between two of its replicas is crossed out in front of the broker that gets nothing.
+/// Draws the line along which a partition's replicas fetch. A network cut between two of them is
+/// crossed out in front of the broker that receives nothing.
 fn rail(layout: &Layout, rail: &Rail, cuts: &Cuts) -> Html {
     let columns = layout.columns.iter().filter(|column| rail.brokers.contains(&column.broker));
     let (middles, y): (Vec<f64>, _) = (columns.map(|column| column.middle()).collect(), rail.y);
@@ -83,7 +85,8 @@ fn severed(line: &Line, (x, y): (f64, f64)) -> Html {
     element("g", "severed", vec![path("", &line.path(), &[]), cross])
 }
 
-/// Faint; crossed out if cut or its broker is gone; thick where frames are too fast or too many.
+/// Draws the connection between a client and broker `id` as a faint line. It is crossed out if it
+/// is cut or the broker is gone, and thick where frames are too fast or too many to draw.
 fn wire(
     props: &WireProps,
     ends: &Ends<'_>,
@@ -157,7 +160,7 @@ fn shape(props: &WireProps, mark: &Mark, names: &mut Labels) -> Html {
     target(mark.number, class, mark.at, shapes, emits(&props.on_select, Some(Subject::Frame(mark.number))))
 }
 
-/// ○ fetch, □ produce, ◇ control.
+/// Draws the symbol for a kind of message: ○ fetch, □ produce, ◇ control.
 pub fn outline(kind: MessageKind) -> Html {
     match kind {
         MessageKind::Produce => rect("produce", [-5.0, -5.0, 10.0, 10.0], 1.0),

@@ -19,7 +19,8 @@ use crate::playground::{Handover, Input, Session, Sheet};
 const LOAD_PARTS: &str = "loadParts";
 const STATE: &str = "handedOver";
 
-/// The engine state that is handed over to the larger engine.
+/// The session and playback state that the first engine hands over to the larger one, which has
+/// Connect and SQL.
 #[derive(Serialize, Deserialize)]
 struct State {
     session: Handover,
@@ -37,8 +38,9 @@ struct State {
 }
 
 impl Engine {
-    /// Whether the session has left this engine, or leaves it now. It is back if the larger engine
-    /// cannot be loaded, until it needs that again.
+    /// Hands the session to the larger engine once it needs Connect or SQL, and tells whether it is
+    /// handed over. If that engine cannot be loaded, the session returns here until it needs it
+    /// again.
     pub(super) fn hands_over(&mut self) -> bool {
         let Some(session) = &self.session else { return false };
         if session.missed_parts() > std::mem::replace(&mut self.missed_parts, session.missed_parts()) {

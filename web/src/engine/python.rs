@@ -10,7 +10,9 @@ use crate::playground::python::Order;
 use crate::reporter::Reporter;
 
 impl Engine {
-    /// How far the world may run now; `None` while it waits for a program.
+    /// Exchanges messages with the running Python programs, and returns the virtual time in µs up
+    /// to which the simulation may run. Returns `None` while it waits for a program, or without a
+    /// session.
     pub(super) fn serve_python(&mut self) -> Option<u64> {
         self.python.serve(self.session.as_mut()?, wall_ms(&self.scope), &mut |it| perform(&self.reporter, it))
     }

@@ -10,7 +10,7 @@ use std::fmt::Display;
 use self::particle::Particle;
 use crate::playground::LessonFault;
 
-/// Korean is written first; English says the same.
+/// The page's language. Texts are written in Korean first, and the English says the same.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lang {
     #[default]
@@ -40,12 +40,14 @@ impl Lang {
         }
     }
 
-    /// One of two texts. The released [`Text`] cannot grow, so newer ones stand at their use.
+    /// Returns whichever of the two texts is in this language. The released [`Text`] cannot gain
+    /// variants, so newer texts are written where they are used.
     #[doc(hidden)]
     pub fn pick(self, korean: &'static str, english: &'static str) -> &'static str {
         if self == Lang::Ko { korean } else { english }
     }
 
+    /// Returns a broker's label in this language, such as `broker 1`.
     #[doc(hidden)]
     pub fn broker(self, id: i32) -> String {
         format!("{} {id}", self.pick("브로커", "broker"))
@@ -85,7 +87,8 @@ impl Lang {
         }
     }
 
-    /// Why a file holds no lesson. The names of its members are the same in all languages.
+    /// Explains why a file is not a valid lesson. The names of its JSON members are the same in all
+    /// languages.
     pub fn lesson_fault(self, fault: &LessonFault) -> String {
         match (self, fault) {
             (Lang::Ko, LessonFault::NotJson { line, column }) => {

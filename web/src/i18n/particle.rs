@@ -1,7 +1,7 @@
 //! Korean particles after interpolated names: which form follows depends on the sound the name ends
 //! with.
 
-/// A pair of forms: after a consonant, after a vowel.
+/// A Korean grammatical particle, which has one form after a consonant and another after a vowel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Particle {
     /// 은/는

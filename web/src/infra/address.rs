@@ -34,7 +34,7 @@ impl Theme {
     }
 }
 
-/// A picture of the same world.
+/// A tab of the playground; each shows the same cluster in a different way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tab {
     #[default]
@@ -62,7 +62,7 @@ impl Tab {
     #[doc(hidden)]
     pub const ALL: [(Tab, &str); 5] = [Self::BAR[0], Self::BAR[1], Self::BAR[2], Self::BAR[3], Self::BAR[6]];
 
-    /// The picture that a lesson, or without one a start, is about.
+    /// Returns the default tab of a lesson or, if `lesson` is 0, of a scenario.
     pub fn home(lesson: u8, setup: Setup) -> Self {
         match lesson {
             19 => Self::Connect,
@@ -98,7 +98,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The address first, then the last choice, then the browser's language and brightness.
+    /// Reads the settings from the URL. Language and theme fall back to the last saved choice, and
+    /// then to the browser's preferences.
     pub fn read() -> Self {
         let asked = |name: &str| parameters().get(name).or_else(|| remembered(name));
         let lang = asked("lang").and_then(|tag| Lang::from_tag(&tag));
@@ -248,7 +249,8 @@ pub fn read_progress(file: &str) -> Option<Vec<u8>> {
     Some(numbers.split(',').filter_map(|number| number.parse().ok()).collect())
 }
 
-/// Storage is refused in some private windows: then nothing is remembered.
+/// Reads the value saved in local storage under `ottla.NAME`. Returns `None` also where storage is
+/// refused, as in some private windows.
 fn remembered(name: &str) -> Option<String> {
     window().local_storage().ok().flatten()?.get_item(&format!("ottla.{name}")).ok().flatten()
 }

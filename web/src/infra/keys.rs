@@ -9,8 +9,9 @@ use super::address::window;
 /// A key so soon after another is part of a line that the visitor is typing, ms.
 const TYPING_MS: f64 = 600.0;
 
-/// Calls `pressed` with the name of each such key, and whether it came after a pause, as long as
-/// the page is open. Fields keep all their keys; other elements keep all but letters and Escape.
+/// Calls `pressed` with the name of each key that the focused element does not use, and whether it
+/// came after a pause, as long as the page is open. Input fields keep all keys but Escape; other
+/// elements keep all but letters and Escape.
 pub fn listen(pressed: Callback<(String, bool)>) {
     let Some(document) = window().document() else { return };
     let mut last_ms = 0.0;
@@ -33,7 +34,8 @@ pub fn listen(pressed: Callback<(String, bool)>) {
     on_key.forget();
 }
 
-/// `Process` is a key that an input method has taken, as for Hangul.
+/// Tells whether a key types a character other than a space. `Process` counts: it is a key that an
+/// input method has taken, as for Hangul.
 pub fn is_letter(key: &str) -> bool {
     (key.chars().count() == 1 && key != " ") || key == "Process"
 }

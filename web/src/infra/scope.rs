@@ -19,7 +19,7 @@ pub trait Work {
     /// Runs at each tick of the wall clock.
     fn tick(&mut self);
 
-    /// An interpreter of Python has sent this line.
+    /// Handles a line that a Python interpreter has sent. The default ignores it.
     #[doc(hidden)]
     fn hear(&mut self, _line: &str) {}
 }

@@ -12,6 +12,7 @@ use crate::playground::own_files::{FileChanges, FileEdit};
 
 const PREFIX: &str = "ottla.file.1 ";
 
+/// The user's files, kept in the browser's local storage and mirrored in memory.
 #[derive(Debug, Default)]
 pub struct Store {
     /// Paths and texts, in the order in which they were first seen.
@@ -50,7 +51,8 @@ impl Store {
         Some(path)
     }
 
-    /// Reads a file's entry. A refused text counts as stored until another tab changes the entry.
+    /// Reads a file's current text from local storage. A text that the browser refused to save
+    /// counts as stored until another tab changes the entry.
     fn newest(&self, path: &str) -> Option<String> {
         let stored = read(path);
         let is_outdated = self.refused.iter().any(|(other, text)| other == path && *text == stored);

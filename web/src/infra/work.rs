@@ -29,7 +29,8 @@ pub(crate) fn is_trusted() -> bool {
     storage().and_then(|storage| storage.get_item(TRUSTED_KEY).ok()?).is_some_and(|text| text == "true")
 }
 
-/// Notes the origin of the work that is written from now on, and drops work of the other origin.
+/// Marks whether the session saved from now on is free of input from links and opened lesson files.
+/// If that changes, the session saved so far is dropped.
 pub(crate) fn set_trusted(trusts: bool) {
     if let Some(storage) = storage().filter(|_| trusts != is_trusted()) {
         _ = storage.remove_item(KEY);

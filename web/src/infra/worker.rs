@@ -73,7 +73,8 @@ impl Engine {
     }
 }
 
-/// The page's script has started the first engine, so that both load at once.
+/// Takes the engine's worker that the page's script has already started, so that both load at once.
+/// Returns `None` if there is none or it was taken before.
 fn begun() -> Option<Worker> {
     let (window, name) = (window(), JsValue::from_str("engine"));
     let worker = Reflect::get(&window, &name).ok()?.dyn_into::<Worker>().ok()?;
@@ -88,8 +89,8 @@ impl Drop for Engine {
     }
 }
 
-/// Reports come as buffers; the few lines of script that load the engine send `[received, total]`
-/// and error texts.
+/// Decodes a message from the worker. Reports come as buffers; the script that loads the engine
+/// sends `[received, total]` and error texts.
 fn arrival(data: &JsValue) -> Arrival {
     if let Some(progress) = data.dyn_ref::<Array>() {
         let number =

@@ -17,7 +17,7 @@ pub struct Writer<'a> {
     pub is_old: bool,
 }
 
-/// A time on the clocks of a zone.
+/// A local date and time of day, split into calendar fields.
 struct Time {
     epoch_days: i64,
     year: i64,

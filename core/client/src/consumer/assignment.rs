@@ -21,8 +21,8 @@ pub enum Offset {
 }
 
 impl Consumer {
-    /// A consumer that joins no group, and reads the partitions of [`Consumer::reassign`]. It keeps
-    /// its offsets in the group that the configuration names.
+    /// Creates a consumer that joins no group, and reads the partitions given to
+    /// [`Consumer::reassign`]. It commits its offsets to the group that the configuration names.
     pub fn standalone(config: ConsumerConfig) -> Self {
         let membership = config.membership.clone().map(Membership::standalone);
         Self::new(config, membership)

@@ -60,6 +60,8 @@ impl Buffer {
         }
     }
 
+    /// Marks the buffer as stuck at a batch that cannot be decoded. Reading resumes at
+    /// `next_offset` if the caller skips the batch.
     pub fn mark_unreadable(&mut self, next_offset: i64) {
         self.unreadable = Some(Unreadable { next_offset, is_retry_scheduled: false });
     }
@@ -99,7 +101,9 @@ impl Position {
         }
     }
 
-    /// Hands out records until `room` is 0. The error says why the first batch cannot be read.
+    /// Decodes buffered records and passes them to `take`, until the remaining count `room` is 0 or
+    /// `expansion`, the bytes added by decompression, reaches a poll's limit. The error says why
+    /// the first batch cannot be read.
     fn read(
         &mut self,
         (topic, partition): &TopicPartition,
@@ -186,7 +190,8 @@ impl Consumer {
         }
     }
 
-    /// Gives a partition a turn if it has records to hand out.
+    /// Adds a partition to the queue that polls read from, if it has buffered records and is not
+    /// queued yet.
     pub(super) fn queue_for_poll(&mut self, partition: &TopicPartition) {
         let Some(Position { buffer, .. }) = self.positions.get_mut(partition) else { return };
         if !buffer.is_empty() && !std::mem::replace(&mut buffer.is_queued, true) {

@@ -41,7 +41,7 @@ impl CommittedOffset {
     }
 }
 
-/// Names a call of [`Consumer::commit_offsets`].
+/// The id that matches a call of [`Consumer::commit_offsets`] with its outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CommitId(u64);
 
@@ -56,6 +56,7 @@ pub(super) struct ChosenCommits {
     outcomes: Vec<(CommitId, Result<(), ErrorCode>)>,
 }
 
+/// A queued offset commit that the caller has requested, with the deadline for its retries.
 #[derive(Clone, Debug)]
 struct ChosenCommit {
     id: CommitId,
@@ -75,6 +76,8 @@ impl ChosenCommits {
         Some(self.not_before.map_or(first.give_up, |at| at.min(first.give_up)))
     }
 
+    /// Queues a commit that is retried until `give_up`, and returns its id. With `skips_revoked`,
+    /// revoked partitions are left out instead of failing the commit.
     fn push(&mut self, offsets: Vec<BoundOffset>, skips_revoked: bool, give_up: Instant) -> CommitId {
         let id = CommitId(self.next_id);
         self.next_id += 1;
@@ -133,6 +136,8 @@ impl Consumer {
         std::mem::take(&mut self.chosen_commits.outcomes)
     }
 
+    /// Sends the next of the offset commits that the caller has queued, if it is due and none is in
+    /// flight.
     pub(super) fn send_chosen_commit(&mut self, now: Instant) {
         self.chosen_commits.not_before.take_if(|at| *at <= now);
         while self.chosen_commits.request.is_none() {

@@ -66,7 +66,8 @@ impl Consumer {
         self.send_offsets(now, self.bind(offsets))
     }
 
-    /// Binds offsets to the topics that their partitions' positions are in now.
+    /// Adds to each offset the id of the topic that the consumer is reading under that name, or
+    /// zero if it is unknown.
     pub(super) fn bind(&self, offsets: Vec<(TopicPartition, CommittedOffset)>) -> Vec<BoundOffset> {
         let bound = offsets.into_iter().map(|(partition, offset)| {
             let topic_id = self.topic_id(&partition).unwrap_or_default();
@@ -124,17 +125,21 @@ impl Consumer {
         Some(id)
     }
 
-    /// Tells whether the last commit waits for the caller's revocation or for the caller's commits.
+    /// Tells whether the final commit before rejoining or leaving the group must wait for the
+    /// caller's queued commits, or for the caller to finish a revocation.
     fn last_commit_waits(&self) -> bool {
         !self.chosen_commits.is_empty() || self.awaits_revocation() && !self.closing
     }
 
+    /// Returns when the final commit before rejoining or leaving the group is next due to be sent
+    /// or given up, if one is pending.
     pub(super) fn last_commit_deadline(&self) -> Option<Instant> {
         let LastCommit { not_before, asked, until } = self.last_commit.as_ref()?;
         Some(if asked.is_some() || self.last_commit_waits() { *until } else { *not_before.min(until) })
     }
 
-    /// Sends or retries the last commit, and lets the member rejoin or leave once it is done.
+    /// Sends or retries the final offset commit before a rebalance or close, and lets the member
+    /// rejoin or leave once it is done.
     pub(super) fn commit_last(&mut self, now: Instant) {
         let Some(LastCommit { not_before, asked, until }) = self.last_commit.clone() else { return };
         if until > now && self.last_commit_waits() {

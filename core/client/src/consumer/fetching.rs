@@ -20,7 +20,8 @@ const FETCH_VERSIONS: (i16, i16) = (4, 12);
 /// From this version on a fetch names topics by id, so it cannot read a namesake (KIP-516).
 const TOPIC_ID_VERSION: i16 = 13;
 
-/// How one response was shared among its partitions.
+/// A tally of the partitions that got data in one Fetch response, used to keep the fetch order
+/// fair.
 #[derive(Debug, Default)]
 struct Shares {
     /// The partitions that got whole batches, in the order of the response.

@@ -8,7 +8,8 @@ use ottla_protocol::Uuid;
 
 use super::{AutoOffsetReset, Consumer, ConsumerEvent, Position, TopicPartition};
 
-/// The next records of a partition do not follow the last ones.
+/// A break in the records read from a partition, because its topic was recreated or offsets were
+/// skipped.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
@@ -27,19 +28,22 @@ pub enum GapCause {
 }
 
 impl Consumer {
-    /// Turns the reports on. The caller has to call [`take_gaps`](Self::take_gaps).
+    /// Turns on the reporting of gaps: recreated topics and skipped offsets. The caller must then
+    /// call [`take_gaps`](Self::take_gaps).
     #[doc(hidden)]
     pub fn report_gaps(&mut self) {
         self.gaps.get_or_insert_default();
     }
 
-    /// Takes the gaps found. Fetching pauses until then, so all records polled so far precede them.
+    /// Takes the pending reports of recreated topics and skipped offsets. Fetching pauses until
+    /// they are taken, so all records polled so far precede them.
     #[doc(hidden)]
     pub fn take_gaps(&mut self) -> Vec<Gap> {
         self.needs_tick |= self.has_gaps();
         self.gaps.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
+    /// Tells whether reports of recreated topics or skipped offsets are waiting for the caller.
     pub(super) fn has_gaps(&self) -> bool {
         self.gaps.as_ref().is_some_and(|gaps| !gaps.is_empty())
     }

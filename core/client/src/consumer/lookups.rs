@@ -27,7 +27,8 @@ impl Consumer {
         }
     }
 
-    /// Ends a position's wait for this reply. False if the position was replaced meanwhile.
+    /// Clears a partition's wait for this reply to an offset lookup. Returns false if it no longer
+    /// awaits the reply, as after a seek.
     pub(super) fn end_wait(&mut self, partition: &TopicPartition, reply: &Reply) -> bool {
         let position = self.positions.get_mut(partition);
         position.and_then(|position| position.awaited.take_if(|id| *id == reply.id)).is_some()
@@ -80,7 +81,8 @@ impl Consumer {
         self.asked.insert(id, Asked::Committed(unknown));
     }
 
-    /// Looks up the offsets to begin at.
+    /// Sends ListOffsets requests to the leaders of the partitions whose starting offsets have to
+    /// be looked up.
     pub(super) fn find_positions(&mut self, now: Instant) {
         let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i64)>> = SmallMap::new();
         for (partition, position) in &self.positions {

@@ -31,8 +31,9 @@ pub(super) struct Rebalances {
 }
 
 impl Consumer {
-    /// From now on changes of the assignment are told by [`Consumer::take_rebalance`], and the
-    /// member gives up no partition before the caller has finished or `max.poll.interval.ms` ends.
+    /// Turns on the reporting of assignment changes through [`Consumer::take_rebalance`]. The
+    /// member then gives up no partition until the caller has finished the revocation or
+    /// `max.poll.interval.ms` has passed.
     pub fn announce_rebalances(&mut self) {
         if self.rebalances.is_none() {
             self.rebalances = Some(Rebalances::default());
@@ -85,6 +86,7 @@ impl Consumer {
         Some(Ok(offsets))
     }
 
+    /// Tells whether a rebalance is waiting for the caller to call `finish_revocation`.
     pub(super) fn awaits_revocation(&self) -> bool {
         self.rebalances.as_ref().is_some_and(|rebalances| rebalances.awaits_caller)
     }
@@ -118,6 +120,8 @@ impl Consumer {
         }
     }
 
+    /// Prepares for a rebalance: suspends polling unless it is cooperative, schedules a final
+    /// commit, and announces the partitions to be revoked.
     fn rebalance_begins(&mut self, now: Instant) {
         let Some(membership) = &self.membership else { return };
         self.suspended = !membership.is_cooperative();
@@ -181,6 +185,8 @@ impl Consumer {
         self.events.push(ConsumerEvent::Revoked);
     }
 
+    /// Unassigns the partitions that `is_meant` selects, dropping their positions and buffered
+    /// records, and returns them.
     fn drop_positions(
         &mut self,
         is_meant: impl Fn(&TopicPartition, &Position) -> bool,

@@ -19,7 +19,8 @@ const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// `group.protocol`
+/// The rebalance protocol of a consumer group, as `group.protocol` selects it: classic, or that of
+/// KIP-848.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum GroupProtocol {
     /// One of the members computes the assignment, while all wait.
@@ -143,7 +144,8 @@ impl Membership {
             State::Stable { next_heartbeat: now.plus_ms(pause_ms), heartbeat: None, last_answer: now };
     }
 
-    /// Takes over the last assignment, after a commit if it takes partitions away.
+    /// Adopts the coordinator's latest target assignment (KIP-848). If that revokes partitions, it
+    /// first lets the consumer commit.
     pub(super) fn reconcile(&mut self, now: Instant, session: &mut Session) {
         let Some(way) = self.reconciliation.as_mut().filter(|_| !self.is_held) else { return };
         let Some(target) = way.target.take() else { return };

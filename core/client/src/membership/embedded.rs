@@ -32,7 +32,8 @@ pub(super) struct Embedded {
 
 #[doc(hidden)]
 impl Membership {
-    /// Creates a member that has not joined yet. It keeps its session while a rebalance waits for
+    /// Creates a member of a group of another protocol type than `consumer`, such as Connect's. It
+    /// has not joined yet, and keeps its session while a rebalance waits for
     /// [`Membership::join_now`].
     pub fn embedded(config: MembershipConfig, protocol_type: Str) -> Self {
         let embedded = Embedded { protocol_type, protocols: Vec::new(), protocol_name: None, step: None };
@@ -53,7 +54,8 @@ impl Membership {
         self.embedded.as_ref()?.protocol_name.as_deref()
     }
 
-    /// Takes the step that the last response requires, if any.
+    /// Takes the rebalance step that the caller of a non-consumer group must carry out, if any: to
+    /// assign as the leader, or to adopt its own assignment.
     pub fn take_embedded_step(&mut self) -> Option<EmbeddedStep> {
         self.embedded.as_mut()?.step.take()
     }

@@ -107,7 +107,8 @@ impl Producer {
         self.unassigned.records.push_back((id, record, now.plus_ms(self.config.max_block_ms)));
     }
 
-    /// Returns the time at which [`Producer::assign`] is due even without new metadata.
+    /// Returns when the records that wait for metadata or memory must be checked again, even
+    /// without new metadata: at once if memory has become free, else when the oldest times out.
     pub(super) fn unassigned_deadline(&self) -> Option<Instant> {
         let (.., give_up) = self.unassigned.records.front()?;
         let has_room = self.unassigned.needed_bytes.is_some_and(|bytes| self.fits(self.batched_bytes, bytes));
@@ -215,6 +216,8 @@ impl Producer {
         sticky.next(record.value.map_or(0, <[u8]>::len), sticky_bytes, partitions, &mut self.rng)
     }
 
+    /// Appends a record to a batch of its partition, chosen among the topic's `partitions`. Fails
+    /// the record if it is too large or its partition does not exist.
     fn append(&mut self, now: Now, id: RecordId, record: BorrowedRecord<'_>, partitions: i32) {
         let headers = record.headers.iter().map(|(key, value)| (key.as_ref(), value.as_deref()));
         match record.headers.len() {
@@ -282,7 +285,8 @@ impl Producer {
         self.needs_tick |= batch.builder.estimated_size_in_bytes() >= queue.batch_bytes_max;
     }
 
-    /// Frees the memory of a batch that has left its queue, and gives its records.
+    /// Returns a dequeued batch's share of `buffer.memory` to the producer, and gives the ids of
+    /// its records.
     pub(super) fn release(&mut self, batch: Batch) -> Vec<RecordId> {
         self.batched_bytes -= batch.memory;
         if self.batched_bytes == 0 {

@@ -14,6 +14,8 @@ const BATCHES_IN_FLIGHT_MAX: usize = 5;
 /// After this time without an acknowledgement a broker may have forgotten the producer.
 const CONFIRMED_FOR_MS: i64 = 60_000;
 
+/// A batch of records for one partition, with its sequence and retry state, kept until it is
+/// acknowledged or fails.
 #[derive(Clone, Debug)]
 pub(super) struct Batch {
     pub builder: BatchBuilder,
@@ -67,6 +69,7 @@ impl Batch {
     }
 }
 
+/// One partition's unacknowledged batches in sending order, with its next sequence number.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionQueue {
     pub batches: VecDeque<Batch>,
@@ -133,8 +136,8 @@ impl PartitionQueue {
             && self.batches.get(self.in_flight).is_some_and(|next| next.sequence.is_none() && is_known(next))
     }
 
-    /// Removes a batch that has failed for good. If it may still be appended, so may the attempts
-    /// of its successors that a broker has refused for the gap.
+    /// Removes the batch at `index`, which has failed for good. If a broker may still append it,
+    /// marks the later sent batches as possibly appended too, even if their sequence is refused.
     pub fn give_up(&mut self, index: usize) -> Option<Batch> {
         let batch = self.batches.remove(index)?;
         if batch.is_in_doubt {

@@ -26,7 +26,8 @@ impl DeliveryError {
 }
 
 impl Producer {
-    /// Fails only the `named` records of a refused batch, and queues the others in its place.
+    /// Fails only the records at the indexes `named` of a batch that the broker refused, and queues
+    /// the others in its place. If none is named, halves the batch to find the record at fault.
     pub(super) fn isolate_refused(
         &mut self,
         now: Instant,
@@ -80,9 +81,10 @@ impl Producer {
 }
 
 impl PartitionQueue {
-    /// Gives the batches from `next` on the sequences that follow the `kept` records of a batch
-    /// that has shrunk. If a broker may have one of them, the gap stays: the broker refuses the
-    /// batch after it, which goes again under a new producer id, or aborts its transaction.
+    /// Renumbers the sequences of the batches from index `next` on, after the batch `shrunk` was
+    /// cut to `kept` records. If a broker may have seen one of them, the sequence gap stays: the
+    /// broker refuses the batch after it, which is resent under a new producer id or aborts its
+    /// transaction.
     fn close_gap(&mut self, next: usize, shrunk: &Batch, kept: i32) {
         let Some(sequence) = shrunk.sequence else { return };
         let is_unseen = |it: &Batch| {

@@ -65,7 +65,8 @@ impl Producer {
         Some(batch.created.plus_ms(linger_ms).max(batch.not_before))
     }
 
-    /// Zero for an unknown topic, and for every topic before Kafka 2.8.
+    /// Returns a topic's id from the cached metadata. It is zero for an unknown topic, and for
+    /// every topic before Kafka 2.8.
     fn topic_id(&self, topic: &Str) -> Uuid {
         self.session.cluster().topics.get(topic).map(|topic| topic.id).unwrap_or_default()
     }
@@ -142,7 +143,8 @@ impl Producer {
         }
     }
 
-    /// Fills requests while the link takes them. The oldest batches go first, so none starves.
+    /// Sends the `due` batches to `leader` in Produce requests, up to its limit of requests in
+    /// flight. The oldest batches go first, so none starves.
     fn send_batches(&mut self, now: Instant, compressors: &Compressors, leader: i32, mut due: Vec<DueBatch>) {
         due.sort_by_key(|batch| batch.created);
         while !due.is_empty() && self.takes_request(leader) {

@@ -176,7 +176,8 @@ impl Producer {
         self.transactions.as_mut()?.open.as_mut().filter(|open| open.commits.is_none())
     }
 
-    /// Fails the records of a transaction that will be aborted, but for those on their way.
+    /// Fails the records of a transaction that must abort, except those in flight, and drops its
+    /// pending offsets.
     pub(super) fn drop_doomed(&mut self) {
         let open = self.transactions.as_mut().and_then(|transactions| transactions.open.as_mut());
         let Some(open) = open.filter(|open| open.is_doomed()) else { return };

@@ -89,12 +89,13 @@ impl OffsetsTopic {
         self.progress_of(group).is_some_and(|progress| !progress.is_polled)
     }
 
-    /// Returns whether the group's partition has no reachable leader.
+    /// Returns whether the group's partition of `__consumer_offsets` has no reachable leader.
     pub(super) fn is_offline(&self, group: &str) -> bool {
         self.progress_of(group).is_some_and(|progress| !progress.is_online)
     }
 
-    /// Finds a group's partition by Kafka's rule, from Java's hash code of the group id.
+    /// Returns the read progress in the group's partition of `__consumer_offsets`, which is found
+    /// by Kafka's rule from Java's hash code of the group id.
     fn progress_of(&self, group: &str) -> Option<&Progress> {
         let hash =
             group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));

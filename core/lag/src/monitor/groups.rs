@@ -100,6 +100,8 @@ impl Monitor {
         }
     }
 
+    /// Asks the coordinator `broker` for the members of groups, with the describe API that fits
+    /// `group_type`.
     fn describe(&mut self, now: Instant, broker: i32, group_type: &str, group_ids: Vec<Str>) {
         match group_type {
             "consumer" => {
@@ -153,6 +155,8 @@ impl Groups {
         };
     }
 
+    /// Records the groups in a broker's ListGroups response, with their type, state and
+    /// coordinator.
     fn take_list(&mut self, broker: i32, response: ListGroupsResponse) {
         if response.error_code == 0 {
             self.silent.remove(&broker);
@@ -174,6 +178,7 @@ impl Groups {
         }
     }
 
+    /// Records the members and assignments of classic groups from a DescribeGroups response.
     fn take_classic(&mut self, response: DescribeGroupsResponse) {
         for group in response.groups.into_iter().filter(|group| group.error_code == 0) {
             let members = group.members.into_iter();
@@ -240,6 +245,8 @@ impl Groups {
         }
     }
 
+    /// Records the start offsets and lags of the share groups that the response describes without
+    /// errors.
     fn take_share_offsets(&mut self, response: DescribeShareGroupOffsetsResponse) {
         for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let all = group
@@ -258,6 +265,8 @@ impl Groups {
         }
     }
 
+    /// Records the committed offsets and commit metadata of group `id` from an OffsetFetch
+    /// response.
     fn take_offsets(&mut self, id: String, response: &OffsetFetchResponse) {
         let all =
             response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));

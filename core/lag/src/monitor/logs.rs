@@ -67,8 +67,8 @@ impl Monitor {
         Step::Logs
     }
 
-    /// Queues the probes for the oldest unread records. In the first round it may also request past
-    /// end offsets.
+    /// Queues the small fetches that read the timestamps of the groups' oldest unread records. In
+    /// the first round it may also request past log end offsets.
     pub(super) fn ask_for_records(&mut self, now: Now) -> Step {
         self.settle_groups(now.wall);
         // This lets the very first report detect a lag that has been growing.
@@ -130,7 +130,8 @@ impl Monitor {
         }
     }
 
-    /// Sends a Fetch for each probe, because only a fetch's first partition is sure to get a whole
+    /// Sends the queued fetches for the groups' oldest unread records, within the round's limits.
+    /// Each is a request of its own, because only a Fetch's first partition is sure to get a whole
     /// batch.
     pub(super) fn send_probes(&mut self, now: Instant) {
         while self.asked.len() < PROBES_IN_FLIGHT_MAX
@@ -154,7 +155,8 @@ impl Monitor {
         }
     }
 
-    /// Handles a probe's response, and probes further if it held no data record.
+    /// Handles the response to a Fetch for a group's oldest unread record, and fetches further if
+    /// it held no data record.
     pub(super) fn take_record(&mut self, now: Timestamp, mut wanted: WantedProbe, reply: &Reply) {
         let topics = reply.decode::<FetchResponse>().map(|response| response.responses).unwrap_or_default();
         let Some(data) = topics.first().and_then(|topic| topic.partitions.first()) else { return };

@@ -16,7 +16,8 @@ enum Kind {
     MovedOn,
 }
 
-/// Returns the group's status in each round of a 15-minute run. Faults begin within two minutes.
+/// Simulates a consumer of this kind for 15 minutes, and returns its group's status in each round.
+/// Faults begin within two minutes.
 fn play(kind: Kind, seed: u64) -> Vec<GroupStatus> {
     let (mut rng, mut tracker, mut reports) = (Rng::from_seed(seed), Tracker::default(), Vec::new());
     let mut any = |from: i64, to: i64| from + rng.below((to - from + 1) as u64) as i64;

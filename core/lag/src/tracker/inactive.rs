@@ -17,7 +17,9 @@ pub(super) const WINDOWS_MAX: usize = 2_500;
 const DEAD_MS: i64 = 12 * 3_600_000;
 
 impl Tracker {
-    /// Gives windows to all consuming groups, and to the most recently active of the others.
+    /// Chooses the groups whose recent commits are tracked: all consuming groups, and the most
+    /// recently active others, up to `WINDOWS_MAX` partitions. The rest keep only their last
+    /// offsets.
     pub(super) fn share_out_windows(&mut self, now: Timestamp) {
         let mut groups = Vec::from_iter(self.groups.values_mut());
         groups.sort_by_cached_key(|group| Reverse(group.active_at));
@@ -44,13 +46,16 @@ impl Group {
         now.saturating_sub(self.active_at) > DEAD_MS
     }
 
+    /// Records that the group was active at time `at`. A repeated commit on a partition marks it as
+    /// a consuming group.
     pub(super) fn note_commit(&mut self, partition: &Partition, at: Timestamp) {
         self.is_consumer |= self.windows.contains_key(partition) || self.bare_offsets.contains_key(partition);
         self.active_at = self.active_at.max(at);
     }
 
-    /// Returns whether the group's offsets go into windows, and opens those if the group needs
-    /// them.
+    /// Returns whether the group's recent commits are tracked, not only its last offsets, and
+    /// starts that tracking if the group is active. `has_room` says whether more inactive groups
+    /// may be tracked.
     pub(super) fn takes_windows(&mut self, now: Timestamp, has_room: bool) -> bool {
         let has_members = self.membership.as_ref().is_some_and(|membership| membership.members > 0);
         if has_members || self.is_consumer && !self.is_dead(now) {

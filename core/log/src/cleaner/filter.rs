@@ -10,7 +10,7 @@ use crate::producer_state::{Marker, ProducerState};
 use crate::record::{Batch, BatchHeader, Compressors, DeleteHorizon, FilteredBatch, RecordError, RecordView};
 use crate::txn_index::AbortedTxn;
 
-/// The rules of one cleaning.
+/// The state that decides which records survive one compaction of a log.
 #[derive(Debug)]
 pub(super) struct Filter<'a> {
     /// The last offset of each key.
@@ -39,7 +39,8 @@ pub(super) struct Cleaned {
 }
 
 impl Filter<'_> {
-    /// Cleans the next batch of the log.
+    /// Compacts the log's next batch: returns it unchanged, without its obsolete records, or as
+    /// dropped.
     pub fn clean(
         &mut self,
         batch: &Batch,

@@ -156,6 +156,8 @@ pub struct Cleaning<S: LogStore> {
     pub keeps_retriable_batches: bool,
 }
 
+/// The current pass of a log compaction: indexing the keys of the dirty part, or rewriting the
+/// segments.
 #[derive(Clone, Debug)]
 enum Phase<F> {
     /// The keys of the dirty part are read.
@@ -219,7 +221,8 @@ impl<S: LogStore> Cleaning<S> {
         self.proceed(store, compressors, log, now).map_err(|error| error.in_dir(log.dir()))
     }
 
-    /// Tells whether the map is too small for the dirty part, and nothing is rewritten yet.
+    /// Tells whether the map from keys to offsets filled up before the end of the log's dirty part,
+    /// and no segment has been rewritten yet.
     #[doc(hidden)]
     pub fn has_outgrown_its_map(&self) -> bool {
         matches!(self.phase, Phase::Rewriting { current: None, .. })

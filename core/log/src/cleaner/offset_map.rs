@@ -96,8 +96,8 @@ impl OffsetMap {
         self.replaced.get(index).map(|marks| marks & bit != 0)
     }
 
-    /// Returns the byte index and bit mask of an offset in the bitmap; `None` if it is below the
-    /// first offset.
+    /// Returns the byte index and bit mask of an offset in the bitmap of superseded records; `None`
+    /// if it is below the map's first offset.
     fn mark_of(&self, offset: i64) -> Option<(usize, u8)> {
         let index = usize::try_from(offset.checked_sub(self.first_offset)?).ok()?;
         Some((index / 8, 1 << (index % 8)))

@@ -83,6 +83,8 @@ fn holds_batch(buffer: &[u8]) -> bool {
     BatchHeader::read_stored(buffer).is_ok_and(|header| header.size_in_bytes() <= buffer.len())
 }
 
+/// Reads `wanted` bytes, or a batch header's size if that is more, from the segment's file at
+/// `position`. Returns fewer at the file's end.
 fn read<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

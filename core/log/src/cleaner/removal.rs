@@ -9,7 +9,8 @@
 //! A marker is needed for as long as any replica has a batch of its transaction. Committed batches
 //! are removed by later records, so a marker also waits until those are compacted everywhere.
 
-/// The limits of one cleaning, and the records that they have held back.
+/// The offsets that limit which expired tombstones and transaction markers a compaction may remove,
+/// with a count of those kept until the other replicas have compacted far enough.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Removals {
@@ -32,10 +33,14 @@ impl Removals {
         Self { cleaned_everywhere, emptied_below, held_back: 0, awaited_offset: 0 }
     }
 
+    /// Tells whether all replicas have compacted past the tombstone at `offset`. If not, counts it
+    /// as held back.
     pub(super) fn may_remove_tombstone(&mut self, offset: i64) -> bool {
         self.is_cleaned_everywhere(offset.saturating_add(1))
     }
 
+    /// Tells whether all replicas have compacted past the transaction marker at `offset`, and past
+    /// the records that superseded its transaction's. If not, counts it as held back.
     pub(super) fn may_remove_marker(&mut self, offset: i64) -> bool {
         self.is_cleaned_everywhere(offset.saturating_add(1).max(self.emptied_below))
     }

@@ -137,6 +137,8 @@ impl<F: Clone> Rewrite<F> {
         Ok(true)
     }
 
+    /// Appends the batches and aborted transactions that survived a compaction step to the new
+    /// segment. Fails if its size or offsets would exceed a segment's limits.
     fn write<S: LogStore<File = F>>(
         &mut self,
         work: &mut Work<'_, S>,
@@ -172,7 +174,7 @@ struct Output {
     aborted: Vec<AbortedTxn>,
 }
 
-/// Removes what was written for a group that begins with `base_offset`.
+/// Removes the temporary `.cleaned` files of the compacted segment that begins at `base_offset`.
 pub(super) fn discard<S: LogStore>(store: &mut S, log: &Log<S>, base_offset: i64) -> Result<(), StoreError> {
     for name in Segment::<S::File>::file_names(base_offset) {
         log.remove_file(store, &format!("{name}{CLEANED_SUFFIX}"))?;

@@ -55,7 +55,7 @@ impl Transactions {
         }
     }
 
-    /// Tells whether a marker ends its transaction otherwise than the index of aborted ones says.
+    /// Tells whether a commit or abort marker disagrees with the index of aborted transactions.
     pub fn contradicts(&self, header: &BatchHeader, marker: &Marker) -> bool {
         match marker.marker.is_commit {
             true => self.aborted.get(&header.producer_id).is_some_and(|(_, had_batches)| *had_batches),

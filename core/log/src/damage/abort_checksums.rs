@@ -10,7 +10,8 @@ use ottla_base::tree::BTreeMap;
 use crate::file_names::ABORT_CHECKSUMS_FILE;
 use crate::{Log, LogStore, StoreError, checkpoint};
 
-/// Reads the checksums by their segments' base offsets and sizes. A torn file has none.
+/// Reads the stored checksums of a log's indexes of aborted transactions, keyed by segment base
+/// offset and size. A torn file has none.
 pub(crate) fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<BTreeMap<(i64, u64), u32>, StoreError> {
     let lines = checkpoint::parse(&store.read(&format!("{dir}/{ABORT_CHECKSUMS_FILE}"))?, |fields| {
         let [base_offset, size, checksum] = fields else { return None };
@@ -20,6 +21,8 @@ pub(crate) fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<BTreeMap<(i6
 }
 
 impl<S: LogStore> Log<S> {
+    /// Returns a checkpoint line for each segment with an index of aborted transactions: its base
+    /// offset, its size and that index's checksum.
     pub(super) fn abort_checksum_lines(&self) -> Vec<String> {
         let indexed = self.segments.iter().filter(|segment| segment.txn_index.is_some());
         indexed

@@ -9,7 +9,8 @@ use crate::record::{Batch, BatchHeader, EndTxnMarker};
 use crate::{AbortedTxn, Log, LogError, LogStore};
 
 impl<S: LogStore> Log<S> {
-    /// Adds the markers that this log needs to `batches`, which are to replace `offsets`.
+    /// Recreates the abort markers missing from `batches`, which are to replace the damaged
+    /// `offsets`, for transactions of which this log still has records.
     pub(super) fn restore_abort_markers(
         &self,
         store: &mut S,

@@ -17,7 +17,8 @@ use crate::{FetchDataInfo, Log, LogError, LogStore, Segment, StoreError, checkpo
 /// A read checks whole blocks, and each block takes 40 bytes of memory.
 const BLOCK_BYTES: u64 = 256 << 10;
 
-/// The checksums of the batches at some positions of a segment.
+/// The checksums over the base offsets of a run of batches in a segment, from which one corrupt
+/// base offset can be found and corrected.
 #[derive(Clone, Debug)]
 pub(crate) struct Block {
     pub positions: Range<u64>,
@@ -39,6 +40,7 @@ impl Block {
         Self { positions: position..position, weights: 0, sum: 0, weighted_sum: 0 }
     }
 
+    /// Extends the block to the end of `batch`, and adds the batch's base offset to its checksums.
     fn add(&mut self, batch: &BatchAt) {
         let offset = batch.header.base_offset;
         self.positions.end = batch.end();
@@ -47,7 +49,8 @@ impl Block {
         self.weighted_sum = self.weighted_sum.wrapping_add(offset.wrapping_mul(weight(batch)));
     }
 
-    /// Finds the one among the block's batches whose base offset has changed.
+    /// Uses the block's checksums to find the one batch whose base offset is corrupt, and returns
+    /// its position and original base offset.
     fn correction(&self, batches: &[BatchAt]) -> Option<Correction> {
         let mut found = Self::starting_at(self.positions.start);
         batches.iter().for_each(|batch| found.add(batch));
@@ -64,7 +67,8 @@ impl Block {
         })
     }
 
-    /// Reads the headers up to the first bad one, which other checks report.
+    /// Reads the batch headers in this block's range of the segment, up to the first bad one, which
+    /// other checks report.
     fn batches<S: LogStore>(
         &self,
         store: &mut S,
@@ -83,13 +87,15 @@ impl Block {
     }
 }
 
-/// Differs for each batch of a segment, and for other records at the same position.
+/// Returns a batch's factor in the weighted checksum of base offsets, made from its CRC and
+/// position. It differs for each batch of a segment, and for other records at the same position.
 fn weight(batch: &BatchAt) -> i64 {
     (u64::from(batch.header.crc) << 32 | batch.position << 1 | 1).cast_signed()
 }
 
 impl<F: Clone> Segment<F> {
-    /// Adds the batch's base offset to the checksums of the last block, or of a new one.
+    /// Adds a batch's base offset, which its CRC does not cover, to the segment's checksums of base
+    /// offsets.
     pub(crate) fn note_base_offset(&mut self, batch: &BatchAt) {
         let has_room = |block: &mut Block| {
             let Range { start, end } = block.positions;
@@ -100,7 +106,8 @@ impl<F: Clone> Segment<F> {
         self.blocks.push(block);
     }
 
-    /// Lists the wrong base offsets in the blocks that begin at these positions.
+    /// Finds corrupt base offsets, with their original values, in the checksummed runs of batches
+    /// that begin within the byte range `starts`.
     pub(crate) fn corrections<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -114,7 +121,8 @@ impl<F: Clone> Segment<F> {
         Ok(corrections)
     }
 
-    /// Fails if [`Segment::corrections`] finds one.
+    /// Fails with a corruption error if a base offset is found to be wrong in the checksummed runs
+    /// of batches that begin within the byte range `starts`.
     pub(crate) fn check_blocks<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -157,7 +165,8 @@ impl<S: LogStore> Log<S> {
         offset.max(1) <= self.compacted_below
     }
 
-    /// Returns the lines of the file. Completed segments without gaps drop their checksums.
+    /// Returns the lines of the file that stores the checksums of base offsets in compacted
+    /// segments. Completed segments without offset gaps drop their checksums.
     pub(super) fn offset_checksum_lines(&mut self) -> Vec<String> {
         let compacted = self.segments.partition_point(|segment| self.has_gaps_from(segment.base_offset));
         self.segments
@@ -176,7 +185,8 @@ impl<S: LogStore> Log<S> {
         lines
     }
 
-    /// Returns a text that changes when a compaction removes batches or merges segments.
+    /// Returns the key under which a segment's checksums are stored: its base offset, the next
+    /// segment's, and its size. It changes when a compaction removes batches or merges segments.
     fn segment_identity(&self, index: usize, segment: &Segment<S::File>) -> String {
         let end = self.segments.get(index.saturating_add(1)).map_or(-1, |next| next.base_offset);
         format!("{}:{end}:{}", segment.base_offset, segment.size)

@@ -26,8 +26,8 @@ const NEARBY_BYTES: u64 = 4 << 20;
 /// Returns the bytes at a range of positions, or fewer if the segment was cut short.
 type Read<'a, E> = &'a mut dyn FnMut(Range<u64>) -> Result<Bytes, E>;
 
-/// A check of one segment. Call [`BatchCheck::advance`] until it returns true, then
-/// [`BatchCheck::finish`].
+/// An incremental scan of one segment for ranges of corrupt batches. Call [`BatchCheck::advance`]
+/// until it returns true, then [`BatchCheck::finish`].
 #[derive(Clone, Debug)]
 pub struct BatchCheck {
     offsets: Range<i64>,
@@ -91,7 +91,8 @@ impl BatchCheck {
         self
     }
 
-    /// Derives [`BatchCheck::aborted`] too, given the producers at the segment's start.
+    /// Makes the check also collect the segment's aborted transactions, if `producers` gives the
+    /// producer state at the segment's start.
     pub fn replaying(mut self, producers: Option<ProducerState>) -> Self {
         self.producers = producers;
         self
@@ -102,7 +103,8 @@ impl BatchCheck {
         &self.aborted
     }
 
-    /// Tells whether the next batch lies at `position`, and no earlier one has reached `offset`.
+    /// Tells whether an offset index entry agrees with the scan: the next batch lies at `position`,
+    /// and no earlier one has reached `offset`.
     pub fn confirms_index_entry(&self, offset: i64, position: u64) -> bool {
         self.next.position == position && self.next.offset <= offset
     }

@@ -10,7 +10,8 @@ use crate::file_names::COMPACTED_FILE;
 use crate::{Log, LogError, LogStore, checkpoint};
 
 impl<S: LogStore> Log<S> {
-    /// Returns the gap behind the segment that holds `offset`, unless it is known to be harmless.
+    /// Returns the offsets missing between the segment that holds `offset` and the next, unless
+    /// compaction may explain them or the gap was accepted as harmless.
     #[doc(hidden)]
     pub fn unexplained_gap(&self, store: &mut S, offset: i64) -> Result<Option<Range<i64>>, LogError> {
         let index = self.segment_index(offset).unwrap_or(0);

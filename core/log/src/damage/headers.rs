@@ -13,7 +13,8 @@ const SHORT_READ_BYTES: u64 = 16 << 10;
 const WINDOW_BYTES: usize = 32 << 10;
 
 impl<S: LogStore> Log<S> {
-    /// Does what [`Log::check_read`] does, unless the headers show the expected offsets.
+    /// Checks cheaply that the batch headers of a read have consecutive offsets from `offset` on.
+    /// If not, runs the full corruption check of [`Log::check_read`].
     #[doc(hidden)]
     pub fn check_headers(
         &self,

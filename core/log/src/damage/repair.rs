@@ -27,7 +27,8 @@ const PATCH_BYTES_MAX: usize = 64 << 20;
 /// Ends the names of the new files. An opening removes such files.
 const NEW_SUFFIX: &str = ".tmp";
 
-/// The repair of one segment. Its owner steps it, and serves the log in between.
+/// The repair of one corrupt segment with batches from other replicas. It runs in steps, so that
+/// the log is served in between.
 #[derive(Clone, Debug)]
 pub struct Repair<S: LogStore> {
     base_offset: i64,
@@ -53,6 +54,8 @@ pub enum RepairStep<F> {
     Done,
 }
 
+/// The stage of a segment's repair: checking it, gathering batches from other replicas, writing the
+/// new segment, or swapping it in.
 #[derive(Clone, Debug)]
 enum Stage<F> {
     Checking(BatchCheck),
@@ -265,7 +268,8 @@ impl<S: LogStore> Repair<S> {
         Ok(patch.rest.offsets.start > start)
     }
 
-    /// Leaves the needed range damaged. `has_no_copy` says that every other replica has responded.
+    /// Gives up on the damaged range for which batches are being fetched, and moves on to the next.
+    /// `has_no_copy` says that every other replica has responded and cannot supply it.
     pub fn skip(&mut self, log: &mut Log<S>, has_no_copy: bool) {
         let index = self.segment(log).map(|(index, _)| index);
         let Stage::Gathering(current) = &mut self.stage else { return };
@@ -307,7 +311,8 @@ impl<S: LogStore> Repair<S> {
     }
 }
 
-/// Returns a patch for each damaged range of a segment. Deleted offsets need no batches.
+/// Creates an empty patch for each damaged range of the segment at `index`, to be filled with other
+/// replicas' batches. Offsets below the log start need none.
 fn empty_patches<S: LogStore>(log: &Log<S>, index: usize) -> VecDeque<Patch> {
     let damage = log.segments.get(index).into_iter().flat_map(|segment| segment.damage.clone());
     let patch = |mut rest: Damage| {
@@ -410,14 +415,14 @@ fn copy_batches<S: LogStore>(
 }
 
 impl<S: LogStore> Log<S> {
-    /// Tells whether the producers were built across damage, and only a suspicion delayed their
-    /// replay.
+    /// Tells whether the producer state should be rebuilt now: it was built while skipping damaged
+    /// batches, and no segment needs repair any more.
     fn is_replay_due(&self) -> bool {
         self.producers.skipped_offset().is_some() && !self.needs_repair()
     }
 
-    /// Adds the leader epochs that begin in patches. A recovery that has rebuilt the epochs could
-    /// not see them, and followers would truncate too little.
+    /// Adds the leader epochs that begin in the batches fetched for a repair. A recovery that has
+    /// rebuilt the epochs could not see them, and followers would truncate too little.
     fn learn_epochs_of(&mut self, store: &mut S, patches: &VecDeque<Patch>) -> Result<(), LogError> {
         let mut has_changed = false;
         for batch in patches.iter().flat_map(|patch| &patch.batches) {
@@ -427,7 +432,9 @@ impl<S: LogStore> Log<S> {
         if has_changed { self.write_epochs(store) } else { Ok(()) }
     }
 
-    /// Completes a repair. Returns the files that have changed besides the new segment's.
+    /// Replaces the segment at `index` with the repaired one, and rebuilds the aborted transactions
+    /// and producer state where needed. Returns the files that have changed besides the new
+    /// segment's.
     fn swap_and_replay(
         &mut self,
         store: &mut S,
@@ -463,9 +470,10 @@ impl<S: LogStore> Log<S> {
         Ok(files)
     }
 
-    /// Returns the aborted transactions whose markers `new` has kept, unless it has kept all. The
-    /// source of a patch may have compacted a marker away. An entry without its marker would abort
-    /// the producer's next transaction too, for consumers and for the cleaner.
+    /// Returns the aborted transactions whose markers the repaired segment `new` still has, or
+    /// `None` if it has all. The replica that supplied batches may have compacted a marker away. An
+    /// index entry without its marker would abort the producer's next transaction too, for
+    /// consumers and for the cleaner.
     fn remaining_aborts(
         &self,
         store: &mut S,

@@ -7,6 +7,9 @@ use crate::file_names::SEGMENT_LIST_FILE;
 use crate::{Log, LogError, LogStore, StoreError, checkpoint};
 
 impl<S: LogStore> Log<S> {
+    /// Returns the lines of the file by which a compacted log detects lost segments: the offset
+    /// compacted up to, then each base offset. An uncompacted log, or one with a single segment,
+    /// has none.
     pub(super) fn segment_list_lines(&self) -> Vec<String> {
         if self.segments.len() < 2 || !self.may_be_compacted_at(self.log_start_offset) {
             return Vec::new();
@@ -16,7 +19,8 @@ impl<S: LogStore> Log<S> {
         std::iter::once(compacted_below).chain(base_offsets).map(|offset| offset.to_string()).collect()
     }
 
-    /// Returns the base offsets of the listed segments whose files are gone, from `start` to `end`.
+    /// Returns the base offsets, from `start` to `end`, of the segments that are in the log's
+    /// stored segment list but whose files are gone.
     pub(crate) fn missing_segments(&self, store: &mut S, start: i64, end: i64) -> Result<Vec<i64>, LogError> {
         let bytes = match store.read(&self.path(SEGMENT_LIST_FILE)) {
             Err(StoreError::NotFound) => return Ok(Vec::new()),

@@ -69,8 +69,9 @@ impl<F: Clone> Segment<F> {
     }
 }
 
-/// Lists the headers that begin at `offset`, and that differ from `found` in at most one bit of
-/// the fields which place a batch.
+/// Lists the batch headers that may have been written where `found` was read. They have the base
+/// offset `offset`, and differ from `found` by at most one bit of the base offset, length, magic or
+/// last offset delta.
 fn possible_headers(found: &[u8], offset: i64) -> impl Iterator<Item = Vec<u8>> {
     let base_offset = found.first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes));
     let fields: &[Range<usize>] = match (base_offset ^ offset).count_ones() {

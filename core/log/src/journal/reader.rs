@@ -11,7 +11,8 @@ use ottla_protocol::Uuid;
 use super::{ENTRY_HEADER_BYTES, Entry, FRAME_HEADER_BYTES, HEADER_BYTES, SIGNATURE, checksum};
 use crate::SegmentPosition;
 
-/// The unreleased entries read from a journal, and whether it is damaged.
+/// The entries read from a journal that have not been voided, by partition, and whether the file is
+/// damaged.
 #[derive(Default)]
 pub(super) struct Contents {
     pub(super) salt: u64,
@@ -28,7 +29,8 @@ struct Frame {
     entries: Bytes,
 }
 
-/// Returns `None` for a file of another format or version, or with a damaged header.
+/// Parses a journal file into the entries that are still to be replayed. Returns `None` for a file
+/// of another format or version, or with a damaged header.
 pub(super) fn read(mut file: Bytes) -> Option<Contents> {
     // A journal grows only once its header is synced.
     let Some(mut header) = take(&mut file, HEADER_BYTES as usize).filter(|_| !file.is_empty()) else {
@@ -78,7 +80,8 @@ impl Contents {
     }
 }
 
-/// Finds the valid frames of all generations in a half. Each begins with the salt's first bytes.
+/// Finds the valid frames, of any generation, in one half of a journal file. It searches for the
+/// salt's first bytes, with which each frame begins.
 fn frames(mut half: Bytes, salt: u64) -> Vec<Frame> {
     let (mut frames, mut follows_gap, [first, second, third, fourth, ..]) =
         (Vec::new(), false, salt.to_be_bytes());

@@ -37,7 +37,8 @@ pub fn replay<S: LogStore>(store: &mut S, log_dir: &str) -> Result<Option<Replay
     Ok(Some(outcome))
 }
 
-/// What a replay would do.
+/// A planned replay of a journal: the writes that would restore lost batches to their segments, and
+/// the outcome to report.
 #[derive(Debug)]
 pub struct Replay<F> {
     pub outcome: Replayed<F>,
@@ -45,7 +46,8 @@ pub struct Replay<F> {
 }
 
 impl<F: Clone> Replay<F> {
-    /// Only reads. Its results and errors are those of [`replay`].
+    /// Plans the replay of a log directory's journal without writing anything. Returns `None` if
+    /// there is no journal. Its errors are those of [`replay`].
     pub fn plan<S: LogStore<File = F>>(store: &mut S, log_dir: &str) -> Result<Option<Self>, LogError> {
         let path = super::path(log_dir);
         let bytes = match store.read(&path) {
@@ -133,7 +135,8 @@ impl<F: Clone> Replay<F> {
     }
 }
 
-/// The segment of a partition's entries. There is only one, since a roll ends in a release.
+/// A segment file with the journal entries that belong to it. A partition has only one, since a
+/// roll voids its earlier entries.
 struct Journaled<'a, F> {
     path: String,
     file: F,
@@ -143,7 +146,8 @@ struct Journaled<'a, F> {
 }
 
 impl<'a, F: Clone> Journaled<'a, F> {
-    /// Returns `None` without entries, or if retention or a truncation has removed the segment.
+    /// Opens the segment in `dir` that the journal entries belong to. Returns `None` without
+    /// entries, or if retention or a truncation has removed the segment.
     fn open<S: LogStore<File = F>>(
         store: &mut S,
         dir: &str,
@@ -187,7 +191,8 @@ impl<'a, F: Clone> Journaled<'a, F> {
         self.later.iter().all(|(base_offset, _)| end_offset(&entry.batches) <= *base_offset)
     }
 
-    /// Tells whether other batches have the entries' positions or offsets.
+    /// Tells whether the log on disk has other batches at the positions or offsets of the journal's
+    /// entries, which means that another program has written to it.
     fn is_contradicted<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         let end = self.entries.last().map_or(0, |last| end_offset(&last.batches));
         if self.later.iter().any(|(base_offset, size)| *base_offset < end && *size > 0) {

@@ -83,7 +83,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Begins another batch in the memory of this one.
+    /// Returns an empty builder with new options, which reuses this one's buffer.
     #[must_use]
     pub fn reuse(mut self, options: BatchOptions) -> Self {
         self.records.clear();
@@ -282,7 +282,8 @@ pub fn estimate_size_upper_bound(
     BATCH_HEADER_SIZE.saturating_add(RECORD_OVERHEAD_MAX).saturating_add(payload)
 }
 
-/// Writes length, checksum and header into the space that `batch` begins with.
+/// Completes a batch: writes `header`, with the computed length and CRC, into the space reserved at
+/// the start of `batch`.
 fn seal(header: BatchHeader, mut batch: Vec<u8>) -> Bytes {
     let batch_length = batch.len().saturating_sub(LOG_OVERHEAD);
     assert!(i32::try_from(batch_length).is_ok(), "a batch of {batch_length} bytes");

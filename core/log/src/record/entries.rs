@@ -7,7 +7,7 @@ use super::header::{ATTRIBUTES_OFFSET, Attributes, LOG_OVERHEAD, MAGIC_OFFSET, M
 /// The smallest legacy message without its log overhead: nothing in a log is shorter.
 const ENTRY_BYTES_MIN: i32 = 14;
 
-/// A batch, or a legacy message.
+/// The size, format version and attributes of one record batch or legacy message in a buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Bytes, log overhead included.

@@ -39,7 +39,7 @@ pub struct LegacyRecord {
     pub value: Option<Bytes>,
 }
 
-/// A legacy set with its wrappers opened.
+/// The records of a message set of format v0 or v1, with any compressed wrapper message unpacked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MessageSet {
     pub records: Vec<LegacyRecord>,
@@ -93,13 +93,16 @@ pub(super) fn stored_set(bytes: &Bytes, compressors: &Compressors) -> Result<Mes
     read_set(bytes, Inner::EitherFormat, compressors)
 }
 
-/// The messages that a wrapper may hold.
+/// The rule on whether the messages inside a compressed v0 or v1 wrapper must have the wrapper's
+/// format version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Inner {
     SameFormat,
     EitherFormat,
 }
 
+/// Reads a v0 or v1 message set: plain messages, or a single compressed wrapper. `allowed` says
+/// whether the wrapped messages may be of the other format.
 fn read_set(bytes: &Bytes, allowed: Inner, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
     let mut set = MessageSet::default();
     let (mut rest, mut magic) = (bytes.clone(), None);

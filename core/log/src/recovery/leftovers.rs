@@ -57,7 +57,8 @@ pub(super) fn remove<S: LogStore>(store: &mut S, dir: &str, planted: Planted) ->
     Ok(found)
 }
 
-/// Applies the planted bugs that mishandle an interrupted swap.
+/// Renames `.cleaned` files to `.swap`, or the reverse, if a simulation has deliberately enabled
+/// that recovery bug.
 fn misplace_swaps<S: LogStore>(store: &mut S, dir: &str, planted: Planted) -> Result<(), LogError> {
     let renames = [
         (Mutation::CleanedTakenForWhole, CLEANED_SUFFIX, SWAP_SUFFIX),

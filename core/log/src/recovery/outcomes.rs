@@ -9,7 +9,8 @@ use std::ops::Range;
 use crate::record::BATCH_HEADER_SIZE;
 use crate::{AbortedTxn, Log, LogError, LogStore, ProducerState, producer_snapshot};
 
-/// The evidence of transaction outcomes on disk, saved before recovery rebuilds those files.
+/// A producer snapshot and a segment's aborted transactions, read before recovery rebuilds those
+/// files. They decide the transactions whose markers lie in damaged batches.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outcomes {
     /// The newest snapshot of synced records.
@@ -28,7 +29,9 @@ impl Outcomes {
         Ok(Self { snapshot, aborted: Vec::new() })
     }
 
-    /// Takes `producers` across the damaged offsets of the segment at `index`.
+    /// Advances the producer state past the damaged `offsets` of the segment at `index`. Where
+    /// possible, the saved snapshot and aborted transactions decide how the transactions there
+    /// ended.
     pub fn skip<S: LogStore>(
         &self,
         store: &mut S,

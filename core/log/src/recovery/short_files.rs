@@ -14,7 +14,8 @@ use crate::{Log, LogError, LogStore, Segment, StoreError};
 
 const DAMAGE: [u8; BATCH_HEADER_SIZE] = [0xff; BATCH_HEADER_SIZE];
 
-/// Puts a file of damage in the place of a segment that is gone.
+/// Creates a file with an invalid batch header in place of a lost segment, so that a repair copies
+/// its records from other replicas.
 pub(super) fn mark_missing<S: LogStore>(
     store: &mut S,
     log: &Log<S>,
@@ -23,7 +24,8 @@ pub(super) fn mark_missing<S: LogStore>(
     store.write_replacing(&log.path(&with_offset(base_offset, LOG_SUFFIX)), &DAMAGE)
 }
 
-/// Adds damage to a completed segment if its indexes name a batch beyond the end of its file.
+/// Appends an invalid batch header to a completed segment whose index points beyond the end of its
+/// file, so that a repair restores the lost batches.
 pub(super) fn mark_if_short<S: LogStore>(
     store: &mut S,
     segment: &mut Segment<S::File>,
@@ -35,7 +37,8 @@ pub(super) fn mark_if_short<S: LogStore>(
     Ok(())
 }
 
-/// Extends the files of a log that ends at `end` by damage up to `synced_end`.
+/// Marks the lost offsets from the log's `end` to `synced_end` for repair: gives them a segment
+/// with an invalid batch header, and starts an empty one after it.
 pub(super) fn mark_missing_tail<S: LogStore>(
     store: &mut S,
     log: &Log<S>,

@@ -52,7 +52,7 @@ enum Change {
     Rename(String, String),
 }
 
-/// A disk and the page cache before it.
+/// A simulated disk with its page cache, which tracks the data that would survive a power loss.
 #[derive(Clone, Default)]
 pub struct Device {
     cache: MemoryStore,
@@ -97,7 +97,8 @@ impl Device {
         Self { next_directory: 1, ..Self::default() }
     }
 
-    /// Copies only the cache, which is all that a read needs.
+    /// Returns a copy of the device with its current files but no record of what is durable, which
+    /// is enough for reads.
     pub(super) fn cached(&self) -> Self {
         Self { cache: self.cache.clone(), ..Self::new() }
     }
@@ -205,7 +206,7 @@ impl Device {
         self.settle(|changed, directory| changed < number && directories.contains(&directory));
     }
 
-    /// Draws the content that a file has after a power loss.
+    /// Chooses at random the content that a file has after a simulated power loss.
     fn survives(&self, inode: Inode, rng: &mut Rng) -> Content {
         let durable =
             self.durable_files.get(&inode.0).map(|(_, content)| content.clone()).unwrap_or_default();
@@ -264,7 +265,8 @@ struct Rebuilt {
     damaged: u64,
 }
 
-/// Returns `new`, with each page that equals `forsaken`'s replaced by `old`'s.
+/// Returns a file's durable content after a sync of `new`. Pages that are unchanged since the
+/// failed sync of `forsaken` are not written, and keep their bytes from `old`.
 fn without(new: &Content, forsaken: &Content, old: &Content) -> Content {
     let mut kept = new.clone();
     for index in (0..new.pages()).filter(|index| new.page(*index) == forsaken.page(*index)) {

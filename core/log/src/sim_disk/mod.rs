@@ -146,8 +146,8 @@ impl SimDisk {
         disk
     }
 
-    /// Copies the files as a process sees them, without any trouble. That is cheap, since the copy
-    /// does not know what is durable.
+    /// Returns a copy of the disk with the files as a process sees them, without injected faults.
+    /// That is cheap, since the copy does not track what is durable.
     #[doc(hidden)]
     pub fn readable(&self) -> Self {
         let copy = |slot: &Slot| Slot {
@@ -199,8 +199,8 @@ impl SimDisk {
         matches!(std::mem::take(&mut self.planned_kill), PlannedKill::Lit(..))
     }
 
-    /// Counts an operation that is about to happen. If the process dies in it, `partly` applies its
-    /// partial effect.
+    /// Counts an operation towards the planned kill of the process. If the kill is due, saves a
+    /// copy of the disk, to which `partly` applies the operation's partial effect.
     fn burn(&mut self, op: DiskOp, partly: impl FnOnce(&mut Self)) {
         match &mut self.planned_kill {
             PlannedKill::Lit(lit, 0) if *lit == op => {

@@ -93,8 +93,8 @@ impl<S: LogStore> Acknowledgements<S> {
         self.parts.contains_key(&(partition, until))
     }
 
-    /// Completes the parts that waited for a partition to reach `up_to`, with `error` if given.
-    /// Returns the responses that are now complete.
+    /// Ends the waits for the condition `until` on a partition's offsets up to `up_to`, with
+    /// `error` if given. Returns the delayed responses that are now complete.
     pub(super) fn reached(
         &mut self,
         partition: TopicIdPartition,

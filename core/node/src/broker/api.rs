@@ -6,7 +6,8 @@ use ottla_protocol::ApiKey;
 use crate::config::BrokerConfig;
 use crate::config::zookeeper::{TOOLS_LISTENER, ZOOKEEPER_LISTENER};
 
-/// An API and the versions at which every branch works or refuses as Apache Kafka does.
+/// An API that the node serves, with the range of versions at which it behaves as Apache Kafka
+/// does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {
     pub key: ApiKey,

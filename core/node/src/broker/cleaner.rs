@@ -19,8 +19,9 @@ const REST_US: u64 = 1_000;
 /// After this wait a cleaning goes on with its share. The borrower's disk may hang.
 const BUFFER_WAIT_MS: i64 = 60_000;
 
-/// A cleaning begins with its shard's share of `log.cleaner.dedupe.buffer.size`. If that fills up,
-/// it borrows the whole buffer, which one shard has at a time, and begins again.
+/// A shard's state in borrowing the node's whole `log.cleaner.dedupe.buffer.size`, which one shard
+/// has at a time. A compaction begins with its shard's share, and starts over with the whole buffer
+/// if that fills up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WholeBuffer {
     Unwanted,
@@ -209,7 +210,8 @@ impl<S: LogStore> Cleaner<S> {
         None
     }
 
-    /// Begins the waiting cleaning again with the whole buffer, or gives that back.
+    /// Handles the grant of the node's whole deduplication buffer: restarts the compaction that
+    /// outgrew this shard's share, or marks the buffer for return if none waits.
     pub(super) fn buffer_lent(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         self.whole_buffer = WholeBuffer::Returning;
         let waiting = self.current.as_ref().filter(|(_, cleaning)| cleaning.has_outgrown_its_map());
@@ -219,7 +221,8 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// Requests or returns the whole buffer, if the last event calls for that.
+    /// Sends this shard's pending request to borrow or return the node's whole deduplication
+    /// buffer, if there is one.
     pub(super) fn settle_buffer(&mut self, cx: &mut Cx<'_, S>, shard: ShardId) {
         let is_wanted = self.whole_buffer == WholeBuffer::Wanted;
         if is_wanted || self.whole_buffer == WholeBuffer::Returning {

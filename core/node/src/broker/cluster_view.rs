@@ -35,7 +35,7 @@ pub fn serves(image: &MetadataImage, broker: i32, listener: &str) -> bool {
     registered(image, broker, listener).is_some()
 }
 
-/// Returns the endpoint at which a registered broker serves the listener.
+/// Returns a broker's endpoint for `listener`, if the broker is alive and has that listener.
 fn registered<'a>(image: &'a MetadataImage, broker: i32, listener: &str) -> Option<&'a Endpoint> {
     image.broker(broker)?.serves(listener)
 }

@@ -179,7 +179,8 @@ impl<S: LogStore> Connection<S> {
         self.authentication.as_ref().is_none_or(|authentication| authentication.is_logged_in())
     }
 
-    /// Tells whether the shell may read another frame.
+    /// Tells whether another request may be read from the socket: the connection is open, is not
+    /// muted, and has room in its backlog.
     pub fn wants_more(&self) -> bool {
         !self.closed && self.muted_until.is_none() && self.backlog.len() < BACKLOG_MAX
     }
@@ -370,7 +371,8 @@ impl<S: LogStore> Connection<S> {
         self.send_what_is_ready(cx);
     }
 
-    /// Passes a shard's report to the fetch session, and to the Fetch that is waiting.
+    /// Passes a shard's notice of changed partitions to the fetch session, and to the Fetch request
+    /// that is waiting, if any.
     fn reported(
         &mut self,
         cx: &mut Cx<'_, S>,

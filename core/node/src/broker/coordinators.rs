@@ -28,7 +28,8 @@ use crate::metadata::Published;
 /// The group coordinators of a shard.
 pub type GroupCoordinators = PartitionCoordinators<GroupCoordinator>;
 
-/// All coordinators of a shard: each lives beside a partition that the shard leads.
+/// The group, transaction and share coordinators of one shard: one for each partition of their
+/// internal topics that the shard leads.
 #[derive(Clone, Debug)]
 pub struct Coordinators {
     /// The group coordinators, on `__consumer_offsets`.

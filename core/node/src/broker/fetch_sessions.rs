@@ -52,7 +52,7 @@ pub struct RequestedPartition {
     pub max_bytes: i32,
 }
 
-/// The session of a Fetch request.
+/// The fetch session that a request resolved to: its id, and whether the response is incremental.
 #[derive(Clone, Copy, Debug)]
 pub struct Resolved {
     /// The session id for the response; 0 without a session.
@@ -61,6 +61,8 @@ pub struct Resolved {
     pub incremental: bool,
 }
 
+/// An incremental fetch session (KIP-227): its epoch, its cached partitions, and which of them the
+/// next request must read.
 #[derive(Clone, Debug, Default)]
 struct Session {
     /// Epoch that the next request must carry.
@@ -89,7 +91,8 @@ pub struct Unanswered {
     before: Vec<(usize, Cached)>,
 }
 
-/// The owner of a connection's watches, and the conditions under which they stay valid.
+/// A connection's subscription to shards' notices of changed partitions: the fetch session and
+/// reader that it serves, and when it expires.
 #[derive(Clone, Debug)]
 pub struct Watching {
     pub session_id: i32,
@@ -161,8 +164,9 @@ impl FetchSessions {
         })
     }
 
-    /// Makes all of a session's partitions active, unless its watches are still valid. Returns true
-    /// if the old watches must be ended.
+    /// Replaces the connection's subscription to partition changes with `next`, unless it is still
+    /// valid, and makes the request read all of the session's partitions. Returns true if the old
+    /// subscription must be ended.
     pub fn renew_watches(&mut self, now: Instant, resolved: Resolved, next: Watching) -> bool {
         let is_valid = |last: &Watching| {
             last.session_id == next.session_id
@@ -179,11 +183,13 @@ impl FetchSessions {
         true
     }
 
-    /// Has the next request renew the watches, and so check all permissions and leaders again.
+    /// Expires the connection's subscription to partition changes, so that the next Fetch checks
+    /// all permissions and leaders again.
     pub fn expire_watches(&mut self) {
         self.watching.iter_mut().for_each(|watching| watching.until = Instant(0));
     }
 
+    /// Tells whether the connection's subscription to partition changes is missing or has expired.
     pub fn have_watches_expired(&self, now: Instant) -> bool {
         self.watching.as_ref().is_none_or(|watching| watching.until <= now)
     }
@@ -200,6 +206,8 @@ impl FetchSessions {
         }
     }
 
+    /// Tells whether the session has partitions that requests skip because they had nothing to
+    /// read.
     pub fn has_idle(&self, resolved: Resolved) -> bool {
         self.sessions
             .get(&resolved.session_id)
@@ -211,13 +219,16 @@ impl FetchSessions {
         Some(&self.sessions.get(&resolved.session_id)?.partitions.get(&index)?.wanted)
     }
 
+    /// Makes requests skip the session's partition at `index`, until a shard reports a change or
+    /// the client updates it.
     pub fn set_idle(&mut self, resolved: Resolved, index: usize) {
         if let Some(session) = self.sessions.get_mut(&resolved.session_id) {
             session.active.remove(&index);
         }
     }
 
-    /// Makes the partitions of a shard's report active. Returns false if the report is stale.
+    /// Marks the session's partitions at `indexes`, which a shard reports as changed, to be read
+    /// again. Returns false if the report is stale.
     pub fn reported(&mut self, request: u64, indexes: impl Iterator<Item = usize>) -> bool {
         let Some(watching) = self.watching.as_ref().filter(|watching| request >= watching.since) else {
             return false;
@@ -247,7 +258,9 @@ impl FetchSessions {
         resolved.session_id
     }
 
-    /// Remembers a partition's offsets, and tells whether the client needs them.
+    /// Stores the log offsets, such as the high watermark, sent for the session's partition at
+    /// `index`. Returns true if the response must include them, because they have changed or the
+    /// partition is not cached.
     pub fn update_bounds(&mut self, resolved: Resolved, index: usize, bounds: Option<Bounds>) -> bool {
         let cached = self
             .sessions
@@ -328,7 +341,8 @@ impl Session {
         self.next_index = self.next_index.wrapping_add(1);
     }
 
-    /// Stores a partition at `index` as active, replacing its earlier entry.
+    /// Stores a partition at `index`, replacing its earlier entry, and marks it to be read by the
+    /// next fetch.
     fn put(&mut self, index: usize, cached: Cached) {
         if let Some(former) = self.indexes.insert(cached.wanted.key(), index) {
             self.partitions.remove(&former);

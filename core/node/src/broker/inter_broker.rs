@@ -31,7 +31,7 @@ use crate::partition::api::{ListOffsetsPart, WatchPart};
 /// The most calls in one request.
 const BATCH_MAX: usize = 256;
 
-/// One entry of a request between brokers.
+/// An operation on another broker that can be batched with others of its kind into one request.
 pub(super) trait Call: Sized {
     type Request: Request + Send + Sync + 'static;
     type Response: Response;
@@ -45,7 +45,7 @@ pub(super) trait Call: Sized {
     fn answer(self, response: Result<&Self::Response, ErrorCode>) -> Answer;
 }
 
-/// The calls of one kind, by the broker that they go to.
+/// The queued and in-flight operations of one kind on other brokers, by destination.
 #[derive(Clone, Debug)]
 pub(super) struct Calls<C>(SmallMap<Target, Line<C>>);
 
@@ -56,7 +56,7 @@ struct Line<C> {
     sent: Option<(RequestId, Vec<(Token, C)>)>,
 }
 
-/// [`Calls`] of any kind.
+/// A type-erased interface to [`Calls`], the queues of one kind of operation on other brokers.
 trait AnyCalls {
     /// Batches queued calls into a request for each broker that has none in flight.
     fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64);

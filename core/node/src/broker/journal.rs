@@ -20,6 +20,8 @@ use crate::machine::{Cx, Effect, Machine, SyncCompletion, SyncOutcome, SyncTarge
 /// The pause after the disk has had no room for the file.
 const RETRY_MS: i64 = 600_000;
 
+/// An input of a log directory's group commit journal: requests from shards, or the result of a
+/// sync.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum JournalEvent<S: LogStore> {
@@ -28,7 +30,8 @@ pub enum JournalEvent<S: LogStore> {
     UpkeepSynced(SyncOutcome),
 }
 
-/// Asks for an append to be made durable, or without one for the partition's release.
+/// A shard's request that the journal make an append durable or, without an append, void the
+/// partition's earlier entries.
 #[derive(Clone, Debug)]
 pub struct JournalRequest<S: LogStore> {
     pub(super) partition: TopicIdPartition,
@@ -56,7 +59,8 @@ pub struct Journal<S: LogStore> {
     failure: Option<String>,
 }
 
-/// The state of the background work that creates the journal's file and frees its other half.
+/// The state of the background work that creates the journal's file, and frees the half of that
+/// file that is not being written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Maintenance {
     /// The first request from this time on creates the file.
@@ -115,7 +119,8 @@ impl<S: LogStore> Journal<S> {
         self.commit(cx)
     }
 
-    /// Writes as many requests as fit, and starts their sync. The others wait for a free half.
+    /// Writes the queued appends that fit into the journal, and starts their sync. The others wait
+    /// until half of the file is free again.
     fn commit(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
         let mut writer = self.writer.as_mut().filter(|_| self.maintenance != Maintenance::Growing);
         let mut targets = Vec::new();
@@ -187,8 +192,8 @@ impl<S: LogStore> Journal<S> {
         log_dirs::remove_journal(cx.store, &self.dir)
     }
 
-    /// Creates or grows the file, or erases its other half, and requests a sync. Ends the
-    /// maintenance if nothing is left to do.
+    /// Creates or grows the journal's file, or erases the half that is not being written, and
+    /// requests a sync. Ends the maintenance if nothing is left to do.
     fn step_maintenance(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
         let mut targets = Vec::new();
         match (self.maintenance, &self.writer) {

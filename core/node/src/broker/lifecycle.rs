@@ -52,7 +52,8 @@ const PATIENCE_MS: i64 = 3_000;
 /// The longest wait for a heartbeat response when the last active broker shuts down, in ms.
 const PATIENCE_OF_THE_LAST_MS: i64 = 500;
 
-/// An input of [`Lifecycle`].
+/// An input of [`Lifecycle`], the state machine for a broker's registration, heartbeats and
+/// controlled shutdown.
 #[derive(Clone, Debug)]
 pub enum LifecycleEvent {
     /// New metadata was committed.
@@ -162,6 +163,8 @@ impl Identity {
     }
 }
 
+/// A broker's stage in its cluster membership, from registering through controlled shutdown to
+/// stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Registering,

@@ -38,7 +38,8 @@ use crate::machine::{Cx, Effect, Machine, SyncOutcome};
 use crate::metadata::Published;
 pub use crate::partition::log_dir::{LogDirState, PartitionOffsets, refused};
 
-/// An input of [`LogDirs`].
+/// An input of [`LogDirs`], the state machine that tracks the log directories' health and writes
+/// their checkpoint files.
 #[derive(Clone, Debug)]
 pub enum LogDirsEvent {
     /// The current offsets of a shard's partitions, for the checkpoint files.

@@ -46,6 +46,8 @@ pub(super) struct Openings<S: LogStore> {
     failed: BTreeSet<TopicIdPartition>,
 }
 
+/// The progress of opening a partition found on disk: queued, being recovered, or waiting for a
+/// sync.
 #[derive(Clone, Debug)]
 enum Stage<S: LogStore> {
     Waiting,
@@ -175,7 +177,7 @@ impl<S: LogStore> Openings<S> {
         self.failed.remove(&id) || self.stages.remove(&id).is_some()
     }
 
-    /// Tells whether there is something to [step](Self::step).
+    /// Tells whether any partition is queued for a [step](Self::step) of opening its log.
     pub fn has_work(&self) -> bool {
         !self.urgent.is_empty() || !self.queue.is_empty()
     }

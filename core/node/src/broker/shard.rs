@@ -255,15 +255,16 @@ impl<S: LogStore> Shard<S> {
         self.partitions().map(Partition::offsets).collect()
     }
 
-    /// Updates a partition's deadline, and marks it for its watches and the next checkpoint.
+    /// Updates a partition's deadline, and marks it as changed for the fetches that wait on it and
+    /// for the next checkpoint.
     fn mark_changed(&mut self, id: TopicIdPartition) {
         self.due.set(id, self.partitions.get(&id).and_then(|partition| partition.deadline()));
         self.touched.insert(id);
         self.watches.mark_changed(id);
     }
 
-    /// Traces partitions and groups for a new subscriber. Their number is capped, as its display
-    /// is.
+    /// Emits trace events with the current state of the shard's partitions and groups, for a new
+    /// subscriber. At most `SURVEY_MAX` of each are sent, since its display is limited too.
     fn survey(&self, cx: &mut Cx<'_, S>) {
         self.partitions.values().take(SURVEY_MAX).for_each(|partition| partition.trace(cx));
         self.coordinators.groups.trace(cx, SURVEY_MAX);

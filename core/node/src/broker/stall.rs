@@ -20,6 +20,7 @@ pub const REPEAT_MS: i64 = 1_000;
 /// A shard that has stood still for so long is told by [`ShardEvent::Resumed`].
 pub const PAUSE_MIN_MS: i64 = 1_000;
 
+/// A file operation on a log directory that has outlasted `ottla.log.stall.timeout.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stall {
@@ -34,16 +35,19 @@ impl Stall {
         Self { log_dir, shard, lasted_ms }
     }
 
+    /// Returns the message that reports this disk stall to the broker's lifecycle state machine.
     pub fn message<S: LogStore>(self) -> Message<S> {
         Message::Lifecycle(LifecycleEvent::Stalled(self))
     }
 
-    /// Returns the event that all connections get once, after the queued requests were refused.
+    /// Returns the event that tells a connection of this disk stall. Every connection gets it once,
+    /// after the stalled shard's queued requests were refused.
     pub fn connection_event<S: LogStore>(self) -> ConnectionEvent<S> {
         ConnectionEvent::Stalled { lasted_ms: self.lasted_ms }
     }
 
-    /// Responds to a request as a shard without partitions does, so that its sender retries.
+    /// Refuses a request on behalf of the stalled shard, with the response of a shard without
+    /// partitions, so that its sender retries.
     pub fn refuse<S: LogStore>(self, cx: &mut Cx<'_, S>, config: &Arc<BrokerConfig>, request: ShardEvent) {
         let Some(id) = self.shard else { return };
         let mut empty = Shard::empty(id, config, cx.now.monotonic);
@@ -52,7 +56,8 @@ impl Stall {
     }
 }
 
-/// Tells whether an event goes to [`Stall::refuse`]. All others wait for their shard.
+/// Tells whether an event is a request that [`Stall::refuse`] answers while its shard's disk is
+/// stalled. All other events wait for their shard.
 pub fn is_refusable(event: &ShardEvent) -> bool {
     use ShareRequest::{Acknowledge, Acquire, Coordinate};
     match event {

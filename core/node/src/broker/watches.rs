@@ -9,6 +9,7 @@ use ottla_base::tree::{BTreeMap, BTreeSet};
 use crate::coordinator::Token;
 use crate::partition::api::{Readable, Reader, WatchPart};
 
+/// The partitions of a shard that fetches are waiting on, indexed by connection and by partition.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
     by_connection: BTreeMap<ConnectionId, Watcher>,
@@ -17,7 +18,7 @@ pub struct Watches {
     changed: Vec<TopicIdPartition>,
 }
 
-/// The watches of one connection.
+/// The partitions of a shard that one connection's fetch is waiting on.
 #[derive(Clone, Debug)]
 pub struct Watcher {
     /// The last request that has added watches.
@@ -28,7 +29,8 @@ pub struct Watcher {
 }
 
 impl Watches {
-    /// Adds or replaces a watch.
+    /// Registers a connection's fetch as waiting on a partition, replacing any earlier entry.
+    /// `reported` is how much the fetch was last told that it can read.
     pub fn set(&mut self, token: Token, reader: &Reader, part: WatchPart, reported: Readable) {
         let new = || Watcher { token, reader: reader.clone(), parts: BTreeMap::new() };
         let watcher = self.by_connection.entry(token.connection).or_insert_with(new);
@@ -53,6 +55,7 @@ impl Watches {
         Some(watcher)
     }
 
+    /// Iterates over every connection's waiting fetch, consuming the collection.
     pub fn into_all(self) -> impl Iterator<Item = Watcher> {
         self.by_connection.into_values()
     }
@@ -72,7 +75,8 @@ impl Watches {
         self.changed.pop()
     }
 
-    /// Returns the watches on a partition, each with its last report.
+    /// Returns the fetches that wait on a partition, each with how much it was last told that it
+    /// can read.
     pub fn of(&self, id: TopicIdPartition) -> Vec<(Token, Reader, WatchPart, Readable)> {
         let watch = |(_, connection): &(TopicIdPartition, ConnectionId)| {
             let watcher = self.by_connection.get(connection)?;

@@ -199,7 +199,7 @@ config_struct! {
     }
 }
 
-/// `process.roles`
+/// The roles that `process.roles` gives a node: broker, controller or both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
     pub broker: bool,
@@ -236,7 +236,8 @@ impl BrokerConfig {
         self.cordoned_log_dirs.iter().any(|it| it == "*" || it == log_dir)
     }
 
-    /// Checks a value of `cordoned.log.dirs` for this node, whose directories no controller knows.
+    /// Checks that a value of `cordoned.log.dirs` is `*` or names only entries of this node's
+    /// `log.dirs`, which no controller knows.
     pub(crate) fn check_cordoned(&self, list: &str) -> Result<(), ConfigError> {
         let unknown = list
             .split(',')
@@ -252,13 +253,14 @@ impl BrokerConfig {
         self.ottla_log_sync == "batch" || self.has_journal()
     }
 
+    /// Tells whether appends are made durable through a journal (`ottla.log.sync=journal`).
     pub(crate) fn has_journal(&self) -> bool {
         self.ottla_log_sync == "journal"
     }
 
-    /// Reads settings in order, the later over the earlier. `single_node` puts the defaults of a
-    /// lone node beneath them, for a start without a file. All errors are given, not only the
-    /// first.
+    /// Builds and validates the startup configuration from `settings`, of which later ones override
+    /// earlier ones. `single_node` adds the defaults of a lone node, for a start without a file.
+    /// Returns all errors, not only the first.
     pub fn resolve(
         settings: impl IntoIterator<Item = (String, Setting)>,
         single_node: bool,
@@ -335,8 +337,8 @@ impl BrokerConfig {
         config
     }
 
-    /// Replaces one layer of dynamic settings. Unlike `with_dynamic` it fails if they are
-    /// inconsistent.
+    /// Returns this configuration with its per-broker (`per_broker`) or cluster-wide dynamic
+    /// settings replaced by `configs`. Unlike `with_dynamic`, it fails if they are inconsistent.
     pub(super) fn try_with_dynamic(
         &self,
         configs: &BTreeMap<String, String>,
@@ -348,8 +350,8 @@ impl BrokerConfig {
         Self::build_dynamic(&settings)
     }
 
-    /// Builds a configuration from settings of run time. Listeners and connection limits have their
-    /// own checks, so a conflict among them leaves the other keys in force.
+    /// Builds a configuration from settings that include dynamic ones. Listeners and connection
+    /// limits have their own checks, so a conflict among them leaves the other keys in force.
     pub(crate) fn build_dynamic(settings: &Settings) -> Result<Self, ConfigError> {
         Self::build(settings).or_else(|_| {
             let mut others = settings.clone();

@@ -6,7 +6,8 @@ use super::value::Value;
 
 /// A Rust type that a key's value turns into.
 pub(crate) trait FromValue: Sized {
-    /// Converts a value. `None` means that it has another type: the field and the table disagree.
+    /// Converts a parsed configuration value to this type. Returns `None` if it has another type,
+    /// which means that the struct's field and the key's declaration disagree.
     fn from_value(value: Value) -> Option<Self>;
 }
 

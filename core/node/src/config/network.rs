@@ -23,13 +23,15 @@ pub struct NetworkSettings {
 }
 
 impl NetworkSettings {
-    /// Returns the configuration `at_start` with these connection limits.
+    /// Returns the startup configuration `at_start` with the dynamically set connection limits
+    /// applied.
     pub fn limits(&self, at_start: &BrokerConfig) -> Result<BrokerConfig, ConfigError> {
         self.over(at_start, is_connection_limit)
     }
 
-    /// Returns the listeners of a node that started with `at_start`. Other nodes and clients must
-    /// still reach it at the addresses that it has registered.
+    /// Returns the listeners that result from applying these dynamic settings to the startup
+    /// configuration `at_start`. Fails if a controller listener would change, or if the node would
+    /// no longer be reachable at its registered addresses.
     pub fn listeners(&self, at_start: &BrokerConfig) -> Result<Vec<Listener>, ConfigError> {
         if !self.broker.keys().any(|name| decides_listeners(name)) {
             return Ok(at_start.listeners.clone());
@@ -50,8 +52,9 @@ impl NetworkSettings {
         Ok(wanted)
     }
 
-    /// Returns the listeners of a node whose edited file contradicts these settings: the file's,
-    /// except that a removed one stays closed unless the file advertises it.
+    /// Returns the listeners to open when the node's edited configuration file contradicts these
+    /// dynamic settings. They are the file's, except that a dynamically removed one stays closed
+    /// unless the file advertises it.
     pub fn fallback_listeners(&self, at_start: &BrokerConfig) -> Vec<Listener> {
         let mut listeners = at_start.listeners.clone();
         let Some(stored) = self.broker.get("listeners") else { return listeners };
@@ -101,7 +104,8 @@ impl NetworkSettings {
     }
 }
 
-/// Tells whether a key belongs to [`NetworkSettings`].
+/// Tells whether a key configures listeners or connection limits, and so belongs to
+/// [`NetworkSettings`].
 pub(crate) fn is_of_network(name: &str) -> bool {
     decides_listeners(name) || is_connection_limit(name)
 }
@@ -116,7 +120,8 @@ fn is_connection_limit(name: &str) -> bool {
         || name.starts_with("listener.name.") && name.ends_with(".max.connections")
 }
 
-/// Checks the form of one value, which needs no node's file.
+/// Checks that the value of a listener or connection limit setting parses, without regard to any
+/// node's other settings.
 pub(crate) fn check_network_value(name: &str, text: &str) -> Result<(), ConfigError> {
     match name {
         PROTOCOL_MAP => parse_protocol_map(text).map(drop),

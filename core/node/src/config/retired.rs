@@ -1,6 +1,7 @@
 //! Keys that Kafka had before 4.0, and what took their place.
 
-/// A key that is gone.
+/// A configuration key that Kafka removed in 4.0 or earlier, with advice for those who still set
+/// it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retired {
     name: &'static str,

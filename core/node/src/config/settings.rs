@@ -66,7 +66,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns the raw text of `name` from the strongest source that sets it.
+    /// Returns the unparsed value of `name`: its per-broker dynamic setting, or else the
+    /// cluster-wide one, or else the static one.
     pub fn text(&self, name: &str) -> Option<&str> {
         let dynamic = self.broker.get(name).or_else(|| self.cluster.get(name)).map(String::as_str);
         dynamic.or_else(|| self.fixed.get(name).map(|s| s.value.as_str()))
@@ -116,7 +117,8 @@ impl Settings {
         all.filter(|(name, _)| find(name).is_some_and(|(key, _)| key.update_mode != UpdateMode::ReadOnly))
     }
 
-    /// Checks every fixed setting against the table.
+    /// Validates every static setting against its key's declaration. Returns the errors that
+    /// prevent the start, and the warnings.
     pub(super) fn check(&self) -> (Vec<StartError>, Vec<Notice>) {
         let (mut errors, mut notices) = (Vec::new(), Vec::new());
         for (name, setting) in
@@ -232,8 +234,8 @@ impl Settings {
     }
 }
 
-/// Returns the reason for a warning that a key has no effect. With `of_listener` the key has a
-/// listener's prefix.
+/// Returns the reason why setting `key` has no effect, or `None` if no warning is due.
+/// `of_listener` means that it was set with a listener's prefix.
 fn why_ignored(key: &ConfigKey, of_listener: bool) -> Option<&'static str> {
     let is_per_listener =
         is_of_secure_listeners(key) || matches!(key.name, "max.connections" | "max.connection.creation.rate");
@@ -416,7 +418,7 @@ impl fmt::Display for Notice {
     }
 }
 
-/// A configuration that a broker can start with.
+/// A validated startup configuration, with the warnings about its settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resolved {
     pub config: super::BrokerConfig,

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use ottla_base::ids::{LogDirId, ShardId, TopicIdPartition};
 use ottla_base::tree::BTreeMap;
 
-/// The log directory of each partition, as far as the choice of its shard goes.
+/// The mapping from a partition to the shard that serves it, by way of the partition's log
+/// directory. It never changes while the node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShardMap {
@@ -20,6 +21,9 @@ pub struct ShardMap {
 }
 
 impl ShardMap {
+    /// Creates the map for `directories` log directories. `stripe` lists the directories that a new
+    /// topic's partitions get in turn, and `found` the directory of each partition found on disk at
+    /// startup.
     pub(crate) fn new(
         directories: usize,
         stripe: Vec<LogDirId>,

@@ -73,7 +73,8 @@ const RENAMED_TLS_KEYS: [(&str, &str); 2] =
     [("ssl.ciphersuites", "ssl.cipher.suites"), ("ssl.enabledProtocols", "ssl.enabled.protocols")];
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
-/// Tells whether a listener is one of those at ZooKeeper's port.
+/// Tells whether `listener` names one of the listeners that a node opens on ZooKeeper's port when
+/// it replaces a ZooKeeper server.
 pub(crate) fn is_at_port(listener: &str) -> bool {
     listener == ZOOKEEPER_LISTENER || listener == TOOLS_LISTENER
 }
@@ -89,8 +90,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Reads settings that have not gone through [`broker_settings`]. Returns `None` without
-    /// `zookeeper.connect`, or with `process.roles`.
+    /// Parses `zookeeper.connect` from settings that [`broker_settings`] has not translated yet.
+    /// Returns `None` if that key is unset, or if `process.roles` is set.
     pub fn of(settings: &[(String, Setting)]) -> Option<Self> {
         let text = |key: &str| {
             let found = settings.iter().rev().find(|(other, _)| other == key);
@@ -168,7 +169,8 @@ pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) ->
     given
 }
 
-/// Translates a broker's `zookeeper.ssl.*` into the keys of the listener in ZooKeeper's place.
+/// Translates a broker's `zookeeper.ssl.*` keys into TLS settings for reaching the controller that
+/// replaces ZooKeeper, if `zookeeper.ssl.client.enable` is true.
 fn speak_tls_to_zookeeper(given: &mut Given) {
     let enables = |key: &String, it: &Setting| {
         key == "zookeeper.ssl.client.enable" && it.value.trim().eq_ignore_ascii_case("true")
@@ -182,8 +184,9 @@ fn speak_tls_to_zookeeper(given: &mut Given) {
     map.value = format!("{ZOOKEEPER_LISTENER}:SSL,{}", map.value);
 }
 
-/// Takes `secureClientPort` and its keys out of a `zookeeper.properties`, as the node's settings.
-/// Without a `clientPort` it is the port of brokers too, and the ensemble speaks TLS as well.
+/// Removes `secureClientPort` and its TLS keys from a `zookeeper.properties`, and returns the
+/// equivalent node settings. Without a `clientPort`, brokers use that port too, and the ensemble
+/// also speaks TLS.
 fn secure_port(given: &mut Given) -> Result<Given, String> {
     let mut node = Given::default();
     let Some(port) = given.remove("secureClientPort") else { return Ok(node) };
@@ -340,7 +343,7 @@ pub fn controller_settings(
     Ok(node)
 }
 
-/// A server of an ensemble.
+/// A member of a ZooKeeper ensemble, parsed from a `server.N` line of `zookeeper.properties`.
 struct Server {
     number: i32,
     host: String,

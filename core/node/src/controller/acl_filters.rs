@@ -10,7 +10,8 @@ const ANY: i8 = 1;
 /// The pattern type of a filter that matches every ACL which applies to the named resource.
 const MATCH: i8 = 2;
 
-/// The filters of one request, known by their places in it.
+/// An index of one request's ACL filters, which finds those that match an ACL without a scan. A
+/// filter is identified by its position in the request.
 #[derive(Debug, Default)]
 pub(super) struct FilterIndex<'a> {
     /// Each combination of fields that some filter gives. There are 32 at most.

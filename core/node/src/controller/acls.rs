@@ -25,7 +25,8 @@ const UNKNOWN: i8 = 0;
 const CLUSTER: i8 = 4;
 const CLUSTER_NAME: &str = "kafka-cluster";
 
-/// Adds the entries that are not there yet.
+/// Handles CreateAcls. Returns the records that add the valid ACLs which do not exist yet, and the
+/// response.
 pub fn create_acls(
     image: &MetadataImage,
     rng: &mut Rng,
@@ -118,7 +119,8 @@ fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::InvalidRequest, sentence))
 }
 
-/// Removes every entry that a filter matches. An entry is listed under two such filters at most.
+/// Handles DeleteAcls: returns the records that remove every ACL which a filter matches, and the
+/// response. The response lists an ACL under two of its matching filters at most.
 pub fn delete_acls(
     image: &MetadataImage,
     request: &DeleteAclsRequest,

@@ -25,6 +25,8 @@ use crate::replicated_log::{Appender, LogFormat, Replayed, Written};
 type Next<S> = Result<Vec<QuorumEffect<S>>, OpenError>;
 
 impl<S: LogStore> MetadataReplica<S> {
+    /// Handles a change of the metadata quorum's leader: gives up any earlier leadership, and
+    /// becomes the active controller if this node is the new leader.
     pub(super) fn leader_changed(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
@@ -67,7 +69,7 @@ impl<S: LogStore> MetadataReplica<S> {
 
     /// Becomes the active controller as the only voter: treats the whole log as committed, and
     /// registers the controller. It registers the node's broker too, but only if there is no other
-    /// broker, which could have more of a partition.
+    /// broker, whose replicas could have newer records.
     pub(super) fn lead_alone(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) -> Next<S> {
         let mut effects = self.lead(cx, self.quorum().epoch())?;
         let image = self.log.tip().image().clone();
@@ -116,7 +118,8 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(written.even_if_full()?)
     }
 
-    /// Writes records that belong to no request.
+    /// Appends to the metadata log records that the controller writes of its own accord, with no
+    /// request to answer.
     pub(super) fn write(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
@@ -127,7 +130,8 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(self.append(cx, version, |runtime, now, log| runtime.carry_out(now, log, decision)).whole()?)
     }
 
-    /// Writes records of the balancer. Its response waits for their commit.
+    /// Appends the balancer's records to the metadata log, and sends `answer`, if any, once they
+    /// are committed.
     pub(super) fn write_answered(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,

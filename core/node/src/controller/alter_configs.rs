@@ -116,6 +116,8 @@ fn clear_elr(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataR
     changed.map(|config| ClearElrRecord { topic_name: topic(config) }.into()).collect()
 }
 
+/// Validates the configuration changes `asked` of one resource, and returns the records that make
+/// them. With `replace`, keys that are not given are removed.
 fn alter_resource(
     image: &MetadataImage,
     broker: &BrokerConfig,
@@ -191,7 +193,8 @@ fn alter_resource(
     Ok(changes.into_iter().map(record).collect())
 }
 
-/// Returns the further changes that make listeners and connection limits act.
+/// Validates the changes of listeners and connection limits among `changes`, and returns each again
+/// under its confirmation key. Such a setting takes effect only together with that second entry.
 fn confirmations<'a>(
     changes: impl Iterator<Item = &'a (String, Option<String>)>,
 ) -> Result<Vec<(String, Option<String>)>, ApiError> {
@@ -209,9 +212,9 @@ fn confirmations<'a>(
     Ok(confirmations)
 }
 
-/// Checks a change of listeners or connection limits against the file of the node that was asked.
-/// The controller reports all other faults of the request. With `replace`, keys that are not given
-/// are removed.
+/// Checks a change of listeners or connection limits against the static configuration of the node
+/// that received the request. The controller reports all other faults of the request. With
+/// `replace`, keys that are not given are removed.
 pub(crate) fn check_network(
     image: &MetadataImage,
     node: &BrokerConfig,
@@ -350,6 +353,8 @@ fn check_elr(
     Ok(())
 }
 
+/// Validates the whole configuration `after` that a resource would have in place of `before`, by
+/// the rules of its type.
 fn validate(
     broker: &BrokerConfig,
     resource_type: ConfigResourceType,

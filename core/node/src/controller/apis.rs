@@ -11,12 +11,15 @@ use crate::request::RequestContext;
 /// Decodes the active controller's response to a forwarded request.
 pub(super) type ReadAnswer = fn(&Reply) -> Option<ControllerResponse>;
 
-/// Takes the message within a [`ControllerRequest`], of any type.
+/// A visitor that sends on the Kafka request inside a [`ControllerRequest`], whatever its type.
 pub(super) trait Forward {
+    /// Forwards `request` to the controller at an API version within `versions`. `read` decodes the
+    /// response.
     fn send<R: Request + Send + Sync + 'static>(self, request: R, versions: (i16, i16), read: ReadAnswer);
 }
 
-/// A request on a connection, of any type.
+/// A request of any API that a connection has received, with the means to decode its body and
+/// encode its response.
 pub(crate) trait Received {
     fn context(&self) -> &RequestContext;
     /// Decodes the request body.

@@ -12,7 +12,8 @@ use super::cluster::{Candidates, Cluster};
 use super::leadership::{self, Event};
 use super::partition_change::PartitionChange;
 
-/// Notes the directories. Replicas in one that is offline leave their ISRs.
+/// Handles AssignReplicasToDirs: records which log directory holds each of a broker's replicas.
+/// Replicas in an offline directory leave their ISRs.
 pub fn assign_replicas_to_dirs(
     cluster: Cluster<'_>,
     request: &AssignReplicasToDirsRequest,

@@ -63,7 +63,8 @@ pub(super) struct Balancer {
     pub report: Option<Arc<Report>>,
 }
 
-/// The outcome of one step, none of which has happened yet.
+/// The plan of one balancer run, not carried out yet: the records to write, any change of voters,
+/// and the status report.
 struct Step {
     records: Vec<MetadataRecord>,
     voter_change: Option<QuorumEvent>,
@@ -77,7 +78,8 @@ impl Balancer {
     }
 }
 
-/// Returns the records of one step of the planner while these brokers are lost, for measurements.
+/// Runs the balancer's planner once with the brokers `lost` treated as gone for good, and returns
+/// the records that it would write. It exists for measurements.
 #[doc(hidden)]
 pub fn next_moves(image: &MetadataImage, config: &BrokerConfig, lost: Vec<i32>) -> Vec<MetadataRecord> {
     let cluster = Cluster { image, config, planted: Planted::default() };
@@ -85,7 +87,8 @@ pub fn next_moves(image: &MetadataImage, config: &BrokerConfig, lost: Vec<i32>) 
 }
 
 impl<S: LogStore> MetadataReplica<S> {
-    /// Schedules a step, or stops the balancer, after a change of the log or of the leader.
+    /// Schedules a balancer run after the metadata log or its leader has changed, or stops the
+    /// balancer if this node does not lead or there is no goal.
     pub(super) fn wake_balancer(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) {
         let (now, offset) =
             (cx.now.monotonic, if self.log.leads() { self.quorum().log().end_offset() } else { 0 });
@@ -147,8 +150,8 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// Handles a request for the balancer's report, or an order. Returns `None` for any other
-    /// request.
+    /// Handles a request for the balancer's status report, or a command to it such as removing a
+    /// node. Returns the records to write and the response, or `None` for any other request.
     pub(super) fn ask_balancer(
         &mut self,
         now: Now,
@@ -224,8 +227,8 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// Plans the next step. A leaving node is drained first, then loses its vote, and is
-    /// unregistered last.
+    /// Plans the balancer's next reassignments and change of voters, without carrying them out. A
+    /// leaving node is drained first, then loses its vote, and is unregistered last.
     fn step(&self, now: Now, facts: Facts<'_>) -> Step {
         let (Facts { cluster, goals, .. }, mut plan) = (&facts, planner::plan(&facts));
         let is_drained = |id: &i32| plan.brokers.iter().all(|it| it.id != *id || it.held == 0);

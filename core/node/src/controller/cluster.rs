@@ -73,7 +73,8 @@ pub struct Candidates<'a> {
 }
 
 impl<'a> Candidates<'a> {
-    /// Takes the candidates from the metadata as it is.
+    /// Creates the set of brokers that may be elected leader according to `image`, with no broker
+    /// added or excluded.
     pub fn new(image: &'a MetadataImage) -> Self {
         Self { image, without: None, with: None }
     }

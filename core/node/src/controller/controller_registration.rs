@@ -51,7 +51,8 @@ pub fn controller_registration(
     (vec![record.into()], response)
 }
 
-/// Forgets a controller, whose features then hold back no upgrade. One that runs registers again.
+/// Removes a controller's registration, so that its supported features no longer block an upgrade.
+/// A controller that is still running registers again.
 pub(super) fn unregister_controller(
     cluster: Cluster<'_>,
     controller_id: i32,

@@ -80,7 +80,8 @@ impl Decisions {
         }
     }
 
-    /// Updates the quorum's state for the next decision.
+    /// Stores the Raft quorum's current voters and `kraft.version`, for the controller to use when
+    /// it handles the next request.
     pub fn set_quorum(&mut self, quorum: QuorumFacts) {
         self.quorum = quorum;
     }

@@ -142,6 +142,7 @@ impl Tokens<'_> {
         }
     }
 
+    /// Looks up the delegation token with this HMAC, and returns it with its id.
     fn find(&self, hmac: &[u8]) -> Result<(&Str, &DelegationToken), ErrorCode> {
         let mac = self.mac()?;
         let mut tokens = self.image.delegation_tokens.iter();

@@ -93,7 +93,8 @@ pub fn delete_topics(
     (records, DeleteTopicsResponse { throttle_time_ms, ..answers.into() })
 }
 
-/// The results per topic so far. Their order has no meaning: Kafka shuffles them.
+/// The results per topic of a DeleteTopics response that is being built. Their order has no
+/// meaning: Kafka shuffles them.
 #[derive(Debug, Default)]
 struct Answers(Vec<DeletableTopicResult>);
 

@@ -121,6 +121,7 @@ pub fn elect_uncleanly(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
         .collect()
 }
 
+/// Iterates over all partitions of the cluster, each with its topic and index.
 fn partitions<'a>(
     cluster: Cluster<'a>,
 ) -> impl Iterator<Item = (&'a TopicImage, i32, &'a PartitionRegistration)> {

@@ -77,8 +77,9 @@ impl<S: LogStore> MetadataReplica<S> {
         self.look_after_brokers(cx, cause)
     }
 
-    /// Runs the next due task: a session's expiry, automatic elections or the expiry of tokens.
-    /// If that fences a broker, the log gets `cause`.
+    /// Runs the controller's next due task: the expiry of a broker's session, automatic leader
+    /// elections or the expiry of delegation tokens. If that fences a broker, `cause` is logged as
+    /// the reason.
     pub(super) fn look_after_brokers(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,

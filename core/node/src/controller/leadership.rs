@@ -158,6 +158,7 @@ pub fn directories_cordoned(broker: &BrokerRegistration, cordoned: &[Uuid]) -> O
     (!is_known).then(|| change.into())
 }
 
+/// Returns the records that take a broker out of all ISRs and move its leaderships elsewhere.
 fn leave_isrs(cluster: Cluster<'_>, broker: i32) -> Vec<MetadataRecord> {
     reelect(cluster, Event::Goes(broker), |_, _, partition| partition.isr.contains(&broker))
 }

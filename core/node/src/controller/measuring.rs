@@ -11,7 +11,8 @@ use crate::quorum::raft::Quorum;
 /// The weight of the newest commit in the average.
 const WEIGHT: f64 = 0.1;
 
-/// A moving average over one append at a time.
+/// A moving average of the time from an append to the metadata log until its commit. Only one
+/// append is timed at once.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CommitLatency {
     /// The end offset of the append that is being timed, and its time.

@@ -149,7 +149,8 @@ pub struct MetadataReplica<S: LogStore> {
     snapshot: SnapshotPlan,
 }
 
-/// A message from the replica to the other machines of its node.
+/// A message from the node's metadata replica to its other state machines: a response to a request,
+/// or the notice that it has stopped.
 #[derive(Clone, Debug)]
 pub enum ControllerNews {
     Answer(Token, ControllerResponse),
@@ -157,7 +158,7 @@ pub enum ControllerNews {
     Stopped,
 }
 
-/// Messages that can carry [`ControllerNews`].
+/// A message type into which the metadata replica's outgoing [`ControllerNews`] can be converted.
 pub trait ControllerMessage: From<ControllerNews> {}
 
 impl<M: From<ControllerNews>> ControllerMessage for M {}
@@ -233,7 +234,8 @@ pub fn open<S: LogStore>(
 }
 
 impl<S: LogStore> MetadataReplica<S> {
-    /// Handles one event.
+    /// Handles one event of the node's metadata replica, such as a request to the controller. Halts
+    /// the node on an error.
     pub fn handle(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>, event: ControllerEvent) {
         if let Err(error) = self.try_handle(cx, event) {
             cx.effects.push(Effect::Halt { reason: error.to_string() });
@@ -272,7 +274,8 @@ impl<S: LogStore> MetadataReplica<S> {
         &self.directories
     }
 
-    /// See [`Quorum::set_committed_before`].
+    /// Records that the metadata log was committed up to `end_offset` before this start. The
+    /// replica fails rather than truncate below that offset.
     pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
         self.log.set_committed_before(end_offset);
     }
@@ -282,6 +285,7 @@ impl<S: LogStore> MetadataReplica<S> {
         self.log.quorum()
     }
 
+    /// Dispatches one event of the metadata replica to its handler. An error is fatal to the node.
     fn try_handle(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
@@ -622,7 +626,8 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(())
     }
 
-    /// Passes the pending link effects on to the shell.
+    /// Emits the pending I/O on the connections to other controllers, as effects for the server to
+    /// carry out.
     fn use_links(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) {
         for effect in self.peers.take_effects() {
             cx.effects.push(Effect::Link { owner: LinkOwner::Controller, effect });

@@ -13,7 +13,8 @@ use crate::request::ApiError;
 /// The number of buckets from which full ones are evicted.
 const BUCKETS_MIN: usize = 256;
 
-/// The client that requests changes.
+/// The user and client id behind a request to the controller, which select its mutation quota
+/// (KIP-599).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Asker {
     /// The name of the principal.
@@ -91,6 +92,7 @@ impl MutationQuotas {
 }
 
 impl Bucket {
+    /// Adds the tokens that have accrued since the last refill, up to the bucket's capacity.
     fn fill(&mut self, now: Instant) {
         let seconds = now.ms_since(self.filled) as f64 / 1_000.0;
         self.tokens = (self.tokens + self.rate * seconds).min(self.tokens_max);

@@ -34,7 +34,8 @@ pub fn check_collision(image: &MetadataImage, name: &str) -> Result<(), ApiError
     Collisions::new(image).check(name)
 }
 
-/// [`check_collision`] for many names: the existing topics are read once.
+/// An index of the existing topics, for refusing new names that differ from one only in `.` versus
+/// `_`. Unlike repeated calls of [`check_collision`], it reads the topics once.
 #[derive(Debug)]
 pub(super) struct Collisions<'a> {
     image: &'a MetadataImage,

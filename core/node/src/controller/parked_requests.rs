@@ -31,7 +31,8 @@ impl ParkedRequests {
         self.asked.or_insert_with(token, || (ask(), now.plus_ms(HELD_MS), None));
     }
 
-    /// Drops a request that has its response, or that this node decides after all.
+    /// Stops keeping a forwarded request for retries, because it has been answered or this node has
+    /// become the active controller.
     pub fn forget(&mut self, token: Token) {
         self.asked.remove(&token);
     }
@@ -61,7 +62,8 @@ impl ParkedRequests {
         Some(late)
     }
 
-    /// The requests to retry now. While there is no leader, only expired requests are due.
+    /// Returns the forwarded requests to retry now, and clears their retry times. While there is no
+    /// active controller, only expired requests are due.
     pub fn take_due(&mut self, now: Instant, has_leader: bool) -> Vec<(Token, Ask)> {
         let due =
             self.asked.iter_mut().filter(|(_, held)| due_at(held, has_leader).is_some_and(|at| at <= now));

@@ -173,8 +173,9 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
-    /// Lists the replicas that have left the ISR with every committed record, and are not back. A
-    /// replica that a reassignment removed has deleted its log, even if a later one adds it again.
+    /// Computes the partition's eligible leader replicas: those that left the ISR with every
+    /// committed record, and are not back. A replica that a reassignment removed is not among them,
+    /// since it has deleted its log, even if a later one adds it again.
     fn eligible(&self) -> Vec<i32> {
         if self.isr.len() >= self.min_isr {
             return Vec::new();

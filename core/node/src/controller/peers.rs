@@ -43,7 +43,8 @@ enum InFlightRequest {
     Look(i32),
 }
 
-/// A request that went in an envelope.
+/// The API and version of a client's request that was forwarded in an Envelope (KIP-590), kept to
+/// decode its response.
 #[derive(Clone, Copy, Debug)]
 struct Wrapped {
     api: ApiKey,
@@ -170,6 +171,8 @@ impl Peers {
         self.asked.insert(id, InFlightRequest::ForwardedToQuorum(token, api, Box::new(refusal)));
     }
 
+    /// Sends a Raft request to another replica of the metadata log, over the connection that `lane`
+    /// selects. Returns the id that its reply will carry.
     fn send_to_quorum(
         &mut self,
         now: Instant,
@@ -225,12 +228,13 @@ impl Peers {
         }
     }
 
-    /// Tells whether [`Peers::take_answers`] has refusals to return.
+    /// Tells whether error responses to requests that could not be forwarded are waiting for
+    /// [`Peers::take_answers`].
     pub fn has_refused(&self) -> bool {
         !self.unsent.is_empty()
     }
 
-    /// Handles an event of a link.
+    /// Passes an I/O event of a connection to another node to the network client.
     pub fn handle(&mut self, event: LinkEvent) {
         self.network.handle(event);
     }
@@ -250,7 +254,7 @@ impl Peers {
         self.network.deadline()
     }
 
-    /// Takes the link effects for the shell to perform.
+    /// Takes the pending I/O on the connections to other nodes, for the server to carry out.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.network.take_effects()
     }

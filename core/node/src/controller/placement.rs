@@ -56,7 +56,8 @@ pub fn place(
         .collect()
 }
 
-/// Refuses new replicas, assigned by hand, on brokers that take none.
+/// Refuses a manual assignment that adds a replica on a broker which is being removed, or whose log
+/// directories are all cordoned.
 pub(super) fn check_cordons<'a>(
     image: &MetadataImage,
     added: impl Iterator<Item = &'a i32>,

@@ -58,6 +58,8 @@ impl<S: LogStore> MetadataReplica<S> {
         self.publish_image(cx, image, MetadataDelta::default(), end_offset);
     }
 
+    /// Publishes `image`, the metadata up to `end_offset`, to the rest of the node. `delta` says
+    /// what has changed since the last published image.
     fn publish_image(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,

@@ -27,7 +27,7 @@ struct Rack {
     fenced: Stripe,
 }
 
-/// Brokers in a circle.
+/// A rack's fenced or unfenced brokers, which are given new replicas in round-robin order.
 #[derive(Debug, Default)]
 struct Stripe {
     brokers: Vec<i32>,

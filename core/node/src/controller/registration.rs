@@ -155,7 +155,8 @@ pub fn register_controller(config: &BrokerConfig, incarnation_id: Uuid) -> Regis
     }
 }
 
-/// One run of a broker, as it registers.
+/// The identity with which one run of a broker process registers: its incarnation id, log
+/// directories and previous broker epoch.
 #[derive(Clone, Debug)]
 pub struct Incarnation {
     /// Identifies this run of the broker.

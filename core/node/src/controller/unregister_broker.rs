@@ -9,7 +9,8 @@ use super::cluster::Cluster;
 use super::heartbeats::Heartbeats;
 use super::{ApiError, leadership};
 
-/// Forgets a broker, dead or alive.
+/// Handles UnregisterBroker, whether or not the broker still runs. Returns the records that take it
+/// out of the ISRs and remove its registration, and the response.
 pub fn unregister_broker(
     cluster: Cluster<'_>,
     heartbeats: &mut Heartbeats,

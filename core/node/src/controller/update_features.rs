@@ -42,7 +42,8 @@ pub struct FeatureChanges {
     pub kraft_version: Option<i16>,
 }
 
-/// Decides whether the finalized levels change: all that are asked for, or none.
+/// Handles UpdateFeatures, applying all of the requested feature levels or none. Returns the
+/// changes to write and the response.
 pub fn update_features(
     cluster: Cluster<'_>,
     quorum: &QuorumFacts,
@@ -85,6 +86,8 @@ pub fn update_features(
     (changes, UpdateFeaturesResponse { throttle_time_ms: 0, error_code: 0, error_message: None, results })
 }
 
+/// Validates one feature's new level, and returns the changes that finalise it. `metadata_level` is
+/// the `metadata.version` that holds after the whole request.
 fn update_feature(
     cluster: Cluster<'_>,
     quorum: &QuorumFacts,

@@ -57,7 +57,8 @@ pub struct Token {
     pub request: u64,
 }
 
-/// The inputs of a decision, besides its request and the coordinator's soft state.
+/// The context in which a coordinator handles a request or timer: clocks, randomness, the next log
+/// offset, and its replicated state with and without uncommitted records.
 #[derive(Debug)]
 pub struct DecideCx<'a, State> {
     /// The clocks.
@@ -101,7 +102,9 @@ pub struct ReplayAt {
     pub producer_epoch: i16,
 }
 
-/// A replicated state machine: `Self` is its soft state, [`Coordinator::State`] what its log says.
+/// A state machine backed by a replicated log, such as the controller or a group coordinator.
+/// `Self` holds the state that is only in memory, and [`Coordinator::State`] the state replayed
+/// from the log.
 pub trait Coordinator: Clone + Debug + Sized {
     /// The state replayed from the log; cloning it is O(1).
     type State: Clone + Debug;

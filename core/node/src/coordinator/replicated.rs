@@ -27,13 +27,14 @@ impl<S: Clone> Replicated<S> {
         &self.tip
     }
 
-    /// Returns the tip, to be changed by replay; call [`Replicated::appended`] after the last
-    /// record of the write.
+    /// Returns the latest state, including uncommitted records, for replaying new records onto it.
+    /// Call [`Replicated::appended`] after the last record of the write.
     pub fn tip_mut(&mut self) -> &mut S {
         &mut self.tip
     }
 
-    /// Saves the tip as the state after the write that ended at `last_offset`.
+    /// Saves a copy of the latest state, which becomes the committed state once the write that
+    /// ended at `last_offset` commits.
     pub fn appended(&mut self, last_offset: i64) {
         self.pending.push_back((last_offset, self.tip.clone()));
     }

@@ -125,8 +125,8 @@ impl<C: Coordinator> Runtime<C> {
         self.coordinator.deadline()
     }
 
-    /// Applies to the tip a record that another writer appended at `offset`, such as a transaction
-    /// marker.
+    /// Applies `change` to the uncommitted state, for a record that another writer appended at
+    /// `offset`, such as a transaction marker.
     pub fn appended_elsewhere(&mut self, offset: i64, change: impl FnOnce(&mut C::State)) {
         change(self.state.tip_mut());
         self.state.appended(offset);
@@ -194,17 +194,20 @@ impl<C: Coordinator> Runtime<C> {
         self.state.tip()
     }
 
-    /// Returns the soft state.
+    /// Returns the coordinator that this runtime drives, which holds the state that is not in the
+    /// log.
     pub fn coordinator(&self) -> &C {
         &self.coordinator
     }
 
-    /// Returns the soft state, for events that need no record (a new image, a closed connection).
+    /// Returns the coordinator, for changing its in-memory state on events that need no record,
+    /// such as new metadata or a closed connection.
     pub fn coordinator_mut(&mut self) -> &mut C {
         &mut self.coordinator
     }
 
-    /// Carries out a decision that was made outside [`Runtime::submit`].
+    /// Appends and replays a decision's records, and holds its responses and actions until they are
+    /// committed. Call it directly for a decision that was made outside [`Runtime::submit`].
     pub fn carry_out(&mut self, now: Now, log: &mut impl Append<C::Record>, decision: Decision<C>) {
         if decision.records.is_empty() {
             match self.state.last_pending() {
@@ -243,7 +246,8 @@ impl<C: Coordinator> Runtime<C> {
         }
     }
 
-    /// Replays a write onto the tip, and returns the offset of its last record.
+    /// Applies the records just appended at `base_offset` to the uncommitted state, and returns the
+    /// offset of the last one.
     fn replay(
         &mut self,
         now: Now,

@@ -3,7 +3,8 @@
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 
-/// At most one deadline for each `T`. Equal deadlines are due in the order of their names.
+/// A set of timers, each named by a `T` and with one deadline. Equal deadlines are due in the order
+/// of their names.
 #[derive(Clone, Debug)]
 pub(crate) struct Timers<T> {
     deadlines: BTreeMap<T, Instant>,

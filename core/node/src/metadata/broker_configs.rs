@@ -12,14 +12,16 @@ use crate::config::{
     self, BrokerConfig, NetworkSettings, Scope, Settings, Status, is_of_network, why_dynamic_key_is_ignored,
 };
 
-/// Returns the key that confirms the value of `name`. It has the balancer's prefix because older
+/// Returns the hidden key that must hold the same value as the dynamic listener or connection limit
+/// setting `name`, for that setting to take effect. It has the balancer's prefix because older
 /// nodes already hide such keys from clients, and let no request change them.
 pub(crate) fn confirmation_key(name: &str) -> String {
     format!("{}confirmed.{name}", goals::PREFIX)
 }
 
 impl MetadataImage {
-    /// Returns a node's confirmed listeners and connection limits.
+    /// Returns the dynamic listener and connection limit settings that apply to a node. Values that
+    /// a controller stored without their confirmation key, as release 0.1.0 did, are left out.
     #[doc(hidden)]
     pub fn network_settings(&self, node_id: i32) -> NetworkSettings {
         let [broker, cluster] = resources_of(node_id).map(|resource| {
@@ -44,7 +46,9 @@ impl MetadataImage {
         visible.map(|(name, value)| (name.to_string(), value.to_string())).into_map()
     }
 
-    /// Returns whether the setting's stored confirmation matches its value.
+    /// Tells whether a dynamic setting's hidden confirmation key holds the same value. Listeners
+    /// and connection limits take effect only then, so that values which release 0.1.0 stored
+    /// without applying them stay unapplied.
     fn is_confirmed(&self, resource: &ConfigResource, name: &str) -> bool {
         self.configs.value(resource, &confirmation_key(name)) == self.configs.value(resource, name)
     }
@@ -111,7 +115,8 @@ impl Published {
     }
 }
 
-/// Returns the node's own resource, then the one of all brokers.
+/// Returns the configuration resources that hold a node's dynamic settings: its own, then the
+/// cluster-wide default.
 fn resources_of(node_id: i32) -> [ConfigResource; 2] {
     [node_id.to_string(), String::new()].map(|name| ConfigResource::new(ConfigResourceType::Broker, name))
 }

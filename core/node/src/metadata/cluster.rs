@@ -106,7 +106,7 @@ pub struct ControllerRegistration {
     pub features: RedBlackTreeMapSync<Str, VersionRange>,
 }
 
-/// All nodes.
+/// The registrations of all brokers and controllers in the cluster metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterImage {
     /// Brokers by id.

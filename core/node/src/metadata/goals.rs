@@ -22,7 +22,8 @@ pub(crate) const LIST_MAX: usize = 1_000;
 /// nodes.
 pub(crate) const COPIES: usize = 3;
 
-/// The balancer's settings and the operators' standing orders.
+/// The balancer's goals: whether it balances automatically, and the node removals and replication
+/// factors that operators have asked for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Goals {
     /// Whether the balancer acts on its own; otherwise it moves replicas only for explicit orders.
@@ -73,7 +74,8 @@ impl Goals {
         self.removed.contains(&broker) && image.broker(broker).is_none()
     }
 
-    /// Returns the records that store the changed orders.
+    /// Returns the configuration records that store the last node id, the removed nodes and the
+    /// requested replication factors, where they differ from `image`.
     pub(crate) fn records(&self, image: &MetadataImage) -> Vec<MetadataRecord> {
         let lists: [(_, Vec<_>); 3] = [
             (LAST_NODE, self.last_node.iter().map(i32::to_string).collect()),
@@ -112,8 +114,8 @@ pub(crate) fn change(image: &MetadataImage, key: &str, value: &str) -> Option<Me
     })
 }
 
-/// Tells whether a topic holds the state of coordinators or of a part. Connect's topics count only
-/// if all three exist.
+/// Tells whether a topic holds the state of a coordinator or of a built-in service, such as the
+/// schema registry or Connect. Connect's topics count only if all three exist.
 pub(crate) fn is_internal(image: &MetadataImage, topic: &str) -> bool {
     const OF_CONNECT: [&str; 3] = ["-configs", "-offsets", "-status"];
     let group = OF_CONNECT.iter().find_map(|end| topic.strip_suffix(end));

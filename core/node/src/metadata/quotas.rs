@@ -73,7 +73,8 @@ impl QuotaKind {
 }
 
 impl Levels {
-    /// Returns the counter for an entity.
+    /// Returns the counter of quotas at the entity's level: user, client id or both. Returns `None`
+    /// if it has neither.
     fn of(&mut self, entity: &QuotaEntity) -> Option<&mut usize> {
         match (entity.contains_key(USER), entity.contains_key(CLIENT_ID)) {
             (true, true) => Some(&mut self.both),

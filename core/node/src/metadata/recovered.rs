@@ -17,7 +17,8 @@ const CLOCK_BASE: Timestamp = 1_767_225_600_000;
 const CLOCK_SECONDS_MAX: i64 = 1 << 30;
 const IDS_PER_SECOND: i64 = 1_000_000;
 
-/// The facts about the last `ottla recover`, stored as a cluster setting.
+/// The outcome of the last `ottla recover`, stored as a cluster setting: the quorum's new epoch,
+/// the metadata offsets that may be lost, and the nodes that were given up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Recovered {
     /// The quorum's epoch after the last recovery.
@@ -29,7 +30,8 @@ pub(crate) struct Recovered {
 }
 
 impl Recovered {
-    /// Reads the stored facts; `None` if there are none or they are malformed.
+    /// Reads the outcome of the last `ottla recover` from the cluster's settings; `None` if there
+    /// is none or it is malformed.
     pub fn of(image: &MetadataImage) -> Option<Self> {
         let mut fields = goals::setting(image, KEY)?.split(',');
         Some(Self {
@@ -39,7 +41,8 @@ impl Recovered {
         })
     }
 
-    /// Builds the metadata record that stores these facts; `None` if they are stored already.
+    /// Builds the metadata record that stores this outcome of `ottla recover` as a cluster setting;
+    /// `None` if it is stored already.
     pub fn record(&self, image: &MetadataImage) -> Option<MetadataRecord> {
         let fields = [self.epoch.into(), self.skipped.start, self.skipped.end];
         let fields = fields.into_iter().chain(self.retired.iter().copied().map(i64::from));
@@ -47,19 +50,22 @@ impl Recovered {
     }
 }
 
-/// Returns the first producer id after the last jump. Partitions may know later epochs of the ids
-/// below it than their transaction coordinator does.
+/// Returns the producer id at which allocation resumed after the last `ottla recover`, or 0 without
+/// one. Partitions may know later epochs of the ids below it than their transaction coordinator
+/// does.
 pub(crate) fn first_producer_id(image: &MetadataImage) -> i64 {
     goals::setting(image, FIRST_PRODUCER_ID_KEY).and_then(|id| id.parse().ok()).unwrap_or(0)
 }
 
-/// Tells whether a jump lies between two leader epochs.
+/// Tells whether the leader epoch `to` is at least as far above `from` as `ottla recover` raises
+/// epochs, which indicates a recovery between them.
 pub(crate) fn has_jumped(from: i32, to: i32) -> bool {
     to.saturating_sub(from) >= EPOCH_JUMP
 }
 
-/// Returns the records by which all partitions' epochs and the producer ids jump ahead. The clock
-/// keeps two recoveries from one backup apart.
+/// Returns the records with which `ottla recover` raises all partitions' epochs and the next
+/// producer id far above those in the metadata. They depend on `now`, so that two recoveries from
+/// one backup differ.
 pub(crate) fn jumps(image: &MetadataImage, now: Timestamp) -> Vec<MetadataRecord> {
     let seconds = (now.saturating_sub(CLOCK_BASE) / 1_000).clamp(0, CLOCK_SECONDS_MAX);
     let mut records = Vec::new();

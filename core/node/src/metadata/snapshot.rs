@@ -130,6 +130,7 @@ impl PartitionRegistration {
     }
 }
 
+/// Converts a broker's registration into its record for a snapshot.
 fn register_broker(broker: &BrokerRegistration, version: MetadataVersion) -> RegisterBrokerRecord {
     RegisterBrokerRecord {
         broker_id: broker.id,
@@ -163,6 +164,7 @@ fn register_broker(broker: &BrokerRegistration, version: MetadataVersion) -> Reg
     }
 }
 
+/// Converts a controller's registration into its record for a snapshot.
 fn register_controller(controller: &ControllerRegistration) -> RegisterControllerRecord {
     RegisterControllerRecord {
         controller_id: controller.id,

@@ -22,7 +22,8 @@ impl MetadataState {
         &self.image
     }
 
-    /// Returns the image that decisions build on: inside an open transaction, with its records.
+    /// Returns the latest image, including the records of any open metadata transaction. The
+    /// controller bases its decisions on it.
     pub fn tip(&self) -> &MetadataImage {
         self.transaction.as_ref().unwrap_or(&self.image)
     }

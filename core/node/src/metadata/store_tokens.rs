@@ -26,20 +26,24 @@ pub struct StoreTokens {
 }
 
 impl StoreTokens {
+    /// Reads the remote store's id and ownership tokens from the cluster's settings; a zero id and
+    /// no tokens if none are stored.
     pub fn of(image: &MetadataImage) -> Self {
         let mut ids = parse(goals::setting(image, KEY).unwrap_or_default());
         Self { store: ids.next().unwrap_or_default(), tokens: ids.collect() }
     }
 
-    /// Tells whether the active controller understands [`StoreTokens::request`].
+    /// Tells whether the active controller is an Ottla release that can update the remote store's
+    /// ownership tokens on a [`StoreTokens::request`].
     pub fn can_change(Published { image, leader_id, .. }: &Published) -> bool {
         let controller = image.cluster.controllers.get(leader_id).map(|controller| &controller.features);
         let features = controller.or(image.broker(*leader_id).map(|broker| &broker.features));
         features.is_some_and(|features| features.keys().any(|name| name.starts_with(SOFTWARE_PREFIX)))
     }
 
-    /// Returns the request to set the store's id, keep the token `seen` and add the token `next`.
-    /// It has no effect if the id has changed meanwhile.
+    /// Builds the request that asks the controller to set the remote store's id, keep the ownership
+    /// token `seen` and add the token `next`. It is encoded as a topic name in an
+    /// AlterPartitionReassignments request, and has no effect if the id has changed meanwhile.
     pub fn request(&self, store: Uuid, seen: Uuid, next: Uuid) -> AlterPartitionReassignmentsRequest {
         let name = format!("{ORDER}{},{store},{seen},{next}", self.store).into();
         let topics = vec![ReassignableTopic { name, partitions: Vec::new() }];
@@ -47,7 +51,8 @@ impl StoreTokens {
     }
 }
 
-/// Returns the four ids of a [`StoreTokens::request`]; `None` for any other request.
+/// Decodes a [`StoreTokens::request`] into the expected store id, the new store id, the ownership
+/// token to keep and the one to add; `None` for any other request.
 pub(crate) fn order(request: &AlterPartitionReassignmentsRequest) -> Option<[Uuid; 4]> {
     let [topic] = &request.topics[..] else { return None };
     Vec::from_iter(parse(topic.name.strip_prefix(ORDER)?)).try_into().ok()

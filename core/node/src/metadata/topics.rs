@@ -20,6 +20,7 @@ pub fn is_reserved_directory(id: Uuid) -> bool {
     id.as_u128() < 100
 }
 
+/// Builds the reserved log directory id whose bytes are all zero but the `last`.
 const fn reserved_directory(last: u8) -> Uuid {
     Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, last])
 }

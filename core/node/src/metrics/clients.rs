@@ -8,7 +8,7 @@ use ottla_protocol::{Str, Uuid};
 /// Labels of a value, by name.
 pub type Labels = Vec<(String, String)>;
 
-/// One value of a push.
+/// One data point of a metric that a client has pushed (KIP-714).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
     /// The metric's name, as the client sent it.
@@ -162,7 +162,8 @@ fn string(bytes: Bytes) -> Result<String, Malformed> {
     String::from_utf8(bytes.into()).map_err(|_| Malformed)
 }
 
-/// Returns the messages in a repeated field.
+/// Iterates over the encoded messages in the repeated field `number` of the protocol buffers
+/// message `of`.
 fn messages(of: Bytes, number: u64) -> impl Iterator<Item = Result<Bytes, Malformed>> {
     Fields(of).filter_map(move |field| match field {
         Ok((found, Value::Bytes(bytes))) if found == number => Some(Ok(bytes)),
@@ -171,7 +172,8 @@ fn messages(of: Bytes, number: u64) -> impl Iterator<Item = Result<Bytes, Malfor
     })
 }
 
-/// The fields of a message: number and value.
+/// An iterator over the fields of an encoded protocol buffers message, which yields each field's
+/// number and value.
 struct Fields(Bytes);
 
 /// The value of a protocol buffers field, by wire type.

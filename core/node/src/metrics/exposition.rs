@@ -86,7 +86,7 @@ impl PartitionChanges {
     }
 }
 
-/// An exposition that is being written.
+/// A buffer into which metrics are written in Prometheus's text format.
 #[derive(Default)]
 pub(super) struct Text(pub String);
 

@@ -45,7 +45,8 @@ pub struct Meters {
     pub failed_fetch_requests: u64,
 }
 
-/// Requests of one kind to the remote store.
+/// Counters of the requests, errors and bytes of one kind of remote store operation: copies,
+/// fetches or deletions.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteRequests {

@@ -7,7 +7,8 @@ use super::Measured;
 use super::exposition::Text;
 use crate::metadata::Published;
 
-/// A replica of the metadata log at one moment.
+/// The Raft metrics of this node's replica of the metadata log at one moment, such as its role,
+/// epoch and high watermark.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct MeasuredQuorum {
@@ -21,7 +22,8 @@ pub struct MeasuredQuorum {
     pub(crate) is_fragile: bool,
 }
 
-/// The measurements that a shell takes beside those of the shards.
+/// The node-wide measurements that belong to no shard: the metadata quorum's state and traffic, CPU
+/// idle share, disk I/O and disk stalls.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct MeasuredNode {

@@ -37,7 +37,8 @@ impl OldClient {
     }
 }
 
-/// The number of connections of each old client.
+/// The number of connections of each client that has used an API version removed in Apache Kafka 4
+/// (KIP-896).
 #[derive(Clone, Debug, Default)]
 pub struct OldClients(pub(super) BTreeMap<OldClient, u64>);
 

@@ -12,7 +12,8 @@ const CLIENT_ID_CHARS_MAX: usize = 256;
 /// A producer that has been silent for this long is not listed.
 const SILENT_MS_MAX: i64 = 600_000;
 
-/// Records that a leader has acknowledged.
+/// The number of records that one client has produced to one topic and a leader has acknowledged,
+/// for the per-producer metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     pub topic_id: Uuid,

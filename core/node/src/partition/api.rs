@@ -9,7 +9,8 @@ use ottla_protocol::{ErrorCode, Str};
 use crate::partition::share::{Acquired, Appetite};
 use crate::request::ApiError;
 
-/// Partitions of one request that one shard owns.
+/// A request to a shard, such as a produce, read or offset lookup, for those partitions of a
+/// client's request that the shard owns.
 #[derive(Clone, Debug)]
 pub enum DataRequest {
     /// Appends a batch to each partition. With acks=all the response waits for the in-sync
@@ -94,7 +95,8 @@ pub enum DataResponse<S: LogStore> {
     Moving(Vec<(usize, Result<(), ErrorCode>)>),
 }
 
-/// The read rules of a fetch.
+/// The offset up to which a fetch may read: the high watermark, the last stable offset or the log
+/// end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// Up to the high watermark.
@@ -129,7 +131,8 @@ impl Reader {
     }
 }
 
-/// The response to a replica that reads another one, for a repair or for its cleaner.
+/// The records and offsets that a replica has fetched from another one without following it, to
+/// repair its own log or to learn how far the other is compacted.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -259,7 +262,7 @@ pub struct Readable {
     pub bounds: Bounds,
 }
 
-/// The offsets of a partition.
+/// A partition's log start offset, high watermark and last stable offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// First offset kept.
@@ -287,7 +290,8 @@ pub struct Fetched<S: LogStore> {
     pub tiered: Option<Tiered>,
 }
 
-/// The outcome of a read below the local log.
+/// The outcome of a fetch at an offset that only remote storage holds: the records, or
+/// OFFSET_MOVED_TO_TIERED_STORAGE.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum Tiered {
@@ -363,7 +367,8 @@ pub struct DeleteRecordsPart {
     pub offset: i64,
 }
 
-/// A replica that is to move.
+/// One partition of an AlterReplicaLogDirs request, with the log directory that its replica is to
+/// move to.
 #[derive(Clone, Copy, Debug)]
 pub struct MovePart {
     /// Place in the request.

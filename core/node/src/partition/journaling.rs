@@ -13,7 +13,8 @@ use super::Partition;
 use super::log_dir::PartitionMessage;
 use crate::effect::Cx;
 
-/// Each `u32` is the log's generation, which a truncation changes.
+/// A partition's progress in making appends durable through its log directory's journal. Each
+/// position is paired with the log's generation, a `u32` that a truncation changes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Journaling {
     /// The log's end as of its last full sync or entry, whether or not that has completed.
@@ -40,7 +41,8 @@ impl<S: LogStore> Partition<S> {
         Some(self.journaling.as_ref()?.unreleased?.0)
     }
 
-    /// Tells whether new records could contradict entries from before a truncation.
+    /// Tells whether the journal may still hold this partition's entries from before a truncation.
+    /// New records could contradict them, so appends wait until a full sync has released them.
     pub(super) fn awaits_release(&self) -> bool {
         let unreleased = self.journaling.as_ref().and_then(|journaling| journaling.unreleased);
         unreleased.is_some() && self.if_current(unreleased).is_none()
@@ -53,7 +55,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// A replica that changes its log directory changes its journal too, so it uses none meanwhile.
+    /// Sets whether the partition syncs its own files instead of using the journal. A replica does
+    /// so while it moves to another log directory, since that changes its journal too.
     pub(crate) fn bypass_journal(&mut self, is_bypassed: bool) {
         self.journaling.iter_mut().for_each(|journaling| journaling.is_bypassed = is_bypassed);
     }
@@ -72,8 +75,8 @@ impl<S: LogStore> Partition<S> {
         is_due.then_some(FlushScope::All)
     }
 
-    /// Returns the append for the journal, if any, with the offset and generation that it reaches.
-    /// Call it after [`Partition::to_sync`].
+    /// Returns the newly appended data to write to the journal, if any, with the log end offset and
+    /// generation that it reaches, and marks it as submitted. Call it after [`Partition::to_sync`].
     pub(crate) fn next_append(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -110,13 +113,16 @@ impl<S: LogStore> Partition<S> {
         journaling.submitted = (up_to == end.offset).then_some((end, generation));
     }
 
+    /// Notes that a sync of the partition's own files has ended, and that its entries in the
+    /// journal are released.
     pub(super) fn full_sync_ended(&mut self) {
         let Some(journaling) = &mut self.journaling else { return };
         journaling.syncs = journaling.syncs.saturating_sub(1);
         journaling.unreleased = None;
     }
 
-    /// Tells whether a flush was put off for a full sync, once.
+    /// Returns whether a flush was postponed because a sync of the partition's files was under way,
+    /// and clears that flag.
     pub(crate) fn take_deferred_flush(&mut self) -> bool {
         self.journaling.as_mut().is_some_and(|journaling| std::mem::take(&mut journaling.has_deferred_flush))
     }
@@ -132,7 +138,8 @@ impl<S: LogStore> Partition<S> {
         self.submitted().map_or(self.log.recovery_point(), |end| end.offset) < self.log.log_end_offset()
     }
 
-    /// Returns where the next entry would begin; `None` if the journal cannot take one now.
+    /// Returns the position in the log at which the data of the next journal entry would begin;
+    /// `None` if the journal cannot take one now.
     fn next_entry(&self) -> Option<SegmentPosition> {
         self.journaling.as_ref().filter(|journaling| journaling.syncs == 0 && !journaling.is_bypassed)?;
         Some(self.submitted()?.at).filter(|at| self.log.has_only_grown_since(*at))

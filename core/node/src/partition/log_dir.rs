@@ -66,7 +66,8 @@ impl PartitionOffsets {
     }
 }
 
-/// Reports an error of storage, if it concerns the whole directory.
+/// Reports a full disk or an I/O error to the manager of the log directories, since it affects all
+/// of `log_dir`. Ignores other errors.
 pub fn refused<S: LogStore>(
     cx: &mut Cx<'_, S, impl PartitionMessage>,
     log_dir: LogDirId,

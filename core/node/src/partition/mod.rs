@@ -187,6 +187,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
+    /// Returns the log start offset, the high watermark and the last stable offset.
     fn bounds(&self) -> Bounds {
         Bounds {
             log_start_offset: self.log.log_start_offset(),
@@ -349,8 +350,9 @@ impl<S: LogStore> Partition<S> {
         Ok(self.log.log_start_offset())
     }
 
-    /// Returns the offset below which this replica counts as having deleted its records. With
-    /// `ottla.log.sync=batch`, no power loss may bring those back.
+    /// Returns the log start offset that this replica reports for acknowledging DeleteRecords. With
+    /// `ottla.log.sync=batch` it is only as far as has been synced, so that no power loss brings
+    /// deleted records back.
     fn acknowledged_start(&self) -> i64 {
         let start = self.log.log_start_offset();
         if self.syncs_first { start.min(self.durable_start) } else { start }
@@ -537,8 +539,9 @@ impl<S: LogStore> Partition<S> {
         self.failed(cx, &LogError::Store(StoreError::Io(reason.to_owned())));
     }
 
-    /// Plans the sync of an idle partition's unflushed records. Returns what [`Partition::to_sync`]
-    /// does.
+    /// Plans the sync of an idle partition's unflushed records. Returns the files to sync with the
+    /// offset and generation that they reach, as [`Partition::to_sync`] does, or `None` if there is
+    /// nothing to do.
     pub fn rest(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -634,13 +637,16 @@ impl<S: LogStore> Partition<S> {
     }
 }
 
-/// Local segments are deleted based on the remote metadata topic, so its records must survive a
-/// power loss with any setting.
+/// Tells whether a partition's appends must be synced before they are acknowledged. That is always
+/// so for `__remote_log_metadata`: local segments are deleted based on its records, so they must
+/// survive a power loss.
 fn syncs_first(broker: &BrokerConfig, name: &TopicPartition) -> bool {
     broker.syncs_batches() || name.topic == METADATA_TOPIC
 }
 
-/// `ottla recover` reads and extends the remote metadata topic without a replay.
+/// Tells whether a partition's appends are made durable through the journal. Those of
+/// `__remote_log_metadata` never are, because `ottla recover` reads and extends that topic without
+/// replaying the journal.
 fn is_journaled(broker: &BrokerConfig, name: &TopicPartition) -> bool {
     broker.has_journal() && name.topic != METADATA_TOPIC
 }

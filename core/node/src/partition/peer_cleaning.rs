@@ -17,7 +17,8 @@ use super::Partition;
 const BACKOFFS_MAX: i64 = 20;
 const PAUSE_MS_MIN: i64 = 100;
 
-/// A replica's knowledge of the other replicas' cleaners.
+/// A replica's knowledge of how far the other replicas have compacted their logs, which limits its
+/// own removal of tombstones and transaction markers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerCleaning {
     cleaned_up_to: SmallMap<i32, i64>,
@@ -47,7 +48,9 @@ impl<S: LogStore> Partition<S> {
         self.peers.iter().map(|broker| self.peer_cleaning.of(*broker)).min().unwrap_or(i64::MAX)
     }
 
-    /// Returns the limits for a cleaning that begins now.
+    /// Returns the offsets that limit which tombstones and transaction markers a compaction
+    /// starting now may remove, given how far the other replicas have compacted. Remembers
+    /// `first_dirty_offset` for the next compaction.
     pub(super) fn begin_removals(&mut self, first_dirty_offset: i64) -> Removals {
         let previous = self.peer_cleaning.previous_dirty_offset.replace(first_dirty_offset);
         Removals::new(self.cleaned_by_peers(), previous.unwrap_or(first_dirty_offset))
@@ -66,7 +69,8 @@ impl<S: LogStore> Partition<S> {
         self.peer_cleaning.held.filter(|_| self.is_compacted()).map_or(0, |held| held.held_back)
     }
 
-    /// Tells whether the records that were held back can go, which is worth a cleaning by itself.
+    /// Tells whether the other replicas have now compacted far enough to remove the tombstones and
+    /// markers that the last compaction had to keep. That alone justifies a new compaction.
     pub(super) fn may_remove_held_back(&self) -> bool {
         self.peer_cleaning.held.is_some_and(|held| held.awaited_offset <= self.cleaned_by_peers())
     }
@@ -78,7 +82,8 @@ impl<S: LogStore> Partition<S> {
         (has_cleaned && self.cleaned_by_peers() < self.cleaned_offset()).then_some(self.peer_cleaning.ask_at)
     }
 
-    /// Returns the brokers to ask now, each with the offset to fetch at.
+    /// Returns the brokers to ask now how far they have compacted this partition, each with the
+    /// offset to fetch at, and schedules the next such check.
     pub(crate) fn peers_to_ask(&mut self, now: Instant, backoff_ms: i64) -> Vec<(i32, i64)> {
         if self.peer_cleaning_deadline().is_none_or(|due| due > now) {
             return Vec::new();
@@ -111,7 +116,8 @@ impl PeerCleaning {
         self.cleaned_up_to.get(&broker).copied().unwrap_or(0)
     }
 
-    /// Forgets the answers, since the offsets in them may get other records after a truncation.
+    /// Forgets how far the other replicas have compacted, since those offsets may get other records
+    /// after a truncation.
     pub(super) fn forget(&mut self) {
         self.cleaned_up_to.clear();
     }

@@ -77,8 +77,8 @@ impl<S: LogStore> Partition<S> {
             || !self.leadership().is_some_and(|leadership| leadership.isr().contains(&replica.broker))
     }
 
-    /// Reads whole batches, up to the lesser of the two limits; with `first_batch_whole` one batch
-    /// at least.
+    /// Reads whole batches for a fetch, up to the lesser of `part.max_bytes` and `bytes_left`. With
+    /// `first_batch_whole`, the first batch is returned even if it is larger.
     pub fn read(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -176,8 +176,9 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Has older records loaded before a read checks them, and takes their size from `bytes_left`.
-    /// Returns false while the read would wait for the disk.
+    /// Starts loading from disk the older records that a fetch is about to read and verify, and
+    /// subtracts their size from `bytes_left`. Returns false while the read would still wait for
+    /// the disk.
     pub(crate) fn prefetch(&mut self, store: &mut S, part: &WatchPart, bytes_left: &mut u64) -> bool {
         let limit = u64::try_from(part.max_bytes).unwrap_or(0).min(*bytes_left);
         if part.fetch_offset >= self.fresh_from || limit == 0 || self.serving().is_err() {
@@ -189,9 +190,10 @@ impl<S: LogStore> Partition<S> {
         is_loaded
     }
 
-    /// Tells whether a read's batches are checked before they are sent. Those for a reader that
-    /// catches up have been on the disk for a while. A follower in sync gets fresh ones unchecked,
-    /// but it fetches the same offset again if their checksums are wrong.
+    /// Tells whether a read's batches must have their checksums verified before they are sent, as
+    /// when a reader catches up on records that have been on disk for a while. An in-sync follower
+    /// gets fresh ones unverified, but fetches the same offset again if they are corrupt, and that
+    /// read is verified.
     fn needs_check(&mut self, reader: &Reader, offset: i64, size: u64) -> bool {
         let (Some(replica), Role::Leader(leadership)) = (reader.replica, &mut self.role) else {
             return reader.is_peer || (size > 0 && offset < self.fresh_from);

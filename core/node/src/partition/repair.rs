@@ -52,7 +52,8 @@ impl<S: LogStore> Partition<S> {
         self.repairing.is_some()
     }
 
-    /// Lists the known damage. This costs an undamaged replica nothing.
+    /// Iterates over the log's offset ranges that are known to be damaged. This costs an undamaged
+    /// replica nothing.
     pub(super) fn damage(&self) -> impl Iterator<Item = &Damage> {
         self.repairing.iter().flat_map(|_| self.log.damage())
     }
@@ -62,9 +63,9 @@ impl<S: LogStore> Partition<S> {
         self.damage().find(|damage| damage.offsets.contains(&offset))
     }
 
-    /// Tells whether another replica would be a better leader. That is not so if all of them lack
-    /// the same committed records. Damage that is not committed ends with a new leader's
-    /// truncation.
+    /// Tells whether damage to this log makes another replica a better leader. That is not so if
+    /// all replicas lack the same committed records. Uncommitted damage always counts, since
+    /// truncation under a new leader removes it.
     pub(crate) fn is_unfit_to_lead(&self) -> bool {
         self.damage().any(|damage| !damage.has_no_copy || damage.offsets.end > self.log.high_watermark())
     }
@@ -75,8 +76,9 @@ impl<S: LogStore> Partition<S> {
         self.maybe_begin_repair(now);
     }
 
-    /// Refuses to pass a gap behind the segment that holds `offset`, until the other replicas have
-    /// been asked for its records.
+    /// Checks for missing offsets after the segment that holds `offset`, and warns of them. If
+    /// there are other replicas, it fails with KAFKA_STORAGE_ERROR until a repair has asked them
+    /// for those records.
     pub(super) fn check_gap(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -116,7 +118,8 @@ impl<S: LogStore> Partition<S> {
         self.repairing.as_ref()?.due.filter(|_| self.holds().and(self.serving()).is_ok())
     }
 
-    /// Takes the next step, at [`Partition::repair_deadline`].
+    /// Does the next step of repairing damaged segments from other replicas, and returns any action
+    /// that the shard must take. Call it at [`Partition::repair_deadline`].
     pub(crate) fn step_repair(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -209,7 +212,7 @@ impl<S: LogStore> Partition<S> {
         repairing.asked.push((broker, lacks_it));
     }
 
-    /// Ends the wait for a response or a sync.
+    /// Makes the repair's next step due now, after the fetch or sync that it waited for has ended.
     pub(crate) fn continue_repair(&mut self, now: Instant) {
         if let Some(repairing) = &mut self.repairing {
             repairing.due = Some(now);

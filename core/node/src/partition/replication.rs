@@ -326,7 +326,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Returns the lowest log start offset of this replica and the followers that count.
+    /// Returns the lowest log start offset of this replica and of the followers whose broker id
+    /// `counts` accepts.
     pub fn low_watermark(&self, counts: impl Fn(i32) -> bool) -> i64 {
         let followers = self.leadership().map(Leadership::followers).unwrap_or_default();
         let starts = followers.iter().filter(|it| counts(it.broker)).map(|it| it.log_start_offset);

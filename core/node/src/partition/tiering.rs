@@ -35,7 +35,7 @@ pub(crate) struct Remote<'a> {
     pub cache: &'a mut Cache,
 }
 
-/// The damage that a replica knows of below its local log.
+/// The offsets in a partition's remote segments that a replica knows to be damaged or unreadable.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RemoteDamage {
     /// The offsets that were uploaded as damaged, since no replica had a sound copy.
@@ -362,7 +362,8 @@ impl<S: LogStore> Partition<S> {
         self.log.delete_tiered_segments(cx.store, cx.now, self.config.local_retention(), end)
     }
 
-    /// Returns the copy that has to be verified before the next local file can be deleted.
+    /// Returns the remote segment that has to be verified in the store before the next local
+    /// segment can be deleted, if any.
     pub(crate) fn next_to_verify(&self, remote: &RemoteLog, now: Now) -> Option<RemoteSegment> {
         let findings = &remote.findings;
         let deletable_end = self
@@ -394,7 +395,9 @@ impl<S: LogStore> Partition<S> {
         widened.chain(std::iter::once(0..start)).filter(overlaps).collect()
     }
 
-    /// Tells whether the pause after the last rejected copy has passed, if there is such a copy.
+    /// Tells whether the next segment may be uploaded now: no earlier upload of it has failed
+    /// verification, or the backoff since then is over. The backoff is a multiple of `round_ms`,
+    /// and longer on a follower.
     pub(crate) fn may_copy_again(&self, remote: &RemoteLog, now: Instant, round_ms: i64) -> bool {
         let rejections = Vec::from_iter(remote.rejections(remote.tiered_end(&self.log)));
         let Some(last) = rejections.iter().max() else { return true };
@@ -403,8 +406,9 @@ impl<S: LogStore> Partition<S> {
         now.ms_since(*last) >= round_ms.saturating_mul(rounds)
     }
 
-    /// Lists the segments that this replica has yet to upload. A follower only replaces rejected
-    /// copies, for which the leader may no longer have the file.
+    /// Lists the closed segments that this replica has yet to upload. A follower uploads only to
+    /// replace remote segments that failed verification, for which the leader may no longer have
+    /// the file.
     fn uncopied(&self, remote: &RemoteLog) -> impl Iterator<Item = (Range<i64>, &Segment<S::File>)> {
         let tiered_end = remote.tiered_end(&self.log);
         let replaces = remote.findings.has_found_objects && remote.rejections(tiered_end).next().is_some();

@@ -22,7 +22,9 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// Returns the response to a request that the quorum must not see, and a warning for the log.
+    /// Checks whether a Raft request comes from a node that `ottla recover` gave up, or from a
+    /// duplicate of a running voter. Returns the error response and a warning for the log, or
+    /// `None` if the request may proceed.
     pub fn refusal<S: LogStore>(
         &mut self,
         now: Instant,
@@ -87,7 +89,8 @@ fn sender_of(request: &Request) -> Option<(i32, i32)> {
     }
 }
 
-/// The response names no leader, or its receiver would follow that one and lose its own log.
+/// Builds the response that fails a Raft request with `error`. It names no leader, or its receiver
+/// would follow that one and lose its own log.
 fn refuse(request: &Request, error: ErrorCode) -> Response {
     let error_code = error.code();
     match request {

@@ -23,13 +23,14 @@ use crate::config::zookeeper::ZOOKEEPER_LISTENER;
 /// The key by which an operator gives up log directories and partitions.
 pub(crate) const LOST_KEY: &str = "ottla.log.lost";
 
-/// Tells whether [`LOST_KEY`] lists a directory id, a partition, or `*` for all sole replicas.
+/// Tells whether the operator has declared `entry` lost, in the setting that [`LOST_KEY`] names. An
+/// entry is a directory id, a partition, or `*` for all sole replicas.
 pub(crate) fn is_given_up(config: &BrokerConfig, entry: &str) -> bool {
     config.settings.text(LOST_KEY).is_some_and(|list| list.split(',').any(|named| named.trim() == entry))
 }
 
-/// Says why a start would refuse these directories, and changes nothing. For a shell that has to
-/// write to them before it opens the node.
+/// Checks, without changing anything, that the node could start with its log directories; the error
+/// says why not. It is for a caller that has to write to them before it opens the node.
 #[doc(hidden)]
 pub fn check_start<S: LogStore>(store: &mut S, config: &BrokerConfig) -> Result<(), String> {
     check(store, config, Purpose::Start)?;

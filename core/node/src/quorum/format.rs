@@ -69,8 +69,9 @@ pub enum FirstVoters {
 }
 
 impl FirstVoters {
-    /// Returns the default `metadata.version` of a new cluster. It is the compatible one if other
-    /// nodes help to form the cluster, because they may run an earlier release.
+    /// Returns the default `metadata.version` of a new cluster: the latest if this node forms it
+    /// alone. Otherwise it is the older `MetadataVersion::COMPATIBLE`, because the other nodes may
+    /// run an earlier release.
     #[doc(hidden)]
     pub fn metadata_version(&self, config: &BrokerConfig) -> MetadataVersion {
         let has_others = matches!(self, Self::Initial(voters) if voters.len() > 1);

@@ -236,7 +236,8 @@ fn quorum_config(config: &BrokerConfig, cluster_id: &str, directory_id: Uuid) ->
     }
 }
 
-/// Reads the state in a snapshot.
+/// Loads the cluster metadata from the snapshot `id` in `dir`. Only the cluster id is taken from
+/// `before`.
 pub(crate) fn load_snapshot<S: LogStore>(
     store: &mut S,
     compressors: &Compressors,

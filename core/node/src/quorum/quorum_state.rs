@@ -70,7 +70,7 @@ impl QuorumState {
     }
 }
 
-/// Returns the sorted ids of the voters in a text of version 0.
+/// Parses the sorted voter ids from the text of a `quorum-state` file of version 0.
 pub(super) fn current_voters(text: &str) -> Vec<i32> {
     let mut ids: Vec<i32> =
         text.split('{').filter_map(|voter| raw_value(voter, "voterId")?.parse().ok()).collect();

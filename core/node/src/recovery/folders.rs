@@ -25,7 +25,8 @@ pub(super) struct Folder {
     pub start_offset: i64,
 }
 
-/// Where the last sound batch of a log ends.
+/// The end of a log's last valid batch: the next offset, the batch's leader epoch, and the segment
+/// and byte position.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct End {
     pub offset: i64,

@@ -22,8 +22,9 @@ impl Survey<'_> {
         stored.is_some_and(|stored| address(stored) != address(&self.own))
     }
 
-    /// Plans for new addresses: those of `--voters`, or else the bootstrap servers in the order of
-    /// the voters' ids. No log changes, so the voters elect one that has all committed records.
+    /// Plans the recovery of a quorum whose voters have new addresses: those of `--voters`, or else
+    /// the bootstrap servers in the order of the voters' ids. No log changes, so the voters elect
+    /// one that has all committed records.
     pub fn move_voters<S: LogStore>(&self, store: &mut S, listed: Option<&str>) -> Result<Plan, String> {
         if self.stored.voters.is_none() {
             return Err("this quorum is static: write its new addresses into controller.quorum.voters".into());

@@ -30,7 +30,7 @@ const PARTITIONS_MAX: i32 = 100_000;
 const RECORDS_PER_BATCH: usize = 100;
 const DAY_MS: &str = "86400000";
 
-/// The whole segments in a remote store.
+/// The complete segments that `ottla recover` has found in the remote store, by partition.
 pub struct Bucket<'a> {
     segments: BTreeMap<TopicIdPartition, Vec<&'a RemoteSegment>>,
     /// Whether topics that the metadata does not know are this cluster's too.
@@ -44,7 +44,7 @@ pub struct Bucket<'a> {
 
 type ReadRecords<'a> = &'a dyn Fn(&RemoteSegment, Range<u64>) -> Result<Vec<u8>, String>;
 
-/// What this node's replicas of the metadata topic say.
+/// The remote segments and topics recorded in this node's replicas of `__remote_log_metadata`.
 #[derive(Default)]
 struct LocalMetadata {
     logs: BTreeMap<TopicIdPartition, RemoteLog>,
@@ -53,7 +53,8 @@ struct LocalMetadata {
 }
 
 impl<'a> Bucket<'a> {
-    /// Takes the segments in the order of their uploads.
+    /// Groups the remote store's segments by partition. `all` must be in the order of their
+    /// uploads, and `read` fetches a segment's records.
     pub fn new(all: &'a [RemoteSegment], read: ReadRecords<'a>) -> Self {
         let mut segments = BTreeMap::<_, Vec<_>>::new();
         all.iter().for_each(|segment| segments.entry(segment.partition).or_default().push(segment));
@@ -79,8 +80,9 @@ pub fn segment_of(record: RemoteLogSegmentMetadataRecord) -> Option<RemoteSegmen
 }
 
 impl Survey<'_> {
-    /// Completes a plan that keeps all voters and takes the store: it abandons the segments whose
-    /// offsets this node has used for other records, and lifts a backup's retention.
+    /// Extends a recovery plan that keeps all voters and takes over the remote store. It abandons
+    /// the remote segments whose offsets this node has used for other records, and removes a
+    /// backup's retention limits where they would delete segments.
     pub fn protect_segments<S: LogStore>(
         &self,
         store: &mut S,
@@ -184,7 +186,8 @@ impl Draft<'_> {
             .try_for_each(|(id, events)| self.append(store, now, *id, events))
     }
 
-    /// Lets a topic keep all its records, if its retention would delete a partition's segments.
+    /// Removes a topic's retention limits in the recovered metadata, if they would delete any of
+    /// `segments`, the remote segments of one of its partitions.
     fn lift_retention(&mut self, segments: &[&RemoteSegment], now: Now) {
         let name = &segments[0].topic;
         let own = self.image.topic_configs(name);
@@ -278,7 +281,9 @@ impl Draft<'_> {
         );
     }
 
-    /// Makes this node the next leader of a partition's remote metadata, if it is in sync there.
+    /// Makes this node the next leader of the `__remote_log_metadata` partition that holds the
+    /// records about `id`, and returns that partition. Returns `None` if this node is not in its
+    /// ISR.
     fn lead_metadata_of(&mut self, id: TopicIdPartition, rng: &mut Rng) -> Option<TopicIdPartition> {
         if self.image.topic(METADATA_TOPIC).is_none() {
             self.adopt(&METADATA_TOPIC.into(), TopicIdPartition { topic_id: rng.uuid(), partition: 0 });
@@ -296,9 +301,10 @@ impl Draft<'_> {
         Some(target)
     }
 
-    /// Compares new segments with the local replica by the last batch that both have. Epochs cannot
-    /// tell: a backup that has been started reuses those of its original. A sole replica that ends
-    /// before the segments is set aside, so that it continues after them.
+    /// Tells whether the newly found remote segments continue the local replica's log, by comparing
+    /// the last batch that both have. Epochs cannot tell: a backup that has been started reuses
+    /// those of its original. A sole replica that ends before the segments is set aside, so that it
+    /// continues after them.
     fn follows_local_records<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -412,6 +418,7 @@ fn explain_lifted(plan: &mut Plan, settings: &[[String; 3]]) {
     note(&mut plan.afterwards, "Set retention.ms and retention.bytes again for", &topics);
 }
 
+/// Returns the sorted, distinct topic names of settings that are given as topic, key and value.
 fn topics_of(settings: &[[String; 3]]) -> Vec<&String> {
     Vec::from_iter(BTreeSet::from_iter(settings.iter().map(|[topic, ..]| topic)))
 }

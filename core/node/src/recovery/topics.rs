@@ -28,7 +28,8 @@ pub(super) struct Draft<'a> {
 }
 
 impl Survey<'_> {
-    /// Plans for the partitions whose only replica is missing here, and leaves the quorum alone.
+    /// Plans a recovery that recreates the partitions whose only replica is missing from this node,
+    /// and leaves the quorum unchanged.
     pub fn give_up_replicas(&self) -> Plan {
         let mut plan = self.describe();
         self.plan_missing(self.image(), &mut plan);
@@ -88,8 +89,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds a partition to this node, with its topic and all partitions before it, as far as they
-    /// are unknown. Returns false if another topic has the name.
+    /// Adds a partition to the recovered metadata with this node as its only replica, and likewise
+    /// its topic and all lower partitions where they are missing. Returns false if another topic
+    /// has the name or the id.
     pub fn adopt(&mut self, name: &Str, TopicIdPartition { topic_id, partition }: TopicIdPartition) -> bool {
         let mut count = partition + 1;
         match (self.image.topic(name).map(|topic| topic.id), self.image.topic_by_id(topic_id)) {
@@ -115,7 +117,9 @@ impl<'a> Draft<'a> {
         true
     }
 
-    /// Returns the number of partitions that an internal topic must have, or 0.
+    /// Adds a topic to the recovered metadata: an internal one with its usual settings, any other
+    /// with unlimited retention. Returns the number of partitions that an internal topic must have,
+    /// or 0.
     fn create_topic(&mut self, name: &Str, topic_id: Uuid) -> i32 {
         self.apply([TopicRecord { name: name.clone(), topic_id }.into()]);
         let Some(internal) = internal_topics::creatable(self.survey.config, name) else {
@@ -203,7 +207,8 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Returns a partition without a leader, a move or a lost replica. `heir` gets it if none is left.
+/// Returns the partition `old` without a leader or a reassignment, and without the replicas that
+/// are `lost` or have no files. The broker `heir` becomes its replica if none is left.
 fn without(
     old: &PartitionRegistration,
     lost: &[i32],
@@ -234,6 +239,7 @@ fn without(
     }
 }
 
+/// Iterates over all partitions, each with its id, its name as `topic-index` and its state.
 fn partitions(
     image: &MetadataImage,
 ) -> impl Iterator<Item = (TopicIdPartition, String, &PartitionRegistration)> {

@@ -25,6 +25,7 @@ const IDLE_MS_MAX: i64 = 60_000;
 /// A segment's id, with the position of a chunk (`Ok`) or an index (`Err`).
 type Key = (Uuid, Result<u64, Index>);
 
+/// A shard's size-limited cache of the record chunks and indexes loaded from remote segments.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cache {
     bytes_max: u64,
@@ -43,7 +44,8 @@ struct Entry {
     kept_until: Instant,
 }
 
-/// The reason that a read has no result.
+/// The reason why a read from remote storage has no result: the data is still loading, or its load
+/// has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Unready {
     Loading,
@@ -111,8 +113,8 @@ impl Cache {
         self.entries.insert(key, Entry { content, bytes, kept_until: now });
     }
 
-    /// Evicts chunks, or else indexes, until they take at most `bytes`. Returns false if too many
-    /// are in use.
+    /// Evicts record chunks if `is_chunk`, and otherwise indexes, until that kind takes at most
+    /// `bytes`. Returns false if too many are in use.
     fn shrink_to(&mut self, now: Instant, is_chunk: bool, bytes: u64) -> bool {
         loop {
             let of_kind = self.entries.iter().filter(|(key, _)| key.1.is_ok() == is_chunk);

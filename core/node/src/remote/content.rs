@@ -63,7 +63,8 @@ pub enum Content {
     Damaged(String, Cut),
 }
 
-/// A position between two batches.
+/// A batch boundary at which a remote segment is divided into chunks for loading: its byte
+/// position, and bounds on the offsets around it.
 #[derive(Clone, Copy, Debug)]
 pub struct Cut {
     pub(super) position: u64,
@@ -85,7 +86,8 @@ pub struct Chunk {
 }
 
 impl Load {
-    /// Parses the bytes that `get` fetches. `object` names them if they are damaged.
+    /// Fetches this load's index or chunk of a remote segment through `get`, then checks and parses
+    /// it. `object` names the remote object in the error message if it is damaged.
     pub fn run(
         &self,
         object: &str,

@@ -19,6 +19,8 @@ const OVERLAPPING_MAX: usize = 32;
 /// The rounds of tiered storage for which an unfinished copy is not deleted.
 const UPLOAD_ROUNDS: i64 = 20;
 
+/// The remote segments of one partition, as read from `__remote_log_metadata`. They may overlap,
+/// since replicas roll at different offsets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemoteLog {
     /// The segments, by end offset and id.
@@ -63,7 +65,8 @@ impl RemoteLog {
         }
     }
 
-    /// Notes the copies that are unfinished at the end of the metadata topic.
+    /// Records since when each segment whose upload has started but not finished has been known.
+    /// Call it after reading `__remote_log_metadata` to its end.
     pub fn note_unfinished(&mut self, now: Instant) {
         let unfinished = self.segments.values().filter(|copy| copy.state == State::CopyStarted);
         let since = |id| self.unfinished_since.get(&id).copied().unwrap_or(now);
@@ -81,7 +84,8 @@ impl RemoteLog {
         Some(self.segments.get(&(segment.offsets.end, segment.id))?.state)
     }
 
-    /// Lists the times at which this replica has rejected the copies that have an offset.
+    /// Lists the times at which the remote segments that hold `offset` failed this replica's
+    /// verification.
     pub fn rejections(&self, offset: i64) -> impl Iterator<Item = Instant> {
         self.holding(offset).filter_map(|copy| self.findings.rejected.get(&copy.id).copied())
     }
@@ -120,7 +124,8 @@ impl RemoteLog {
         })
     }
 
-    /// Lists the copies that cover the local records of `log` from their start on, without a gap.
+    /// Lists the uploaded remote segments that cover the local records of `log` from their start
+    /// on, without a gap.
     pub fn copies<S: LogStore>(&self, log: &Log<S>) -> impl Iterator<Item = &RemoteSegment> {
         let mut end = log.local_log_start_offset();
         self.ending_above(end).filter(move |it| {
@@ -157,7 +162,8 @@ impl RemoteLog {
         first.min(trimmed_to.max(self.deleted_below))
     }
 
-    /// Returns the first offset below `end` that has a finished copy.
+    /// Returns the lowest start offset of the completely uploaded segments, or `end` if none starts
+    /// below that.
     pub fn first_copied(&self, end: i64) -> i64 {
         let copies = self.segments.values().filter(|copy| copy.state == State::CopyFinished);
         copies.map(|copy| copy.offsets.start).fold(end, i64::min)
@@ -214,8 +220,8 @@ impl RemoteLog {
     }
 }
 
-/// The bytes that a log is certain to have from an offset on. Only the sizes of whole segments are
-/// known, so of two that overlap only one counts.
+/// Lower bounds on the bytes that a tiered log has from each segment's start offset to its end.
+/// Only the sizes of whole segments are known, so of two that overlap only one counts.
 struct LeastSizes(BTreeMap<i64, u64>);
 
 impl LeastSizes {

@@ -20,6 +20,8 @@ use super::log::RemoteLog;
 const AHEAD_BYTES: u64 = 6 * CHUNK_BYTES;
 const AHEAD_SEGMENTS_MAX: usize = 24;
 
+/// A reader of a partition's remote segments that uses only the shard's cache. A read that lacks
+/// data starts loading it, and is repeated once it has arrived.
 pub(crate) struct RemoteReader<'a, S: LogStore> {
     pub log: &'a Log<S>,
     pub remote: &'a RemoteLog,

@@ -21,7 +21,8 @@ use super::{Index, Load, Piece, RemoteSegment, StoreFailure};
 /// A verified copy counts for this long. It may also hold a part of the next local segment.
 const VERIFIED_MS: i64 = 60_000;
 
-/// One replica's findings about the remote copies of its partition, by their ids.
+/// One replica's record of which remote segments of its partition have passed verification, failed
+/// it or could not be read, by segment id.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     pub verified: BTreeMap<Uuid, Instant>,
@@ -34,7 +35,8 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Notes the outcome of a verification.
+    /// Records whether the remote segment `copy` has passed verification. An unavailable store
+    /// counts as neither a pass nor a failure.
     pub fn note(&mut self, now: Instant, copy: Uuid, outcome: &Result<(), StoreFailure>) {
         self.has_found_objects |= matches!(outcome, Ok(()) | Err(StoreFailure::Damaged(_)));
         match outcome {
@@ -47,10 +49,13 @@ impl Findings {
         }
     }
 
+    /// Forgets the successful verifications that are `VERIFIED_MS` or more old, so that those
+    /// remote segments are verified again before a local file is deleted.
     pub fn expire_verified(&mut self, now: Instant) {
         self.verified.retain(|_, at| now.ms_since(*at) < VERIFIED_MS);
     }
 
+    /// Drops the verification results and read failures recorded for the remote segment `copy`.
     pub fn forget(&mut self, copy: Uuid) {
         for findings in [&mut self.verified, &mut self.rejected, &mut self.unreadable] {
             findings.remove(&copy);
@@ -131,8 +136,9 @@ impl RemoteSegment {
     }
 }
 
-/// Compares an index of aborted transactions with those derived from the batches from `start` on,
-/// where the transactions that were open at `start` are unknown.
+/// Tells whether a segment's index of aborted transactions matches those `derived` from its batches
+/// from `start` on. It allows for the transactions already open at `start`, which the batches do
+/// not fully show.
 fn fit_from(start: i64, mut indexed: Vec<AbortedTxn>, derived: &[AbortedTxn]) -> bool {
     let began_earlier = |entry: &AbortedTxn| (0..start).contains(&entry.first_offset);
     indexed.retain(|entry| {

@@ -15,7 +15,8 @@ use crate::metadata::topics::NO_LEADER;
 /// The most replicas in one request, as in Apache Kafka: the controller handles it in one write.
 const REPLICAS_MAX: usize = 2_250;
 
-/// The replicas' directories, from all shards. They go to the controller one request at a time.
+/// The queue of replicas, from all shards, whose log directories have yet to be reported to the
+/// controller (KIP-858). One AssignReplicasToDirs request is in flight at a time.
 #[derive(Clone, Debug, Default)]
 pub struct DirectoryAssignments {
     waiting: BTreeMap<TopicIdPartition, Uuid>,

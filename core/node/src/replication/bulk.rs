@@ -9,7 +9,8 @@ const BULK_BYTES: usize = 256 << 10;
 /// It moves back with the first small response after this time without a large one.
 const QUIET_MS: i64 = 10_000;
 
-/// The time of each bulk replica's last large response.
+/// The follower replicas that have recently had large fetch responses, each with the time of the
+/// last one. They use a separate fetcher, so that other replicas do not wait for them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BulkReplicas(BTreeMap<TopicIdPartition, Instant>);
 
@@ -22,7 +23,8 @@ impl BulkReplicas {
         self.0.remove(&id);
     }
 
-    /// Notes the size of a response. Returns true if the replica has to change its fetcher.
+    /// Notes that a replica has fetched `bytes` in one response. Returns true if it has to move to
+    /// the fetcher for large responses, or back after a period without any.
     pub fn record(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) -> bool {
         if bytes >= BULK_BYTES {
             return self.0.insert(id, now).is_none();

@@ -79,7 +79,8 @@ enum State {
     Asking(i64),
 }
 
-/// The end of a leader's log that was asked for.
+/// An offset that a follower has looked up at its leader with ListOffsets: the log's start, its
+/// end, or the last offset to leave to remote storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderEnd {
     /// The first offset.
@@ -90,7 +91,8 @@ pub enum LeaderEnd {
     Tiered(i64),
 }
 
-/// The fetcher from one broker.
+/// The state of fetching a shard's follower replicas from one leader: their pauses, the fetch
+/// session and the requests in flight.
 #[derive(Clone, Debug, Default)]
 pub struct Fetcher {
     partitions: BTreeMap<TopicIdPartition, State>,
@@ -157,8 +159,9 @@ impl Fetcher {
         self.stop_awaiting(id);
     }
 
-    /// Holds the next Fetch until the replica has [changed](Fetcher::changed), or until `until`.
-    /// A Fetch without it would wait at the leader, and the acknowledgement of its records too.
+    /// Delays the next Fetch until the replica's disk sync ends and it has
+    /// [changed](Fetcher::changed), or until `until`. A Fetch sent without this replica would wait
+    /// at the leader, which would delay the acknowledgement of its records.
     pub fn await_sync(&mut self, id: TopicIdPartition, until: Instant) {
         self.syncing.insert(id);
         self.retry_at = Some(until);
@@ -180,7 +183,8 @@ impl Fetcher {
         self.session.lost();
     }
 
-    /// Removes the partition from the `paused` and `asking` indexes.
+    /// Cancels a partition's pause timer and pending offset lookup, before its state changes or it
+    /// is removed.
     fn leave(&mut self, id: TopicIdPartition) {
         if let Some(State::Paused(until, _)) = self.partitions.get(&id) {
             self.paused.remove(&(*until, id));

@@ -12,7 +12,7 @@ use super::FetchPosition;
 const NO_SESSION: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 
-/// A session with one broker.
+/// A follower's side of an incremental fetch session with one leader (KIP-227).
 #[derive(Clone, Debug, Default)]
 pub(super) struct Session {
     id: i32,

@@ -33,7 +33,8 @@ pub struct Throttles {
     pub follower: Throttle,
 }
 
-/// A limit and the replicas that it is for.
+/// A replication rate limit for one direction, with the replicas that it applies to and their
+/// recent traffic (KIP-73).
 #[derive(Clone, Debug, Default)]
 pub struct Throttle {
     replicas: BTreeMap<Uuid, Partitions>,

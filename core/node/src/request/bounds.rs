@@ -15,8 +15,8 @@ const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// The longest protocol string. An error message that quotes a long name can exceed it.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Refuses long names above long lists. A name is sent once, but it is compared, stored or quoted
-/// for each of its partitions.
+/// Refuses a request that combines unusually long names with long lists nested under them. A name
+/// is sent once, but it is compared, stored or quoted for each of its partitions.
 pub(crate) fn check_names(request: &dyn Struct) -> Result<(), String> {
     match long_name_bytes(request, 0) {
         ..=LONG_NAME_BYTES_MAX => Ok(()),
@@ -27,8 +27,9 @@ pub(crate) fn check_names(request: &dyn Struct) -> Result<(), String> {
     }
 }
 
-/// Sums the excess length of names, once for each element below them. `inherited` is the excess of
-/// the names in the enclosing structures.
+/// Sums the bytes by which a request's names exceed `USUAL_NAME_BYTES`, counting each name once for
+/// every list element nested under it. `inherited` is the excess of the names in the enclosing
+/// structures.
 fn long_name_bytes(structure: &dyn Struct, inherited: usize) -> usize {
     let fields = || structure.schema().fields.iter().enumerate();
     let excess = fields().fold(inherited, |sum, (at, field)| match structure.get(at) {
@@ -73,7 +74,8 @@ fn message_bytes(structure: &dyn Struct) -> usize {
     bytes.fold(0, usize::saturating_add)
 }
 
-/// Copies all but the messages past the bound; `bytes` counts the messages so far.
+/// Copies a response's value recursively, truncating overlong error messages and dropping those
+/// beyond a total of `MESSAGE_BYTES_MAX`. `bytes` is the total length of the messages so far.
 fn copy(to: Mut<'_>, from: Ref<'_>, version: i16, bytes: &mut usize) {
     match (to, from) {
         (Mut::Optional(to), Ref::Null) => to.clear(),
@@ -137,12 +139,13 @@ fn is_array(field: &Field) -> bool {
     matches!(field.kind, Kind::Array(_))
 }
 
+/// Tells whether a protocol field is a string that holds an error message.
 fn is_message(field: &Field) -> bool {
     matches!(field.kind, Kind::String) && field.name.ends_with("ErrorMessage")
 }
 
-/// Tells whether a field is a pattern. Patterns may be long: one may list many names, and is
-/// compiled once.
+/// Tells whether a request's field holds a regular expression, which is exempt from the limit on
+/// long names: one may list many names, and is compiled once.
 fn is_pattern(field: &Field) -> bool {
     field.name.ends_with("Regex") || field.name.ends_with("Pattern")
 }

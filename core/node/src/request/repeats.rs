@@ -9,7 +9,8 @@ use ottla_base::tree::BTreeMap;
 /// The most times that one request gets a response for the same name.
 pub(crate) const MENTIONS_MAX: usize = 2;
 
-/// The mentions of each key so far, for keys that are spread over several lists.
+/// The number of times that a request has named each key so far, across several of its lists. It
+/// limits how often a repeated name is answered.
 #[derive(Debug)]
 pub(crate) struct Mentions<K>(BTreeMap<K, usize>);
 
@@ -18,7 +19,8 @@ impl<K: Ord> Mentions<K> {
         Self(BTreeMap::new())
     }
 
-    /// Counts a mention, and returns whether it is to be answered.
+    /// Counts one more occurrence of `key` in the request. Returns whether it is among the first
+    /// `MENTIONS_MAX`, and so is to be answered.
     pub fn admit(&mut self, key: K) -> bool {
         let count = self.0.entry(key).or_insert(0);
         *count = count.saturating_add(1);

@@ -9,7 +9,8 @@ use ottla_protocol::records::metadata::UserScramCredentialRecord;
 use super::Mechanism;
 use super::scram::{ITERATIONS, Scram};
 
-/// One argument of `--add-scram`.
+/// A SCRAM user that a new cluster is formatted with, parsed from one `--add-scram` argument
+/// (KIP-900).
 #[derive(Clone, PartialEq, Eq)]
 pub struct FirstUser {
     scram: Scram,

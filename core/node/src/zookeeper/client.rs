@@ -9,7 +9,8 @@ use super::acl::Id;
 use super::decisions::{Ask, Outcome};
 use super::request::{Connect, Request};
 
-/// A connection to this server.
+/// The server's state for one ZooKeeper client connection: its session, identities and pending
+/// requests.
 #[derive(Clone, Debug)]
 pub struct Client {
     /// The client's address.
@@ -120,7 +121,8 @@ impl Client {
         }
     }
 
-    /// Queues a request that goes to the leader. Returns the request number for its token.
+    /// Records a request as awaiting the ensemble leader's outcome. Returns the request number that
+    /// identifies that outcome.
     pub fn asked(&mut self, since: Instant, request: Asked) -> u64 {
         let number = self.next_write;
         self.next_write = number.saturating_add(1);
@@ -152,7 +154,8 @@ impl Client {
         self.waiting.len().saturating_add(self.writes.len())
     }
 
-    /// Tells whether the last pending write may be with the controller, so that later ones wait.
+    /// Tells whether the last pending write is to Kafka's znodes. The Kafka controller may have to
+    /// carry it out, so later writes wait.
     pub fn waits_for_controller(&self) -> bool {
         self.writes.back().is_some_and(|last| matches!(last.request, Asked::Write { is_kafkas: true, .. }))
     }

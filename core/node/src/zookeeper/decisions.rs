@@ -160,7 +160,8 @@ impl Decisions {
         }
     }
 
-    /// Tells whether [`Ask::Mirror`] has something to do.
+    /// Tells whether changes of Kafka's metadata are still queued to be written to znodes by
+    /// `Ask::Mirror`.
     pub fn has_changes(&self) -> bool {
         !self.changes.is_empty()
     }
@@ -176,7 +177,8 @@ impl Decisions {
         draft.finish()
     }
 
-    /// Returns the controller requests that replace an operation, or `None` for an ordinary write.
+    /// Returns the Kafka controller requests that carry out a write to Kafka's znodes, or `None`
+    /// for an ordinary write. Fails if the write is not allowed.
     fn judge(&self, tree: &Tree, operation: &Operation) -> Result<Option<Vec<ControllerRequest>>, Code> {
         let Some(write) = operation.as_kafkas() else { return Ok(None) };
         let znode = |path: &str| tree.get(path).and_then(|znode| znode.data.clone());

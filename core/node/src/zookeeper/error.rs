@@ -1,6 +1,6 @@
 //! Why a request is refused, by ZooKeeper's own numbers.
 
-/// `KeeperException.Code`
+/// A ZooKeeper error code, numbered as in `KeeperException.Code`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
     /// The result of the operations that follow a failed one in a multi.

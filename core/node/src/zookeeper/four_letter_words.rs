@@ -141,6 +141,8 @@ impl<S: LogStore> ZooKeeper<S> {
         self.clients.values().map(Client::outstanding).sum()
     }
 
+    /// Returns the server's role as `srvr` and `mntr` report it: `leader`, `follower`, `observer`,
+    /// `standalone` or `read-only`.
     fn mode(&self) -> &'static str {
         let quorum = self.replica.quorum();
         match () {
@@ -161,6 +163,7 @@ impl<S: LogStore> ZooKeeper<S> {
         writeln!(text, "Mode: {}\nNode count: {}", self.mode(), self.tree.len())
     }
 
+    /// Writes the output of `mntr`: one metric per line.
     fn write_measures(&self, text: &mut String) -> std::fmt::Result {
         let Counters { received, sent, latency, .. } = self.counters;
         writeln!(text, "zk_version\t{VERSION}\nzk_server_state\t{}", self.mode())?;

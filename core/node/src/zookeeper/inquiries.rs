@@ -159,7 +159,8 @@ impl<S: LogStore> ZooKeeper<S> {
         self.replica.metadata().leader_id == self.config.node_id
     }
 
-    /// Completes the writes whose metadata has arrived, or whose wait has timed out.
+    /// Responds to the writes to Kafka's znodes that waited for this node's metadata to catch up,
+    /// once it has or the wait has timed out.
     pub(super) fn settle_up(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) {
         let (now, offset) = (cx.now.monotonic, self.replica.metadata().offset);
         let is_here = |(end_offset, until, _): &mut (i64, Instant, Written)| {
@@ -169,8 +170,8 @@ impl<S: LogStore> ZooKeeper<S> {
         here.into_iter().for_each(|(.., written)| self.settled(cx, written));
     }
 
-    /// Sends the controller the tasks that clients left in znodes, if this server leads. Otherwise
-    /// drops all pending requests.
+    /// Sends the controller the topic deletions and leader elections that clients requested through
+    /// znodes, if this server leads. Otherwise drops all pending controller requests.
     pub(super) fn take_up(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) {
         self.inquiries.again_at = None;
         if !self.replica.leads() {
@@ -193,6 +194,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 }
 
+/// Builds a DescribeQuorum request for the metadata partition.
 fn describe_metadata() -> DescribeQuorumRequest {
     let partitions = vec![PartitionData { partition_index: 0 }];
     DescribeQuorumRequest { topics: vec![TopicData { topic_name: METADATA_TOPIC.into(), partitions }] }

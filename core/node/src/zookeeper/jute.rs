@@ -5,7 +5,8 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-/// Reads one frame. A length allocates nothing unless the bytes that it announces are there.
+/// A decoder of one frame in Jute, ZooKeeper's encoding. A length prefix allocates nothing unless
+/// the bytes that it announces are there.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -50,6 +51,7 @@ impl<'a> Reader<'a> {
         self.array().map(|[byte]| byte != 0)
     }
 
+    /// Reads a length-prefixed byte buffer; `None` if it is null (length −1).
     pub fn buffer(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
         match self.int()? {
             -1 => Ok(None),
@@ -112,9 +114,8 @@ impl Writer {
         self.byte(is_true.into())
     }
 
-    /// # Panics
-    /// If something is longer than a frame can be: everything here came in one, or is bounded by
-    /// what did.
+    /// Writes the length prefix of a buffer, string or vector. Panics above `i32::MAX`, which
+    /// cannot happen: everything here came in a frame, or is bounded by what did.
     fn length(&mut self, length: usize) -> &mut Self {
         match i32::try_from(length) {
             Ok(length) => self.int(length),

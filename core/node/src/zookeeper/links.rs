@@ -98,6 +98,7 @@ impl Links {
         self.network.take_effects()
     }
 
+    /// Takes and decodes the responses that have arrived from other servers.
     pub fn take_answers(&mut self) -> Vec<Answered> {
         let replies = self.network.take_replies().into_iter();
         replies.filter_map(|reply| Some(answer(self.sent.remove(&reply.id)?, reply))).collect()

@@ -60,6 +60,8 @@ impl LogFormat for Decisions {
     }
 }
 
+/// Applies the znode transactions in record batches, which were read from offset `from` of the log,
+/// to the tree.
 pub fn replay(tree: &mut Tree, bytes: &Bytes, compressors: &Compressors, from: i64) -> Result<(), OpenError> {
     Decisions::replay_batches(tree, bytes, compressors, from).map(drop)
 }

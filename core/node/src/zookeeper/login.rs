@@ -13,8 +13,8 @@ use crate::effect::{Cx, Effect};
 use crate::quorum::OpenError;
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// Handles the ConnectRequest of a client that has yet to log in: promises a new session, or
-    /// looks up the one it resumes.
+    /// Handles the ConnectRequest of a client that has yet to log in. Gives it the id of a session
+    /// to be opened after the login, or looks up the session that it resumes.
     pub(super) fn connect_without_login(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,

@@ -186,6 +186,7 @@ impl<S: LogStore> ZooKeeper<S> {
         self.replica.deadline().into_iter().chain(self.inquiries.deadline()).min()
     }
 
+    /// Handles one event, and returns any error that must halt the node.
     fn try_handle(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,

@@ -57,7 +57,8 @@ impl Draft {
         self.transaction.changes.push(change);
     }
 
-    /// Opens a session and returns its id.
+    /// Opens a session and returns its id, which is the transaction's zxid with the bits of `mark`
+    /// set.
     pub fn open_session(&mut self, mark: i64, session: Session) -> i64 {
         let id = mark | self.transaction.zxid;
         self.change(Change::OpenSession { id, session });

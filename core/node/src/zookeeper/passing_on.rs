@@ -33,7 +33,8 @@ pub struct ForwardingQueues {
     next_beat: Instant,
 }
 
-/// The forwarded requests of one lane. One batch is in flight, and later requests wait.
+/// The requests that a follower forwards to the leader over one connection. One batch is in flight,
+/// and later requests wait.
 #[derive(Clone, Debug, Default)]
 struct Queue {
     waiting: Vec<(Token, Ask)>,
@@ -48,13 +49,15 @@ impl ForwardingQueues {
         self.since.get_or_insert(now);
     }
 
+    /// Queues a client's request to be forwarded to the leader.
     pub fn push(&mut self, token: Token, ask: Ask) {
         // The controller's decisions are slow, so they have a lane of their own.
         let lane = if ask.is_kafkas() { Lane::PassedOn } else { Lane::Coordination };
         self.lanes.or_default(lane).waiting.push((token, ask));
     }
 
-    /// Sends a batch on each idle lane that has requests or a heartbeat due.
+    /// Sends the leader a batch on each idle connection that has requests queued or session
+    /// heartbeats due.
     pub fn send(&mut self, now: Instant, server: i32, leader: &Peer, links: &mut Links) {
         if !self.heard.is_empty() && self.next_beat <= now {
             self.lanes.or_default(Lane::Coordination);
@@ -131,6 +134,8 @@ impl ForwardingQueues {
         self.lanes.values_mut().filter_map(|queue| queue.sent.as_mut()).for_each(|sent| sent.2 = None);
     }
 
+    /// Returns the time at which session heartbeats are next due or the leader counts as
+    /// unreachable, whichever is earlier.
     pub fn deadline(&self, has_leader: bool) -> Option<Instant> {
         let is_busy = self.lanes.get(&Lane::Coordination).is_some_and(|queue| queue.sent.is_some());
         let beat = (has_leader && !self.heard.is_empty() && !is_busy).then_some(self.next_beat);

@@ -15,6 +15,7 @@ pub fn validate(path: &str) -> Result<(), Code> {
     }
 }
 
+/// Tells whether ZooKeeper forbids this character in a path.
 fn is_refused(letter: char) -> bool {
     matches!(letter, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
 }

@@ -14,7 +14,8 @@ pub const LIMITS: &str = "zookeeper_limits";
 /// The name of the child znode that holds a quota's usage.
 pub const STATS: &str = "zookeeper_stats";
 
-/// Returns a znode as clients read it: the data of a [`STATS`] znode is counted now.
+/// Returns a znode as clients read it. For a quota's statistics znode, the data is computed now
+/// from the subtree's znode count and bytes.
 pub(super) fn counted<'a>(tree: &'a Tree, path: &str) -> Option<Cow<'a, Znode>> {
     let znode = tree.get(path)?;
     let owner = path.strip_prefix(QUOTAS).and_then(|path| path.strip_suffix(STATS)?.strip_suffix('/'));

@@ -207,7 +207,8 @@ impl<S: LogStore> Replica<S> {
         Ok(())
     }
 
-    /// Forwards pending messages if another server leads, and emits the links' effects.
+    /// Forwards the queued client requests and session heartbeats if another server leads, and
+    /// emits the pending network effects.
     fn pass_on(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) {
         let (now, own) = (cx.now.monotonic, self.quorum().config().node_id);
         if let Some(leader) = self.quorum().leader_peer() {
@@ -379,6 +380,8 @@ impl<S: LogStore> Replica<S> {
         self.news.extend(answers.into_iter().map(|(token, outcome)| ReplicaEvent::Answered(token, outcome)));
     }
 
+    /// Executes the Raft quorum's effects, such as sending requests and responses and syncing
+    /// files.
     fn carry_out(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -450,9 +453,9 @@ impl<S: LogStore> Replica<S> {
     }
 }
 
-/// Writes the initial voters, taken from the metadata log, before any other file. A power loss can
-/// leave the file empty, so it is rewritten until the quorum's state is durable, which happens
-/// after the returned files are synced.
+/// Bootstraps the znode log by writing its initial voters, taken from the metadata log, before any
+/// other file. Returns the files to sync. A power loss can leave the file empty, so it is rewritten
+/// until the quorum's state is durable, which happens after that sync.
 fn found<S: LogStore>(
     cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
     metadata: &Quorum<S>,

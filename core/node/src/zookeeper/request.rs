@@ -42,7 +42,7 @@ pub mod op {
     pub const ERROR: i32 = -1;
 }
 
-/// The first frame of a client.
+/// A ZooKeeper ConnectRequest: a client's first frame, which opens or resumes a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connect {
     /// The newest zxid that the client has seen. It must not be shown an older state.
@@ -65,6 +65,7 @@ pub struct Request {
     pub body: Body,
 }
 
+/// The operation that a ZooKeeper request asks for, with its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
     Ping,
@@ -345,7 +346,8 @@ fn read_read(op: i32, reader: &mut Reader<'_>) -> Result<Option<Read>, Malformed
     }))
 }
 
-/// Reads a required path. Without it Apache ZooKeeper cannot report a specific error.
+/// Reads a znode path that must not be null. Null counts as malformed, since Apache ZooKeeper
+/// reports no more specific error for it.
 fn path(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     reader.string().map(str::to_owned)
 }
@@ -355,6 +357,7 @@ fn any_path(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     Ok(reader.nullable_string()?.unwrap_or_default().to_owned())
 }
 
+/// Reads a znode's nullable data, and copies it out of the frame.
 fn data(reader: &mut Reader<'_>) -> Result<Option<Bytes>, Malformed> {
     Ok(reader.buffer()?.map(Bytes::copy_from_slice))
 }

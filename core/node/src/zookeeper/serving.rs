@@ -139,6 +139,8 @@ impl<S: LogStore> ZooKeeper<S> {
         self.ask_for_session(cx, connection, Phase::Connecting { knows_read_only }, ask)
     }
 
+    /// Asks the leader to open or resume a client's session, and moves the client to `phase`. First
+    /// closes a resumed session's old connection, if the password matches.
     fn ask_for_session(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -231,6 +233,8 @@ impl<S: LogStore> ZooKeeper<S> {
         Ok(())
     }
 
+    /// Sends a client the response body or error code for request `xid`, and records the request's
+    /// latency.
     fn reply(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,

@@ -10,7 +10,7 @@ use super::jute::{Malformed, Reader, Writer};
 use super::transaction::Change;
 use super::{path, quota};
 
-/// Everything that is replicated. Cloning it is O(1), a change O(log n).
+/// The replicated ZooKeeper state: all znodes and sessions. Cloning it is O(1), a change O(log n).
 #[derive(Clone, Debug)]
 pub struct Tree {
     /// The zxid of the last applied transaction.
@@ -254,6 +254,7 @@ impl Tree {
         }
     }
 
+    /// Modifies the znode at `path` in place, if it exists.
     fn change(&mut self, path: &str, change: impl FnOnce(&mut Znode)) {
         if let Some(znode) = self.znodes.get_mut(path::key(path).as_str()) {
             change(znode);

@@ -35,7 +35,8 @@ pub struct Batch {
 }
 
 impl Asked {
-    /// Decodes the bytes that follow [`MARK`].
+    /// Decodes a Raft request or a batch of forwarded requests, from a message whose `MARK` prefix
+    /// is already removed.
     pub fn decode(data: &Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(data);
         if reader.boolean()? {
@@ -49,7 +50,8 @@ impl Asked {
     }
 }
 
-/// Encodes a Raft request, prefixed with [`MARK`].
+/// Wraps an encoded Raft request as a message to another ZooKeeper server, behind the `MARK` prefix
+/// that identifies such messages.
 pub fn of_quorum(api: ApiKey, version: i16, body: &[u8]) -> Bytes {
     let mut writer = Writer::default();
     writer.boolean(false).int(api.key().into()).int(version.into());

@@ -82,8 +82,8 @@ impl Translator<'_> {
         Ok(Some(self.items(property::posix(name).ok_or("invalid character class range")?, is_negated)))
     }
 
-    /// Returns the class items for these ranges, in both cases if the flags say so. With
-    /// `is_negated`, returns the items for all other characters.
+    /// Formats code point ranges as the text between a character class's brackets, in upper and
+    /// lower case if case is ignored. With `is_negated`, the text covers all other characters.
     pub(super) fn items(&self, ranges: &[Range], is_negated: bool) -> String {
         let mut class = ClassUnicode::empty();
         for &(first, last) in ranges {

@@ -83,7 +83,7 @@ impl Translator<'_> {
         Ok(number)
     }
 
-    /// Reads `hh` or `{h…}`.
+    /// Reads the `hh` or `{h…}` after `\x`, and returns the code point.
     fn hexadecimal(&mut self) -> Option<u32> {
         if !self.take("{") {
             return self.digits(16, 2, 2);
@@ -91,7 +91,8 @@ impl Translator<'_> {
         self.digits(16, 1, 8).filter(|code| *code <= char::MAX.into() && self.take("}"))
     }
 
-    /// Reads `hhhh`, and the second half of a surrogate pair.
+    /// Reads the `hhhh` after `\u`, and the second half of a surrogate pair if one follows. Returns
+    /// the code point.
     fn utf16(&mut self) -> Option<u32> {
         let (high, behind) = (self.digits(16, 4, 4)?, self.rest);
         if (0xd800..0xdc00).contains(&high)

@@ -59,7 +59,8 @@ pub(super) fn posix(name: &str) -> Option<&'static [Range]> {
 }
 
 impl Translator<'_> {
-    /// Returns the items of a POSIX class, which are ASCII only unless Java's `(?U)` is set.
+    /// Translates a POSIX class to the text between a character class's brackets. It is ASCII only
+    /// unless Java's `(?U)` is set.
     pub(super) fn named_class(&mut self, name: &str, is_negated: bool) -> Result<String, PatternError> {
         match posix(name).filter(|_| !self.flags.unicode_classes) {
             Some(ranges) => Ok(self.items(ranges, is_negated)),
@@ -67,7 +68,8 @@ impl Translator<'_> {
         }
     }
 
-    /// Reads `L` or `{name}` after `\p`, and returns its items.
+    /// Reads the property name after `\p` (`L` or `{name}`), and translates it to the text between
+    /// a character class's brackets.
     pub(super) fn property(&mut self, is_negated: bool) -> Result<String, PatternError> {
         let name = match self.take("{") {
             true => self.rest.split_once('}'),
@@ -95,6 +97,8 @@ impl Translator<'_> {
         }
     }
 
+    /// Translates a Unicode property to the text between a character class's brackets. Fails if it
+    /// is unknown, or the pattern has too many properties.
     fn unicode_class(&mut self, name: &str, is_negated: bool) -> Result<String, PatternError> {
         self.properties += 1;
         if self.properties > PROPERTIES_MAX {
@@ -127,6 +131,7 @@ impl Translator<'_> {
     }
 }
 
+/// Wraps the contents of a character class in `[^…]` if `is_negated`.
 fn negated(items: String, is_negated: bool) -> String {
     if is_negated { format!("[^{items}]") } else { items }
 }

@@ -3,7 +3,8 @@
 use crate::inspect::{command_of_record, commands_of_partition, fact, member, set};
 use crate::{Detail, PartitionView, Subject, View};
 
-/// Describes any subject but a frame. `None` if it no longer exists.
+/// Builds the detail panel of a remote cluster's broker, partition, record or group member. Returns
+/// `None` if it no longer exists, or if the subject is a network frame.
 pub fn inspect(view: &View, subject: &Subject) -> Option<Detail> {
     match subject {
         Subject::Broker(id) => broker(view, *id),
@@ -19,6 +20,7 @@ fn find<'a>(view: &'a View, topic: &str, index: i32) -> Option<&'a PartitionView
     topic.partitions.iter().find(|partition| partition.index == index)
 }
 
+/// Builds the detail panel of a remote cluster's broker; `None` if it is not in the view.
 fn broker(view: &View, id: i32) -> Option<Detail> {
     let broker = view.brokers.iter().find(|broker| broker.id == id)?;
     let partitions = || view.topics.iter().flat_map(|topic| &topic.partitions);
@@ -36,6 +38,7 @@ fn broker(view: &View, id: i32) -> Option<Detail> {
     Some(Detail { title: format!("broker {id}"), facts, commands, ..Detail::default() })
 }
 
+/// Builds the detail panel of a remote cluster's partition: its leader, ISR, offsets and replicas.
 fn partition(topic: &str, partition: &PartitionView) -> Detail {
     let index = partition.index;
     let mut facts = vec![
@@ -60,6 +63,7 @@ fn partition(topic: &str, partition: &PartitionView) -> Detail {
     Detail { title: format!("{topic}-{index}"), facts, rows, commands, ..Detail::default() }
 }
 
+/// Builds the detail panel of a remote cluster's record; `None` if it is not in the view.
 fn record(view: &View, topic: &str, index: i32, offset: i64) -> Option<Detail> {
     let cells = &find(view, topic, index)?.led()?.cells;
     let cell = cells.iter().find(|cell| cell.offset == offset)?;

@@ -21,7 +21,8 @@ const GROUPS_MAX: usize = 50;
 /// Partitions to read from a leader by their topics: index, and the first offset that is wanted.
 type Wanted = SmallMap<Str, Vec<(i32, i64)>>;
 
-/// The cluster's answers collected so far.
+/// The state of a remote cluster, collected from polling responses until a complete `View` can be
+/// built.
 #[derive(Clone, Debug, Default)]
 pub struct Draft {
     brokers: Vec<BrokerView>,

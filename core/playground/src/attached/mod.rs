@@ -74,7 +74,8 @@ impl Attached {
         self.playground.input(input);
     }
 
-    /// Handles messages of the node's feed.
+    /// Handles the trace events streamed by the node that served the page, and polls the cluster
+    /// again soon if there are any.
     pub fn hear(&mut self, news: Vec<Feed>) {
         let now = Instant(self.playground.now_us());
         self.is_lost &= news.is_empty();
@@ -93,7 +94,8 @@ impl Attached {
         self.playground.watcher.hear(&self.playground.world, traces);
     }
 
-    /// Marks the node as down, since its feed has ended. Other nodes may still run.
+    /// Marks the node that served the page as down, since its event stream has ended. Other nodes
+    /// may still run.
     pub fn lose(&mut self) {
         self.is_lost = true;
         self.learn(self.playground.elsewhere.clone().unwrap_or_default());
@@ -201,7 +203,8 @@ impl Attached {
         self.shown = None;
     }
 
-    /// Returns the chosen view of the cluster, with the terminals as they are now.
+    /// Returns the live view of the cluster, or the past one selected with `seek`. The terminals
+    /// are always as they are now.
     pub fn view(&self) -> View {
         let now = self.playground.view();
         match self.shown.and_then(|at| self.past.get(at)) {
@@ -210,18 +213,19 @@ impl Attached {
         }
     }
 
-    /// Only the verdicts on lag: all other annotations look into simulated brokers.
+    /// Returns the extras to draw with the view, which are only the consumer groups' lag statuses.
+    /// All other annotations need the internals of simulated brokers.
     #[doc(hidden)]
     pub fn annotations(&self, sheet: Sheet) -> Annotations {
         Annotations { verdicts: self.playground.verdicts.view(sheet), ..Annotations::default() }
     }
 
-    /// Gives access to the details that the view lacks.
+    /// Returns the underlying playground, for details that the view lacks.
     pub fn playground(&self) -> &Playground {
         &self.playground
     }
 
-    /// Changes whenever [`Attached::timeline`] does for another reason than time.
+    /// Returns a counter that grows whenever the timeline changes other than by time passing.
     pub fn revision(&self) -> u32 {
         self.revision
     }

@@ -180,7 +180,7 @@ impl Observer {
         self.view.take()
     }
 
-    /// Brokers, and where they listen.
+    /// Returns the id and address of each known broker.
     pub fn nodes(&self) -> impl Iterator<Item = (i32, &Target)> {
         self.admin.cluster().brokers.iter().map(|(id, target)| (*id, target))
     }
@@ -195,7 +195,7 @@ impl Observer {
     }
 }
 
-/// A partition from an offset on.
+/// Builds the Fetch entry that reads up to `TAIL_BYTES` of a partition from the given offset.
 fn tail((partition, fetch_offset): (i32, i64)) -> FetchPartition {
     let partition_max_bytes = i32::try_from(TAIL_BYTES).unwrap_or(i32::MAX);
     FetchPartition { partition, fetch_offset, partition_max_bytes, ..FetchPartition::default() }

@@ -11,7 +11,8 @@ use crate::Machines;
 use crate::program::is_container;
 use crate::removals::Removal;
 
-/// The words behind `by`. Each is about the goal's topic or group.
+/// The way in which a lesson goal must be reached, written after `by`, as in `log-start logs 3 by
+/// retention`. It applies to the goal's topic or group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// `compaction`, `retention`, `delete-records`: the last to remove records.
@@ -66,7 +67,7 @@ impl Cause {
         Ok((Goal::plain(goal)?, goal.split_whitespace().nth(1).unwrap_or_default(), cause))
     }
 
-    /// Whether `goal`, which is about `name`, holds for this cause.
+    /// Tells whether `goal` is reached, and by this cause. `name` is the goal's topic or group.
     pub fn has_led_to(&self, goal: &Goal, name: &str, sight: &Sight<'_>) -> bool {
         let Sight { causes, receipts, .. } = sight;
         let is_cause = match self {
@@ -114,7 +115,8 @@ pub struct Causes {
 }
 
 impl Causes {
-    /// Handles a broker's trace event.
+    /// Records any record removal, leader election request or offset commit in a broker's trace
+    /// event.
     pub fn hear(&mut self, world: &Machines, host: i32, event: &TraceEvent) {
         if let Some((removal, topic, _)) = Removal::of(world, host, event) {
             self.removals.insert(topic.to_owned(), removal);
@@ -133,7 +135,7 @@ impl Causes {
         }
     }
 
-    /// A member of this group was killed.
+    /// Records that a member of this consumer group was killed.
     pub fn crash(&mut self, group: String) {
         self.crashed.insert(group);
     }

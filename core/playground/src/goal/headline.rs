@@ -149,6 +149,7 @@ fn of_keys(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
+/// Returns the headline for a reached goal about a consumer group, such as its lag.
 fn of_group(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     Some(match goal {
         Goal::Lag { group, .. } | Goal::CaughtUp { group } => {

@@ -10,6 +10,7 @@ use crate::view;
 
 pub const VERBS: [&str; 5] = ["brokers", "moved", "drained", "removed", "isr-below"];
 
+/// A lesson goal about the number of brokers or the placement of replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScalingGoal {
     /// `brokers COUNT`: COUNT brokers are serving.

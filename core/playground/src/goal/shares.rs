@@ -12,12 +12,14 @@ use crate::view;
 
 pub const VERBS: [&str; 4] = ["shared", "released", "redelivered", "archived"];
 
+/// A lesson goal about how a share group's records are delivered and acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGoal {
     group: String,
     kind: Kind,
 }
 
+/// The condition that a lesson goal sets on a share group's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// `shared GROUP COUNT`: COUNT running members have accepted records of one partition.
@@ -48,7 +50,8 @@ impl FromStr for ShareGoal {
 }
 
 impl ShareGoal {
-    /// The newest delivery that makes it true.
+    /// Returns the newest record delivery that satisfies this goal; `None` if the goal is not
+    /// reached.
     pub fn witness<'a>(&self, sight: &Sight<'a>) -> Option<&'a Delivery> {
         let all = sight.deliveries.iter().filter(|it| *it.group == *self.group);
         let is_accepted = |it: &Delivery| it.answer == Some(AcknowledgeType::Accept);
@@ -64,6 +67,7 @@ impl ShareGoal {
         })
     }
 
+    /// Builds the message announcing that this goal is reached; `None` if it is not.
     pub fn headline(&self, sight: &Sight<'_>) -> Option<Headline> {
         let &Delivery { topic, partition, offset, count, answer, .. } = self.witness(sight)?;
         let place = format!("offset {offset} · delivery count {count}");

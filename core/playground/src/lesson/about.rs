@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::place;
 use crate::PartitionView;
 
-/// Records that have a ring while a question is open.
+/// The selection of records to highlight while a lesson's question is open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
     /// The number of goals that are reached before the question is asked.
@@ -17,12 +17,14 @@ pub struct About {
 }
 
 impl About {
-    /// The first offset with a ring in a partition of `topic`, if the question is about that topic.
+    /// Returns the first offset to highlight in a partition of `topic`; `None` if the lesson's
+    /// question is about another topic.
     pub fn first_offset(&self, topic: &str, partition: &PartitionView) -> Option<i64> {
         let shared = partition.replicas.iter().map(|replica| replica.log_end_offset).min()?;
         (topic == self.topic).then_some(if self.is_unreplicated { shared } else { 0 })
     }
 
+    /// Parses which records to highlight for a question, in a lesson that has `goals` goals.
     pub(super) fn read(json: &Json, goals: usize) -> Result<Self, String> {
         let is_unreplicated = match json.get("records") {
             None => false,

@@ -5,14 +5,14 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The tabs of the parts.
+/// The content of the page's Connect and SQL tabs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Boards {
     pub connect: Board,
     pub sql: Board,
 }
 
-/// One tab.
+/// The content of the Connect or SQL tab: a caption, a suggested action and nested cards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Board {
     /// The caption, and the numbers behind it.
@@ -33,7 +33,7 @@ pub struct Card {
     pub cards: Vec<Card>,
 }
 
-/// Words in both languages.
+/// A display text in Korean and English.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Phrase {
     /// Empty if it is the same as the English.
@@ -76,7 +76,7 @@ impl Card {
 }
 
 impl Boards {
-    /// Returns the boards for a playground in which no part runs.
+    /// Returns the placeholder tabs shown while neither Connect nor SQL runs.
     pub(super) fn vacant() -> Self {
         let connect = Board::vacant(
             Phrase::new("실행 중인 Connect 워커가 없습니다.", "No Connect worker runs."),

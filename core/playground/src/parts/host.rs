@@ -14,7 +14,8 @@ use crate::moments::{MomentKind, Watcher};
 use crate::program::ToolProgram;
 use crate::shell::client_process;
 
-/// The machine that the parts run on.
+/// Mutable access to the playground's processes, files and timeline, for its Connect and SQL
+/// components.
 #[derive(Debug)]
 pub struct Host<'a> {
     pub(crate) world: &'a mut Machines,
@@ -59,7 +60,8 @@ impl Host<'_> {
         self.world.rng()
     }
 
-    /// A change that the process has to act on needs a [`wake`](Self::wake).
+    /// Returns the running process `id` mutably, if it has type `T`. Call `wake` after a change
+    /// that the process has to act on.
     pub fn process<T: Process>(&mut self, id: ProcessId) -> Option<&mut T> {
         let Job::Part(PartJob::Running(process)) = &mut self.world.program_mut(id)?.job else { return None };
         let process: &mut dyn Any = &mut **process;
@@ -96,7 +98,8 @@ impl Host<'_> {
         self.world.hosts().next().is_some()
     }
 
-    /// A command that has not been started, with its input so far.
+    /// Finds a typed Connect or SQL command that has not been started, and returns it with its
+    /// process id and queued input.
     pub(super) fn next_typed(&self) -> Option<(ProcessId, Command, Vec<ToolEvent>)> {
         self.world.programs().find_map(|(id, program)| match &program.job {
             Job::Part(PartJob::Typed(command, input)) => Some((id, command.clone(), input.clone())),

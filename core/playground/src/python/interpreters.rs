@@ -19,6 +19,8 @@ const BUSY_MS_MAX: f64 = 1_500.0;
 /// All that a program may send and print, since the session keeps it.
 const BYTES_MAX: usize = 16 << 20;
 
+/// The Python interpreters that the page runs for a session's programs, kept in step with the
+/// session's virtual time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Interpreters {
     running: Vec<Interpreter>,
@@ -27,7 +29,8 @@ pub struct Interpreters {
     allowed: Vec<u8>,
 }
 
-/// A task for the page.
+/// An instruction to the web page: start, message or end a Python interpreter, or keep an input for
+/// crash recovery.
 #[derive(Debug, PartialEq)]
 pub enum Order {
     Start(u32),
@@ -37,6 +40,7 @@ pub enum Order {
     Keep(usize, Recorded),
 }
 
+/// The state of the exchange with one Python interpreter that the page runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Interpreter {
     id: u32,
@@ -79,7 +83,8 @@ impl Interpreters {
         self.running.drain(..).for_each(|it| order(Order::End(it.id)));
     }
 
-    /// Takes a line of an interpreter, behind its id. True if it waits now.
+    /// Handles a message line from a Python interpreter, which begins with the interpreter's id.
+    /// Returns true if the interpreter now waits for events.
     pub fn hear(&mut self, line: &str) -> bool {
         let words: Vec<_> = line.split(' ').collect();
         let Some(one) = self.running.iter_mut().find(|it| words[0].parse() == Ok(it.id)) else {
@@ -98,8 +103,9 @@ impl Interpreters {
         false
     }
 
-    /// Exchanges actions and events. Gives the time up to which the session may run before the next
-    /// call, or `None` while it has to wait for an interpreter.
+    /// Applies the Python interpreters' actions to the session, and sends them their new events.
+    /// Returns the virtual time in µs up to which the session may run before the next call, or
+    /// `None` while it has to wait for an interpreter.
     pub fn serve(&mut self, session: &mut Session, now_ms: f64, order: &mut dyn FnMut(Order)) -> Option<u64> {
         if session.now_us() < session.ends_us() {
             return Some(session.ends_us());
@@ -216,7 +222,8 @@ impl Interpreter {
             .then(|| Turn { seen: take(&mut self.seen), actions: take(&mut self.actions) })
     }
 
-    /// Gives the time until which it needs nothing.
+    /// Wakes a waiting interpreter if it has new events or its wait is over. Returns the virtual
+    /// time in µs up to which the session may run, or `None` if it must wait for the interpreter.
     fn resume(
         &mut self,
         playground: &Playground,

@@ -8,7 +8,8 @@ use super::{Branch, Session};
 use crate::parts::Parts;
 use crate::{Recorded, Recording};
 
-/// All branches of a session, and where its clock stands.
+/// A session's branches and current time, exported so that the larger engine with Connect and SQL
+/// can replay it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Handover {
     recording: Recording,
@@ -31,7 +32,8 @@ impl Session {
         self
     }
 
-    /// How many commands and lessons up to now have needed parts that it lacks.
+    /// Counts the commands and lessons so far that needed Connect or SQL while these were not
+    /// loaded.
     pub fn missed_parts(&self) -> u32 {
         self.playground.parts.misses
     }
@@ -47,7 +49,7 @@ impl Session {
         }
     }
 
-    /// Replays a session with the parts that it has missed.
+    /// Rebuilds a session exported by an engine without Connect and SQL, by replaying it with them.
     pub fn take_over(handover: Handover, parts: Box<dyn Parts>) -> Self {
         let mut session = Self::replay(handover.recording).with_parts(Some(parts));
         session.expected_hash = handover.expected_hash;

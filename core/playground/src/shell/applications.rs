@@ -53,7 +53,7 @@ impl Terminal {
         }
     }
 
-    /// `sim consumer`: a console consumer for which each record takes its time.
+    /// Runs `sim consumer`: a console consumer that simulates a processing time for each record.
     pub(super) fn consumer(&mut self, world: &mut Machines, files: &Files, options: &[String]) {
         let mut arguments = split(CONSUMER);
         let (mut work_ms, mut commits_first) = (Some(WORK_MS), false);
@@ -105,7 +105,8 @@ impl Terminal {
         self.spawn(world, transactor::PROGRAM, Job::Tool(Tool::Machine(producer)), options);
     }
 
-    /// `python` in a link of an earlier release: a console tool stands in for two scripts.
+    /// Runs the console producer or consumer in place of `python producer.py` or `python
+    /// consumer.py`, as sessions recorded by earlier releases expect.
     pub(super) fn python_stand_in(&mut self, world: &mut Machines, files: &Files, arguments: &[String]) {
         let (tool, options, line) = match arguments.first().and_then(|path| path.rsplit('/').next()) {
             Some("consumer.py") => ("kafka-console-consumer", format!("{NOTES} --from-beginning"), None),

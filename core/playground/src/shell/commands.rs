@@ -116,7 +116,8 @@ pub fn is_known_by_name(line: &str) -> bool {
     is_known(line) && (!is_path || line.starts_with(['.', '/', '~']) || line.starts_with("bin/"))
 }
 
-/// Whether a line has the form of a command, so that it is hardly meant as a record.
+/// Tells whether a line looks like a shell command, and so is unlikely to be meant as a record for
+/// a console producer.
 pub fn is_unlike_record(line: &str) -> bool {
     match Vec::from_iter(line.split_whitespace().take(3))[..] {
         ["exit" | "jps" | "ls" | "pwd"] | ["cd", _] | ["echo" | "sudo", _, ..] => true,
@@ -170,7 +171,8 @@ fn is_assignment(word: &str) -> bool {
 }
 
 impl Terminal {
-    /// Runs a command as today's shell does. False if all releases run it alike, or none knows it.
+    /// Runs a built-in command that is new or changed in the current shell dialect. Returns false
+    /// if the command is the same in all dialects, or unknown.
     pub(super) fn current_command(
         &mut self,
         world: &mut Machines,
@@ -282,7 +284,7 @@ impl Terminal {
         }
     }
 
-    /// `bash -c TEXT`, `bash FILE`, or `bash` with a script as its input.
+    /// Runs a nested shell: `bash -c TEXT`, `bash FILE`, or `bash` with a script as its input.
     fn subshell(&mut self, world: &Machines, files: &Files, name: &str, arguments: &[String]) {
         let is_windows = ["cmd", "powershell"].contains(&name);
         let is_skipped = |word: &&String| {

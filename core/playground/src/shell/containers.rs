@@ -112,7 +112,8 @@ impl Terminal {
         }
     }
 
-    /// `docker run [OPTIONS] IMAGE [COMMAND…]`
+    /// Emulates `docker run [OPTIONS] IMAGE [COMMAND…]`: a Kafka image starts the simulated
+    /// brokers, or runs the given tool. Unrelated images are refused.
     fn run_image(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let Some((image, command)) = skip_options(arguments).split_first() else {
             return self.fail(1, "usage: docker run [OPTIONS] IMAGE [COMMAND]");
@@ -132,7 +133,8 @@ impl Terminal {
         }
     }
 
-    /// Runs a verb such as `stop` on each named container, under the name that its broker has here.
+    /// Runs a Docker subcommand such as `stop` on each named container, mapping a tutorial's
+    /// container names to the simulated brokers.
     fn control(&mut self, world: &mut Machines, files: &mut Files, verb: &str, arguments: &[String]) {
         let mut commands = Vec::new();
         for name in names(arguments) {
@@ -177,7 +179,8 @@ impl Terminal {
         }
     }
 
-    /// `docker ps`. Scripts read its ids or names, so those can be selected.
+    /// Runs `docker ps`. With `-q` or a suitable `--format` it prints only the ids or names, which
+    /// scripts read.
     fn list_containers(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let has = |letter: char| {
             arguments

@@ -14,14 +14,14 @@ use crate::files::Files;
 use crate::{Machines, nodes};
 
 impl Terminal {
-    /// `kafka-storage`
+    /// Runs `kafka-storage` on the simulated brokers' disks, and prints its output.
     pub(super) fn storage(&mut self, world: &mut Machines, files: &Files, arguments: &[String]) {
         let mut rng = world.rng().fork();
         let exit = storage::run(arguments, &mut rng, &mut Here { shell: self, world, files });
         self.end(exit);
     }
 
-    /// `kafka-dump-log`, of the first broker that has the files.
+    /// Runs `kafka-dump-log` on the disk of the first broker that has all the named files.
     pub(super) fn dump_log(&mut self, world: &Machines, files: &Files, arguments: &[String]) {
         // A simulated disk has no working directory.
         let mut arguments = arguments.to_vec();

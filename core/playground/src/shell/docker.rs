@@ -63,6 +63,7 @@ impl Terminal {
         }
     }
 
+    /// Blocks the terminal until the broker has stopped, for at most `STOP_MS`.
     fn await_stop(&mut self, world: &mut Machines, broker: i32) {
         self.wait(world, "docker", STOP_MS);
         self.stopping = Some(broker);
@@ -105,7 +106,8 @@ impl Terminal {
         );
     }
 
-    /// The broker in a container; without one the command fails.
+    /// Returns the id of the broker in the named container. If there is none, prints Docker's error
+    /// and sets exit code 1.
     fn broker_in(&mut self, world: &Machines, name: &str) -> Option<i32> {
         let broker = container(world, name);
         if broker.is_none() {
@@ -132,7 +134,8 @@ impl Terminal {
     }
 }
 
-/// The broker in a container. `kafka` alone is the first.
+/// Returns the broker id for a container name such as `kafka-2` or `broker2`. `kafka` alone is
+/// broker 1.
 pub fn container(world: &Machines, name: &str) -> Option<i32> {
     let is_named = |id: i32| {
         name == format!("kafka-{id}") || name == format!("broker{id}") || (id == 1 && name == "kafka")

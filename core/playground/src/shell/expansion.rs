@@ -128,7 +128,8 @@ impl Values<'_> {
         Ok(fields)
     }
 
-    /// The text of each part, and whether it is split.
+    /// Expands each part of a shell word, and returns its text with whether that is subject to
+    /// splitting at whitespace.
     fn pieces(&self, Word(parts): &Word) -> Result<Vec<(String, bool)>, ExpansionError> {
         let (mut pieces, mut bytes) = (Vec::new(), 0);
         for (at, part) in parts.iter().enumerate() {

@@ -213,7 +213,8 @@ impl Terminal {
         }
     }
 
-    /// Tells the visitor that the playground's Kafka and its data are not removed.
+    /// Tells the visitor that the command does not delete the playground's Kafka installation or
+    /// its data.
     pub(super) fn keeps_data(&mut self) {
         self.explain(
                 "이 탭의 Kafka와 데이터는 지우지 않습니다. 처음부터 하려면 시나리오에서 빈 클러스터를 고릅니다.",
@@ -266,7 +267,7 @@ impl Terminal {
         self.editor = Some(EditorView { path, text });
     }
 
-    /// The editor is closed; without a text, the file stays as it was.
+    /// Closes the editor and writes `text` to its file. With `None` the file stays as it was.
     pub fn save(&mut self, files: &mut Files, text: Option<String>) {
         if let Some((EditorView { path, .. }, text)) = self.editor.take().zip(text) {
             files.write(path, text).unwrap_or_else(|reason| self.fail(1, &reason));

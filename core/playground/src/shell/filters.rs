@@ -34,6 +34,7 @@ impl PipeError {
     }
 }
 
+/// A pipeline stage that processes lines, such as `grep`, `head` or `sort`, with its state.
 #[derive(Clone, Debug)]
 pub enum Filter {
     Cat,
@@ -76,7 +77,7 @@ pub enum Filter {
 #[derive(Clone, Debug, Default)]
 pub struct Flags(String);
 
-/// Lines that wait for the end of the input.
+/// The lines that `tail` or `sort` buffers until the end of its input.
 #[derive(Clone, Debug, Default)]
 pub struct Held {
     lines: VecDeque<String>,
@@ -84,7 +85,8 @@ pub struct Held {
 }
 
 impl Filter {
-    /// The filter and its files; `None` for another command.
+    /// Parses a command such as `grep` or `head` into a filter and its file operands; `None` if the
+    /// command is not a filter.
     pub fn parse(words: &[String], dialect: Dialect) -> Option<Result<(Self, Vec<String>), String>> {
         let (name, arguments) = words.split_first()?;
         if dialect == Dialect::Current
@@ -128,7 +130,8 @@ impl Filter {
         Ok((filter, operands))
     }
 
-    /// `head` and `tail`, with `-n N`, `-nN` or `-N`.
+    /// Parses the arguments of `head` or `tail` (`-n N`, `-nN` or `-N`), and returns the filter
+    /// with its file operands.
     fn counted(name: &str, arguments: &[String]) -> Result<(Self, Vec<String>), String> {
         let (count, paths) = match arguments {
             [option, count, paths @ ..] if option == "-n" => (Some(count.as_str()), paths),
@@ -213,7 +216,8 @@ impl Filter {
         })
     }
 
-    /// Whether it reads no more.
+    /// Tells whether the filter needs no more input, which is when `head` has printed all its
+    /// lines.
     pub fn is_done(&self) -> bool {
         matches!(self, Self::Head { left: 0 })
     }
@@ -224,7 +228,8 @@ impl Filter {
 }
 
 impl Flags {
-    /// The flags and the operands. `--` ends the flags.
+    /// Splits arguments into one-letter flags and operands; `--` ends the flags. Fails on a letter
+    /// that is not in `known`.
     fn split(arguments: &[String], known: &str) -> Result<(Self, Vec<String>), String> {
         let (mut flags, mut operands, mut words) = (Self::default(), Vec::new(), arguments.iter());
         while let Some(word) = words.next() {
@@ -255,7 +260,7 @@ impl Held {
     }
 }
 
-/// A pattern of `sed`.
+/// Compiles a basic or extended POSIX regular expression, for `sed`.
 pub fn posix_pattern(text: &str, is_extended: bool) -> Result<JavaPattern, String> {
     pattern(text, &Flags(if is_extended { "E" } else { "" }.to_owned()))
 }

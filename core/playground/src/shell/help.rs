@@ -112,19 +112,20 @@ const PAGES: &[(&str, [HelpLine; 3])] = &[
 ];
 
 impl Terminal {
-    /// Prints a sentence of the playground itself.
+    /// Prints a hint from the playground in Korean and English, of which the page shows one.
     pub fn explain(&mut self, korean: &str, english: &str) {
         self.print(LineKind::Korean, korean);
         self.print(LineKind::English, english);
     }
 
-    /// `help [PAGE]`; an unknown page gives the first, which names the others.
+    /// Runs `help [PAGE]`. An unknown name prints the first page, which lists the others.
     pub(super) fn help(&mut self, page: &str) {
         let (_, lines) = PAGES.iter().find(|(name, _)| *name == page).unwrap_or(&PAGES[0]);
         self.print_help(lines);
     }
 
-    /// The help of a command, and then the error, unless its arguments ask for help.
+    /// Prints a command's help, followed by an unsupported-command error unless the arguments are
+    /// empty or ask for help.
     pub(super) fn usage(&mut self, name: &str, lines: &[HelpLine], arguments: &[String]) {
         self.print_help(lines);
         if arguments.first().is_some_and(|word| !["help", "--help", "-h"].contains(&word.as_str())) {
@@ -133,8 +134,8 @@ impl Terminal {
         }
     }
 
-    /// A tool has refused its arguments. Its table of options pushes the reason off the screen, so
-    /// that is repeated.
+    /// Prints the output of a tool that rejected its arguments. Repeats the reason at the end,
+    /// since the table of options pushes it off the screen.
     pub(super) fn refuse(&mut self, exit: Exit) {
         let reason = exit.stderr.split_once("\nOption ").map(|(reason, _)| reason.to_owned());
         self.end(exit);

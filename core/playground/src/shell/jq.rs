@@ -29,7 +29,7 @@ impl Jq {
         Ok(Self { path, is_compact, is_raw, text: String::new() })
     }
 
-    /// The results, if the line ends a value.
+    /// Buffers a line of JSON input, and returns the output lines if it completes a value.
     pub fn read(&mut self, line: &str) -> Result<Vec<String>, PipeError> {
         self.text.extend([line, "\n"]);
         if self.text.len() > HELD_BYTES_MAX {
@@ -102,7 +102,8 @@ fn path(mut rest: &str) -> Option<Vec<Step>> {
     Some(steps)
 }
 
-/// `margin` is a line break and the indentation of the value. The parser bounds the depth.
+/// Pretty-prints a JSON value. `margin` is a line break followed by the value's indentation. The
+/// parser bounds the depth.
 fn indented(value: &Json, margin: &str) -> String {
     let inner = format!("{margin}  ");
     let (open, close, parts): (_, _, Vec<String>) = match value {

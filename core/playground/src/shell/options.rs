@@ -3,6 +3,7 @@
 use super::Terminal;
 use super::pasted::Origin;
 
+/// The shell options that `set` and `bash` accept: `-e`, `-u`, `-x` and `-o pipefail`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
     /// `-e`

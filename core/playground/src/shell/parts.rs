@@ -7,7 +7,7 @@ use crate::job::Job;
 use crate::parts::{Command, PROGRAMS, PartJob, SCRIPTS};
 
 impl Terminal {
-    /// False if the command `name` is no part's.
+    /// Starts a Connect or SQL command, or `curl`. Returns false if `name` is none of these.
     pub(super) fn part(
         &mut self,
         world: &mut Machines,

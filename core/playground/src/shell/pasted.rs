@@ -36,7 +36,7 @@ pub enum Origin {
     Transcript,
 }
 
-/// The relation of the running program to the pasted lines that wait.
+/// The progress of feeding queued pasted lines to the running program as its input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Feeding {
@@ -49,7 +49,8 @@ pub enum Feeding {
 }
 
 impl Line {
-    /// Whether it is for the shell, though a program is reading.
+    /// Tells whether this pasted line is a command for the shell, rather than input for the running
+    /// program.
     fn is_command(&self) -> bool {
         let command = without_prompt(&self.text);
         match self.origin {
@@ -65,16 +66,19 @@ impl Line {
         }
     }
 
-    /// Whether it looks like a command, though it has no prompt and is none of Kafka's.
+    /// Tells whether this pasted line looks like a general shell command, such as `ls` or `cd`,
+    /// even without a copied prompt.
     fn is_plain_command(&self) -> bool {
         self.origin == Origin::Commands && commands::is_unlike_record(&self.text)
     }
 
+    /// Tells whether the line starts with `#` directly followed by a letter or digit, so that it
+    /// may be a record rather than a comment.
     fn is_hashtag(&self) -> bool {
         self.text.strip_prefix('#').is_some_and(|rest| rest.starts_with(char::is_alphanumeric))
     }
 
-    /// Whether it only separates or describes the commands around it.
+    /// Tells whether this is a pasted blank line, comment or Markdown code fence.
     fn is_remark(&self) -> bool {
         let text = self.text.trim();
         let is_comment = ["#", "//", "```"].iter().any(|mark| text.starts_with(mark));
@@ -124,7 +128,8 @@ impl Terminal {
         }));
     }
 
-    /// The next line that waits, once the shell or its program reads it.
+    /// Takes the next line that was typed ahead or pasted, if the shell or its program is ready to
+    /// read it.
     pub fn take_ahead(&mut self, world: &mut Machines) -> Option<(String, Dialect)> {
         if self.ahead.is_empty() || self.editor.is_some() {
             return None;
@@ -211,7 +216,8 @@ impl Terminal {
         None
     }
 
-    /// Ctrl-C drops the lines that wait, unless it is the usual way to end the running program.
+    /// Discards the queued input lines after Ctrl-C. If Ctrl-C is the usual way to end the running
+    /// program, the pasted commands that follow it are kept.
     pub(super) fn drop_ahead(&mut self, world: &Machines) {
         let next = self
             .ahead
@@ -244,7 +250,7 @@ fn has_prompt(line: &str) -> bool {
     without_prompt(line).len() < line.trim_start().len()
 }
 
-/// The command behind the prompt of bash, zsh, cmd or PowerShell, if one was copied with it.
+/// Strips a copied bash, zsh, cmd or PowerShell prompt from the start of a line.
 pub fn without_prompt(line: &str) -> &str {
     let line = line.trim_start();
     // Python's virtual environments put their name first.

@@ -91,9 +91,10 @@ impl Terminal {
         self.find(world, files, path).map(|(_, text)| text)
     }
 
-    /// Chooses the file that a command replaces, or that it `modifies`. Outside the directories in
-    /// which a terminal starts, only Kafka's configuration is searched, so that a program of the
-    /// same name elsewhere stays untouched.
+    /// Returns the absolute path of the file that a command overwrites, or edits if `modifies` is
+    /// set. It may be an existing file in Kafka's directories. Outside the directories in which a
+    /// terminal starts, only Kafka's configuration is searched, so that a program of the same name
+    /// elsewhere stays untouched.
     pub(super) fn target(&self, world: &Machines, files: &Files, path: &str, modifies: bool) -> String {
         let own = self.resolve(files, path);
         let is_meant = |found: &String| match below(CONFIG, found) {
@@ -174,7 +175,9 @@ pub fn below<'a>(directory: &str, path: &'a str) -> Option<&'a str> {
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
 }
 
-/// Maps a path that leads into an installation of Kafka to the tab's own installation.
+/// Maps a path inside any directory named like a Kafka installation to the playground's
+/// `/opt/kafka`. If `is_own` says that the visitor made that directory, only Kafka's usual
+/// subdirectories are mapped.
 fn installed(path: &str, is_own: impl Fn(&str) -> bool) -> String {
     if let Some(rest) = [DATA].iter().chain(&OTHER_DATA).find_map(|data| below(data, path)) {
         return format!("{DATA}/{rest}");

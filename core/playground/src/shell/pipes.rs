@@ -28,7 +28,8 @@ pub struct Pipeline {
     pub commands: VecDeque<Command>,
 }
 
-/// The exit code that the pipeline before must have had.
+/// The condition on the previous exit code under which a pipeline runs: always, after `&&` or after
+/// `||`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
     #[default]
@@ -39,6 +40,7 @@ pub enum Condition {
     Failure,
 }
 
+/// One command of a pipeline after expansion, with its arguments and redirections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Command {
     /// The command and its arguments, or the values of a `for`.
@@ -57,6 +59,7 @@ pub struct Command {
     pub error_file: Option<(String, bool)>,
 }
 
+/// The destination of a command's standard error.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stderr {
     #[default]
@@ -156,7 +159,7 @@ impl Pending {
         Self { pipeline, input: None, failure: None }
     }
 
-    /// A single command.
+    /// Creates a pending pipeline of a single command, which runs if `condition` holds.
     pub fn of(words: Vec<String>, condition: Condition) -> Self {
         let commands = [Command { words, ..Command::default() }].into();
         Self::new(Pipeline { condition, commands })
@@ -169,7 +172,7 @@ impl Pipe {
         Self { sink: Sink::Substitution, ..Self::default() }
     }
 
-    /// Drops the programs that would have read its output.
+    /// Discards the later programs of the pipeline, so that they never start.
     pub fn abandon(&mut self) {
         self.rest.clear();
     }
@@ -179,7 +182,8 @@ impl Pipe {
         self.filters.is_empty() && self.sink == Sink::Screen
     }
 
-    /// The lines that reach the screen.
+    /// Routes a line of standard output or error through the filters and redirections. Returns the
+    /// lines to display, and their kind.
     fn write(&mut self, kind: LineKind, line: &str) -> (LineKind, Vec<String>) {
         match (kind, self.stderr) {
             (LineKind::Out, _) | (LineKind::Err, Stderr::Merged) => {
@@ -221,7 +225,8 @@ impl Pipe {
         Vec::new()
     }
 
-    /// True once, when nothing reads any more. A real program would get SIGPIPE.
+    /// Tells whether the pipe has newly stopped accepting output, because `head` is done or a stage
+    /// failed; true only once. A real program would get SIGPIPE.
     fn breaks(&mut self) -> bool {
         let is_broken = self.error.is_some() || self.filters.iter().any(Filter::is_done);
         is_broken && !std::mem::replace(&mut self.is_interrupted, true)
@@ -239,7 +244,8 @@ impl Terminal {
         self.pipe.breaks() || self.calls.iter_mut().any(|call| call.pipe.breaks())
     }
 
-    /// Output of the running command, which goes through its pipe.
+    /// Writes the running command's output through its filters and redirections, by default to the
+    /// screen.
     pub(super) fn print(&mut self, kind: LineKind, text: &str) {
         for line in text.lines() {
             let (kind, lines) = self.pipe.write(kind, line);
@@ -247,7 +253,8 @@ impl Terminal {
         }
     }
 
-    /// Hands lines through the pipes of the outermost `calls` to the screen.
+    /// Sends output lines to the screen through the pipes of the enclosing scripts and loops, from
+    /// nesting depth `calls` outwards.
     fn pass_on(&mut self, calls: usize, kind: LineKind, lines: Vec<String>) {
         for line in lines {
             match calls.checked_sub(1) {
@@ -420,7 +427,7 @@ impl Terminal {
         path == NULL_DEVICE || (self.dialect == Dialect::Current && path.eq_ignore_ascii_case("nul"))
     }
 
-    /// Takes `-f` from `tail`, which cannot follow a file.
+    /// Removes the unsupported `-f` option from a `tail` command, and tells the visitor.
     fn drop_follow(&mut self, words: &mut Vec<String>) {
         let is_follow = |word: &String| word.starts_with('-') && word.ends_with(['f', 'F']);
         if words.iter().any(is_follow) {
@@ -430,7 +437,8 @@ impl Terminal {
         }
     }
 
-    /// The command has ended: its filters finish, and its sink gets the text.
+    /// Closes the pipe of a command that has ended: flushes its filters, sets the exit code and
+    /// delivers the output to its destination.
     pub(super) fn close(&mut self, files: &mut Files) {
         let mut pipe = take(&mut self.pipe);
         let mut failure = self.exit_code.filter(|code| *code != 0).or(pipe.failure);

@@ -37,7 +37,7 @@ impl Terminal {
         self.print(LineKind::Out, &format!("{} {own}", 1_000 + u32::from(self.id)));
     }
 
-    /// `ps`, or `pgrep` with its pattern.
+    /// Runs `ps` or `pgrep PATTERN` on the simulated brokers and clients.
     pub(super) fn ps(&mut self, world: &Machines, command: &str, operands: &[&str]) {
         let brokers =
             processes(world).map(|(config, id)| (id, format!("kafka.Kafka {}", nodes::file(config))));
@@ -110,8 +110,8 @@ impl Terminal {
         }
     }
 
-    /// `pkill [-SIGNAL] [-n] [-f] CLASS`: clients whose class has that in its name, or the newest
-    /// of them.
+    /// Runs `pkill [-SIGNAL] [-n] [-f] CLASS`, which signals the clients whose class name contains
+    /// `CLASS`, or with `-n` only the newest of them.
     pub(super) fn pkill(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let (flags, classes): (Vec<_>, Vec<_>) =
             arguments.iter().partition(|argument| argument.starts_with('-'));
@@ -138,7 +138,8 @@ pub fn client_process(id: ProcessId) -> u32 {
     CLIENT_PROCESS + id.0
 }
 
-/// Tools that run, and the numbers of their processes.
+/// Lists the running client programs, each with its simulation id, its pid and its class name for
+/// `jps`.
 fn clients(world: &Machines) -> impl Iterator<Item = (ProcessId, u32, &str)> {
     world.programs().map(|(id, program)| {
         let class = match &program.job {

@@ -161,7 +161,8 @@ impl Terminal {
         world.tell(id, ToolEvent::Tick);
     }
 
-    /// For a lesson's goals, a record is processed once the program has printed after receiving it.
+    /// Marks the records that a Python consumer has received as processed. For a lesson's goals, a
+    /// record is processed once the program has printed after receiving it.
     fn count_as_printed(&mut self, id: ProcessId, is_on_host: bool, process: &mut Process) {
         let Some(client) = process.client.as_ref().filter(|_| !process.unprinted.is_empty()) else { return };
         let earlier = self.readings.pop_if(|last| last.process == id).into_iter().flat_map(|it| it.records);

@@ -18,8 +18,9 @@ const NEWER: [&str; 7] = ["connect-", "curl", "docker restart", "ksql", "ottla",
 const DIRECTORIES: [&str; 7] = ["/", "/opt", "/opt/kafka", BIN, CONFIG, "/bin", "/tmp"];
 
 impl Input {
-    /// The form in which a recording holds it. [`Input::Line`] stays only for the two words that
-    /// all releases read alike, and that `undo` passes over.
+    /// Converts an input to the form stored in a recording, where `Input::Line` becomes
+    /// `Input::ShellLine`. Only the lines `undo` and `clear` stay as they are: all releases read
+    /// them alike, and `undo` skips them.
     #[doc(hidden)]
     #[must_use]
     pub fn recorded(self) -> Self {
@@ -32,12 +33,13 @@ impl Input {
     }
 }
 
+/// Tells whether the pipelines use a command that the first release's shell did not have.
 pub fn has_newer_command(pipelines: &VecDeque<Pipeline>) -> bool {
     pipelines.iter().flat_map(|pipeline| &pipeline.commands).any(|command| is_newer(&command.words))
 }
 
-/// Keeps a tool's address `:9092` invalid, by giving it an empty scheme. The tool then fails where
-/// it did in earlier releases, with the same message.
+/// Rewrites a bootstrap address without a host, such as `:9092`, to the invalid `://:9092`. A
+/// replayed tool then fails where it did in earlier releases, with the same message.
 pub fn without_default_host(arguments: &[String]) -> Vec<String> {
     let mut arguments = arguments.to_vec();
     let mut follows_option = false;
@@ -54,6 +56,7 @@ pub fn without_default_host(arguments: &[String]) -> Vec<String> {
     arguments
 }
 
+/// Tells whether the command was added to the shell after the first release.
 fn is_newer(words: &[String]) -> bool {
     let Some((path, arguments)) = words.split_first() else { return false };
     let name = path.rsplit('/').next().unwrap_or(path);
@@ -62,7 +65,8 @@ fn is_newer(words: &[String]) -> bool {
 }
 
 impl Terminal {
-    /// Runs a command as earlier releases did. False if all run it alike, or none knows it.
+    /// Runs a built-in command as earlier releases did, to replay their sessions. Returns false if
+    /// the command is the same in all releases, or unknown.
     pub(super) fn released_command(
         &mut self,
         world: &mut Machines,
@@ -111,6 +115,7 @@ impl Terminal {
         true
     }
 
+    /// Runs the `cp` of earlier releases, which copied one file and took no options.
     fn released_cp(&mut self, world: &Machines, files: &mut Files, paths: &[String]) {
         let [from, to] = paths else { return self.fail(1, "cp: missing file operand") };
         let done = match self.read(world, files, from) {

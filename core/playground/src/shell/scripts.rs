@@ -53,7 +53,8 @@ pub enum Step {
     Return,
 }
 
-/// A command that waits for the statements that it has called.
+/// A stack frame for a running script, loop or `$(…)`, with the calling command's pipe and the
+/// shell state to restore.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub pipe: Pipe,
@@ -72,7 +73,8 @@ struct Scope {
     options: Options,
 }
 
-/// Counts the steps since the clock last moved.
+/// The number of shell steps executed since the virtual clock last moved, used to stop endless
+/// loops.
 #[derive(Clone, Debug, Default)]
 pub struct StepCount {
     at: Option<Instant>,
@@ -80,11 +82,14 @@ pub struct StepCount {
 }
 
 impl Terminal {
-    /// Whether the line has another step, and its turn has come.
+    /// Tells whether a shell step is queued and can run now, with no program running and no editor
+    /// open.
     pub fn has_next(&self) -> bool {
         !self.pending.is_empty() && self.running.is_none() && self.editor.is_none()
     }
 
+    /// Executes the next queued shell step. Abandons the command line after `STEPS_MAX` steps in
+    /// which no virtual time has passed.
     pub fn run_next(&mut self, world: &mut Machines, files: &mut Files) {
         let now = Some(world.now().monotonic);
         self.steps.count = if self.steps.at == now { self.steps.count + 1 } else { 0 };
@@ -293,7 +298,8 @@ impl Terminal {
         }
     }
 
-    /// Calls the commands of a text. A script gets a `shell` of its own, with options and `$1`….
+    /// Parses `text` as shell commands and queues them to run next. With `shell`, they run in a
+    /// subshell with those options and positional arguments.
     pub(super) fn call_text(&mut self, text: &str, shell: Option<(Options, &[String])>) {
         let script = match syntax::parse(text) {
             Ok(script) => script,
@@ -317,7 +323,8 @@ impl Terminal {
         self.run_first(script);
     }
 
-    /// Calls commands whose words are expanded already, in a shell of their own.
+    /// Queues already expanded commands to run next, in a subshell. Returns false if the nesting
+    /// limit is reached.
     pub(super) fn call_commands(&mut self, commands: Vec<Vec<String>>) -> bool {
         let has_begun = self.begin_call(true);
         for mut words in commands.into_iter().rev().filter(|_| has_begun) {
@@ -327,7 +334,8 @@ impl Terminal {
         has_begun
     }
 
-    /// False if there are too many calls, which ends the whole line.
+    /// Pushes a stack frame for a script, loop or `$(…)`, saving the shell's state if
+    /// `is_subshell`. At the nesting limit it abandons the whole command line and returns false.
     fn begin_call(&mut self, is_subshell: bool) -> bool {
         if self.calls.len() == CALLS_MAX {
             self.abandon_line();
@@ -346,7 +354,7 @@ impl Terminal {
         true
     }
 
-    /// `break`, or with `goes_on` `continue`.
+    /// Runs `break` on the innermost loop, or `continue` if `goes_on` is set.
     pub(super) fn leave_round(&mut self, goes_on: bool) {
         let is_loop = |step: &Step| matches!(step, Step::Each { .. } | Step::Repeat { .. });
         let Some(at) = self.pending.iter().position(is_loop) else { return };
@@ -368,12 +376,14 @@ impl Terminal {
         true
     }
 
-    /// Drops the next steps, and returns how many of them ended a call.
+    /// Discards the next `count` queued shell steps, and returns how many of them were a
+    /// `Step::Return`.
     fn drop_steps(&mut self, count: usize) -> usize {
         self.pending.drain(..count).filter(|step| matches!(step, Step::Return)).count()
     }
 
-    /// After Ctrl-C nothing more of the line runs, but its calls still close their files.
+    /// Cancels the rest of the command line, as after Ctrl-C. Running scripts and loops still close
+    /// their output files.
     pub(super) fn abandon_line(&mut self) {
         self.unfinished = None;
         self.pending.retain(|step| matches!(step, Step::Return));

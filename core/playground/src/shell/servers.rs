@@ -49,7 +49,8 @@ impl Terminal {
         done.is_ok()
     }
 
-    /// Starts the broker that a file describes, unless a running one stands in for it.
+    /// Runs `kafka-server-start` as tutorials use it: starts the broker that a properties file
+    /// describes, unless a running playground broker already takes its place.
     pub(super) fn start_server(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let Some(file) = arguments.iter().find(|word| !word.starts_with('-')) else {
             return self.server_start(world, files, arguments);
@@ -89,7 +90,8 @@ impl Terminal {
         }
     }
 
-    /// Says so and returns true if `kafka-storage format` is for a broker that runs already.
+    /// Returns true, and tells the visitor that the step is not needed, if the arguments are those
+    /// of `kafka-storage format` for a broker that already runs.
     pub(super) fn skips_format(&mut self, world: &Machines, files: &Files, arguments: &[String]) -> bool {
         let file =
             option(arguments, &["-c", "--config"]).filter(|_| arguments.iter().any(|it| it == "format"));
@@ -118,7 +120,8 @@ impl Terminal {
         ((broker_ids(world).contains(&id) || ADDED_IDS.contains(&id)) && !is_running(world, id)).then_some(id)
     }
 
-    /// A tool's arguments, with the tab's port in place of one from a tutorial's own Compose file.
+    /// Returns a tool's arguments with the playground's address in place of one from a tutorial's
+    /// own Compose file, and tells the visitor.
     pub(super) fn with_own_ports(
         &mut self,
         world: &Machines,
@@ -176,7 +179,8 @@ impl Terminal {
         );
     }
 
-    /// `[-daemon] FILE [--override KEY=VALUE]*`
+    /// Runs `kafka-server-start.sh [-daemon] FILE [--override KEY=VALUE]*`, which starts a
+    /// simulated broker.
     pub(super) fn server_start(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let is_daemon = arguments.iter().any(|argument| argument == "-daemon");
         let mut operands = arguments.iter().filter(|argument| !argument.starts_with('-'));
@@ -219,7 +223,8 @@ impl Terminal {
     }
 }
 
-/// Whether a port is that of a broker which a tutorial has set up, and the tab has not.
+/// Tells whether a port belongs to a broker from a tutorial's own setup, and to none of the
+/// playground's brokers.
 pub fn is_of_tutorial(world: &Machines, files: &Files, port: u16) -> bool {
     let has_port = |config: &BrokerConfig| {
         nodes::zookeeper_port(config.node_id) == port

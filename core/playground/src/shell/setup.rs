@@ -58,7 +58,8 @@ fn is_among(list: &str, name: &str) -> bool {
 }
 
 impl Terminal {
-    /// False if the command is no such step.
+    /// Emulates a tutorial's command that downloads, installs or starts Kafka, mostly by saying
+    /// that it is not needed. Returns false for any other command.
     pub(super) fn setup_step(
         &mut self,
         world: &mut Machines,
@@ -253,7 +254,7 @@ impl Terminal {
         );
     }
 
-    /// Fails with the reason why the tab cannot do this.
+    /// Sets exit code 1, and explains in both languages why the playground cannot run the command.
     pub(super) fn lacks(&mut self, korean: &str, english: &str) {
         self.exit_code = Some(1);
         self.explain(korean, english);

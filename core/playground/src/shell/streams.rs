@@ -9,7 +9,8 @@ use crate::job::Job;
 use crate::streams::{Instance, Launch, examples};
 
 impl Terminal {
-    /// A program of Kafka's quickstart, with the properties of the files that follow its class.
+    /// Runs `kafka-run-class.sh CLASS [FILE…]`, which starts a Streams demo of Kafka's quickstart
+    /// with the properties in those files.
     pub(super) fn run_class(&mut self, world: &mut Machines, files: &Files, words: &[String]) {
         let [_, class, paths @ ..] = words else {
             return self.fail(1, "USAGE: kafka-run-class.sh classname [properties file]");
@@ -33,7 +34,8 @@ impl Terminal {
         self.launch(world, config.map(|config| Launch { class, topology, config, crashes: false }), words);
     }
 
-    /// `words` begin with `sim streams`.
+    /// Starts a built-in Streams example. `words` is the whole command, beginning with `sim
+    /// streams`.
     pub(super) fn example(&mut self, world: &mut Machines, words: &[String]) {
         self.launch(world, examples::launch(&words[2..]), words);
     }

@@ -90,7 +90,8 @@ struct Parser {
 }
 
 impl Parser {
-    /// Reads statements up to one of `ends`, which it returns, or without any up to the text's end.
+    /// Parses statements up to one of the closing tokens in `ends`, or to the end of the text if
+    /// `ends` is empty. Returns them with the token found.
     fn script(&mut self, ends: &[&'static str]) -> Result<(Script, &'static str), SyntaxError> {
         self.descend()?;
         let (mut script, mut condition) = (Script::new(), Condition::Always);
@@ -177,7 +178,8 @@ impl Parser {
         }
     }
 
-    /// The name before `=`, and the length up to the value. PowerShell writes `$env:NAME = VALUE`.
+    /// Returns the variable's name and the number of bytes before its value, if an assignment comes
+    /// next. Also accepts PowerShell's `$env:NAME = VALUE`.
     fn assigned_name(&self) -> Option<(String, usize)> {
         let rest = self.rest();
         let powershell = rest.strip_prefix("$env:").or_else(|| rest.strip_prefix('$'));
@@ -364,6 +366,7 @@ impl Parser {
         }
     }
 
+    /// Skips whitespace, comments and line breaks.
     fn skip_lines(&mut self) -> Result<(), SyntaxError> {
         self.skip_blanks()?;
         while self.eat("\n") {

@@ -12,6 +12,7 @@ const SED: &str = "only s/OLD/NEW/, s/OLD/NEW/g and /PATTERN/d are supported";
 const AWK: &str = "only '{print $1, $2}' with texts in \"…\" and -F is supported";
 const BACKTRACKS: &str = "sed: the pattern backtracks too much";
 
+/// A parsed `sed`, `awk` or `cut` command, which transforms one line at a time.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum TextFilter {
@@ -43,7 +44,8 @@ pub enum Piece {
 }
 
 impl TextFilter {
-    /// The filter and its files.
+    /// Parses the arguments of `sed`, `awk` or `cut`, and returns the filter with its file
+    /// operands.
     pub fn parse(name: &str, arguments: &[String]) -> Result<(Self, Vec<String>), String> {
         let valued = match name {
             "sed" => "e",
@@ -185,7 +187,8 @@ impl Edit {
     }
 }
 
-/// The pieces of awk's `{print …}`.
+/// Parses an awk program of the form `{print …}` into the fields and texts that it prints; `None`
+/// for any other program.
 fn printed(program: &str) -> Option<Vec<Piece>> {
     let body = program.trim().strip_prefix('{')?.strip_suffix('}')?;
     let (mut rest, mut pieces) =

@@ -42,16 +42,20 @@ fn follow(tutorial: &str) {
     }
 }
 
+/// Tests pasting a tutorial that installs Kafka from an archive and uses ZooKeeper.
 #[test]
 fn an_archive_with_zookeeper() {
     follow(include_str!("tutorials/archive.txt"));
 }
 
+/// Tests pasting a Docker Compose tutorial whose container names and ports differ from the
+/// playground's.
 #[test]
 fn compose_with_its_own_names_and_ports() {
     follow(include_str!("tutorials/compose.txt"));
 }
 
+/// Tests pasting a tutorial written for Windows' cmd and PowerShell.
 #[test]
 fn cmd_and_powershell() {
     follow(include_str!("tutorials/windows.txt"));
@@ -62,6 +66,7 @@ fn a_transcript_with_prompts_and_output() {
     follow(include_str!("tutorials/transcript.txt"));
 }
 
+/// Tests pasting a tutorial that runs Kafka as a system service and uses shell scripts.
 #[test]
 fn a_service_and_scripts() {
     follow(include_str!("tutorials/service.txt"));

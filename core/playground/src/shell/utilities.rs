@@ -16,13 +16,14 @@ use crate::{INTERRUPTED, Machines};
 const SLEEP_SECONDS_MAX: f64 = 86_400.0;
 
 impl Terminal {
-    /// Output is whole lines, so `-n` changes nothing.
+    /// Runs `echo`. The terminal prints only whole lines, so `-n` changes nothing.
     pub(super) fn echo_line(&mut self, arguments: &[String]) {
         let (text, has_escapes) = echoed(arguments);
         self.print(LineKind::Out, &(if has_escapes { unescaped(&text) } else { text } + "\n"));
     }
 
-    /// `%s` and `%d`, with a width. The format is used again while arguments are left.
+    /// Runs `printf`, which supports `%s` and `%d` with a width. The format is used again while
+    /// arguments are left.
     pub(super) fn printf(&mut self, arguments: &[String]) {
         let Some((format, mut values)) = arguments.split_first() else {
             return self.fail(2, "printf: usage: printf FORMAT [ARGUMENT]…");
@@ -168,13 +169,14 @@ impl Terminal {
         }
     }
 
-    /// Runs a program of this name that only waits.
+    /// Blocks the terminal for `ms` virtual milliseconds, with a timer program shown as `name`.
     pub(super) fn wait(&mut self, world: &mut Machines, name: &str, ms: i64) {
         let timer = Timer { until: world.now().monotonic.plus_ms(ms), exit_code: None };
         self.spawn(world, name, Job::Tool(Tool::Machine(Box::new(timer))), &[]);
     }
 
-    /// Whether its program only waits, and so is no client of the cluster.
+    /// Tells whether the running program is `sleep`, `docker` or `cat`, which only wait and are not
+    /// Kafka clients.
     pub fn is_waiting(&self) -> bool {
         matches!(self.running(), Some("sleep" | "docker" | "cat"))
     }
@@ -202,6 +204,7 @@ fn civil_date(days: i64) -> (i64, i64, i64) {
     (400 * era + year + month / 10, (month + 2) % 12 + 1, day_of_year - (153 * month + 2) / 5 + 1)
 }
 
+/// The program for `cat` without a file, which copies typed lines until Ctrl-D.
 #[derive(Clone, Debug, Default)]
 struct Cat {
     exit_code: Option<i32>,
@@ -234,6 +237,7 @@ impl Machine for Cat {
     }
 }
 
+/// A program that only waits until a given virtual time, as `sleep` does.
 #[derive(Clone, Debug)]
 struct Timer {
     until: Instant,

@@ -7,6 +7,8 @@ use crate::headline::short;
 
 const LIMIT_MS: i64 = 60_000;
 
+/// Draws the recent commits and lag status of a consumer group's worst partition; `None` if it has
+/// no partitions.
 pub(super) fn draw(group: &GroupStatus, sheet: Sheet) -> Option<Sketch> {
     let partition = group.partitions.iter().max_by_key(|it| (it.status, it.lag_seconds))?;
     let mut sketch = Sketch::on(sheet);

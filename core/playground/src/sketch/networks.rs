@@ -15,7 +15,8 @@ const LISTENERS: i64 = 90;
 const ROW: i64 = 52;
 const LISTENERS_MAX: usize = 3;
 
-/// A console tool that runs.
+/// A running console producer or consumer, with its bootstrap address and whether it runs outside
+/// Docker's network.
 struct Client {
     name: &'static str,
     is_on_host: bool,
@@ -24,6 +25,8 @@ struct Client {
     port: u16,
 }
 
+/// Draws Docker's network beside its host, with a broker's listeners and a client's connections.
+/// Returns `None` unless a broker advertises a container name.
 pub fn draw(world: &Machines, terminals: &[Terminal], sheet: Sheet) -> Option<Sketch> {
     let is_inside =
         |config: &BrokerConfig| config.advertised_listeners.iter().any(|it| is_container(&it.host));
@@ -88,7 +91,8 @@ fn client(world: &Machines, terminal: &Terminal) -> Option<Client> {
     Some(Client { name, is_on_host, host: host.to_owned(), port: port.parse().ok()? })
 }
 
-/// From the host's client to `end`. Without an end it fails before the network.
+/// Draws a labelled arrow at height `y` from the client on Docker's host to the x position `end`.
+/// With `None`, draws a failed connection that stops outside Docker's network.
 fn connection(sketch: &mut Sketch, [number, purpose, address]: [&str; 3], y: i64, end: Option<i64>) {
     let (x, edge) = (sketch.width - 8, sketch.width / 2);
     let text =

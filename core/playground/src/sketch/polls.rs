@@ -15,6 +15,8 @@ const HEARTBEATS_MAX: usize = 60;
 const TOP: i64 = 22;
 const ROW: i64 = 46;
 
+/// The timelines of each `sim consumer` processing its first record, for a diagram that compares
+/// them with `max.poll.interval.ms`.
 #[derive(Clone, Debug, Default)]
 pub struct Polls(Vec<Poll>);
 
@@ -32,7 +34,8 @@ struct Poll {
 }
 
 impl Polls {
-    /// Call it after every event, so that each poll is seen at its instant.
+    /// Starts a timeline for each `sim consumer` that has just polled its first record. Call it
+    /// after every event, so that each poll gets its exact time.
     pub fn notice(&mut self, world: &Machines) {
         let now_us = world.now().monotonic.0;
         for (process, program) in world.programs().filter(|(_, program)| program.has_polled()) {
@@ -58,7 +61,8 @@ impl Polls {
         self.0.iter_mut().filter(|poll| poll.is_committed.is_none()).for_each(|poll| poll.look(world));
     }
 
-    /// The coordinator has taken a commit of this group.
+    /// Marks the pending polls of this group's running consumers as committed, after the
+    /// coordinator has accepted a commit.
     pub fn commit(&mut self, world: &Machines, group: &str) {
         let running = self.0.iter_mut().filter(|poll| world.program(poll.process).is_some());
         for poll in running.filter(|poll| *poll.group == *group && poll.is_committed.is_none()) {
@@ -67,6 +71,8 @@ impl Polls {
         }
     }
 
+    /// Draws each consumer's processing time and heartbeats against its `max.poll.interval.ms`;
+    /// `None` if none has polled.
     pub(super) fn draw(&self, sheet: Sheet) -> Option<Sketch> {
         let mut sketch = Sketch::on(sheet);
         let work_ms = self.0.iter().map(|poll| poll.pace.work_ms).max()?;

@@ -14,6 +14,8 @@ const COLUMN: i64 = 72;
 const TOP: i64 = 40;
 const ROW: i64 = 24;
 
+/// Draws a share group's newest records in one partition, with each member's acknowledgements and
+/// each record's state; `None` if nothing was delivered.
 pub fn draw(world: &Machines, deliveries: &Deliveries, sheet: Sheet) -> Option<Sketch> {
     let (newest, mut sketch) = (deliveries.iter().next_back()?, Sketch::on(sheet));
     let topic = view::name_of_topic(world, newest.topic)?;
@@ -60,7 +62,8 @@ pub fn draw(world: &Machines, deliveries: &Deliveries, sheet: Sheet) -> Option<S
     Some(sketch)
 }
 
-/// A class of the style sheet, and a word.
+/// Returns the CSS class and the label for a delivery's acknowledgement, such as `accept` or
+/// `release`.
 fn answer(delivery: &Delivery) -> (&'static str, &'static str) {
     match delivery.answer {
         Some(AcknowledgeType::Accept) => ("window", "accept"),
@@ -70,7 +73,8 @@ fn answer(delivery: &Delivery) -> (&'static str, &'static str) {
     }
 }
 
-/// The state of a record after its last delivery. A member's locks end with its process.
+/// Returns the CSS class and the label for a share group record's state after its last delivery. A
+/// member's locks end with its process.
 fn state(world: &Machines, last: &Delivery) -> (&'static str, &'static str) {
     match last.answer {
         _ if last.archives() => ("fault middle", "archived"),

@@ -19,6 +19,8 @@ const ROW: i64 = 24;
 /// The session of a single record has no length, and still needs room for its count.
 const BAR_MIN: i64 = 18;
 
+/// Draws the input records of `sim streams windows` on a time axis, above the windows in its state
+/// store. Returns `None` unless that example is the newest application and has records.
 pub fn draw(world: &Machines, view: &View, sheet: Sheet) -> Option<Sketch> {
     let application = view.applications.first().filter(|it| it.command.starts_with("sim streams windows"))?;
     let source = application.subtopologies.first()?.sources.first()?;
@@ -73,7 +75,8 @@ pub fn draw(world: &Machines, view: &View, sheet: Sheet) -> Option<Sketch> {
     Some(sketch)
 }
 
-/// The name of the application's store, which is its kind of window, and its first rows.
+/// Returns the name of a Streams application's window store, such as `tumbling`, and its first
+/// `WINDOWS_MAX` rows.
 fn stored(world: &Machines, application: &str) -> (String, Vec<Row>) {
     let instances = world.programs().filter_map(|(_, program)| program.job.instance());
     let threads = instances.filter(|it| it.application_id() == application).flat_map(|it| &it.threads);

@@ -21,7 +21,8 @@ const GRACE: Duration = Duration::from_secs(3_600);
 const SECONDS_MAX: u16 = 600;
 const PARTITIONS_MAX: u16 = 12;
 
-/// The options name the application, since a group refuses another topology than its own.
+/// Builds the topology and configuration of a `sim streams` example from its arguments. The
+/// application id is derived from the options, since a group refuses a topology other than its own.
 pub fn launch(words: &[String]) -> Result<Launch, String> {
     let (kind, options) = words.split_first().ok_or(USAGE)?;
     let (options, builder) =
@@ -55,7 +56,8 @@ pub fn launch(words: &[String]) -> Result<Launch, String> {
     }
 }
 
-/// Unlike the quickstart's word count, it takes Hangul for letters.
+/// Builds a word count topology, and returns the example's name. It splits at whitespace, so unlike
+/// the quickstart's it counts Korean words too.
 fn count(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     builder
         .stream::<(), String>(from)
@@ -93,7 +95,8 @@ fn join(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Resu
     Ok(name)
 }
 
-/// Counts by key, in a store that is named after the kind of window.
+/// Builds the topology that counts records by key and window, in a store named after the kind of
+/// window. Returns the example's name.
 fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     let kinds = ["--tumbling", "--hopping", "--sliding", "--session"];
     let option = kinds.into_iter().find(|kind| options.0.contains(kind)).ok_or(USAGE)?;
@@ -124,13 +127,15 @@ fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> R
     Ok(name)
 }
 
-/// A value is a second of the day. As a second of 1970, retention would delete it at once.
+/// Returns a record's event time in ms: `value` as seconds since midnight on the day of
+/// `timestamp`, or `timestamp` if it does not parse. As seconds since 1970, retention would delete
+/// it at once.
 pub fn event_time(timestamp: i64, value: &str) -> i64 {
     let midnight = timestamp - timestamp % DAY_MS;
     value.parse::<u16>().map_or(timestamp, |second| midnight + i64::from(second) * 1_000)
 }
 
-/// The words that no option has taken yet.
+/// The command-line arguments of `sim streams` that have not been consumed yet.
 struct Options<'a>(Vec<&'a str>);
 
 impl<'a> Options<'a> {

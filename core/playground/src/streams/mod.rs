@@ -20,7 +20,7 @@ use ottla_tools::{ToolCx, ToolEvent};
 const THREADS_MAX: u64 = 8;
 const KILLED: i32 = 137;
 
-/// An application before it runs.
+/// The topology and configuration with which to start a Streams application.
 #[derive(Debug)]
 pub struct Launch {
     /// Its name for `jps`.
@@ -102,7 +102,8 @@ impl Instance {
         self.threads.iter().filter_map(StreamThread::deadline).min()
     }
 
-    /// The lowest digit of a link's id names its thread.
+    /// Takes the pending network effects of all stream threads. Connection ids are rewritten so
+    /// that the id modulo `THREADS_MAX` is the thread's index.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         let mut effects = Vec::new();
         for (number, thread) in (0..).zip(&mut self.threads) {

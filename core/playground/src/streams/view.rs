@@ -45,7 +45,7 @@ pub struct TaskView {
     pub stores: Vec<StoreView>,
 }
 
-/// A task's share of a store.
+/// The rows of one Streams task's state store, for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreView {
     pub name: String,
@@ -65,7 +65,7 @@ pub struct RowView {
     pub is_newest: bool,
 }
 
-/// The one that was started last comes first.
+/// Builds the views of the running Streams applications, the most recently started first.
 pub fn applications(world: &Machines) -> Vec<ApplicationView> {
     let mut all: Vec<ApplicationView> = Vec::new();
     for (process, instance) in world.programs().filter_map(|(id, it)| Some((id, it.job.instance()?))) {
@@ -99,8 +99,8 @@ fn subtopology(it: &Outline) -> SubtopologyView {
     }
 }
 
-/// The call in Java's DSL that a node such as `KSTREAM-MAPVALUES-0000000003` comes from. The filter
-/// before a repartition comes from none.
+/// Returns the Java DSL method for a topology node's name: `mapValues` for
+/// `KSTREAM-MAPVALUES-0000000003`. Returns `None` for the implicit filter before a repartition.
 fn operation(node: &str) -> Option<String> {
     let numbered = node.strip_prefix("KSTREAM-").or(node.strip_prefix("KTABLE-"));
     let name = match numbered.and_then(|rest| rest.rsplit_once('-')).map_or(node, |(name, _)| name) {

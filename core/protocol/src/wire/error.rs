@@ -122,6 +122,7 @@ impl EncodeError {
 }
 
 impl<K> Detail<K> {
+    /// Prepends a field name or an array index to the error's field path.
     fn prepend(&mut self, step: &str) {
         let dot = if self.path.is_empty() || self.path.starts_with('[') { "" } else { "." };
         self.path = format!("{step}{dot}{}", self.path);

@@ -10,7 +10,7 @@ use crate::tree::Builder;
 /// The maximum length of a string, which is the same in the compact encoding as in the old one.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The observer of the decoding, if any.
+/// The optional recorder of each decoded field's name, byte range and value, as a tree.
 #[derive(Debug)]
 pub(crate) enum Trace {
     Off,
@@ -267,6 +267,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Stores a decoded null in `slot`, and records it in the field tree if one is being built.
     fn null(&mut self, slot: Mut<'_>) {
         self.trace.value(format_args!("null"));
         match slot {
@@ -282,7 +283,8 @@ fn prefix(flexible: bool) -> Prefix {
     if flexible { Prefix::Compact } else { Prefix::Int32 }
 }
 
-/// Fills an optional slot and returns its inner slot. Any other slot is returned unchanged.
+/// Sets a nullable field to a non-null default, and returns the inner value to decode into. Any
+/// other field is returned unchanged.
 fn present(slot: Mut<'_>) -> Mut<'_> {
     if let Mut::Optional(slot) = slot { slot.fill() } else { slot }
 }

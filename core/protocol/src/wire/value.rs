@@ -38,7 +38,8 @@ pub trait Message: Struct + fmt::Debug + Clone + Default + PartialEq + Sized + '
         write(encoder, Self::SPEC, version, self)
     }
 
-    /// Returns the number of bytes that [`Message::encode`] would append, slices of logs included.
+    /// Returns the number of bytes that `Message::encode` would append, including record data that
+    /// is later filled in from logs.
     fn encoded_len(&self, version: i16) -> Result<usize, EncodeError> {
         Self::SPEC.encoded_len(version, self)
     }
@@ -98,11 +99,13 @@ pub enum Mut<'a> {
 
 /// A Rust type that a field can have.
 pub trait Value {
+    /// Returns the value as a dynamically typed reference, for encoding.
     fn get(&self) -> Ref<'_>;
+    /// Returns the value as a dynamically typed mutable reference, to decode into.
     fn get_mut(&mut self) -> Mut<'_>;
 }
 
-/// An array.
+/// Type-erased access to a message's array field, for the encoder and decoder.
 pub trait List {
     fn len(&self) -> usize;
     /// Returns the element at this index, or [`Ref::Null`] past the last.

@@ -19,6 +19,8 @@ use crate::ProcessId;
 use crate::checkers::Checker;
 use crate::workload::PARTITIONS;
 
+/// The cluster simulation's admin client, which sends one operation at a time, without retries, and
+/// records each outcome.
 #[derive(Clone, Debug)]
 pub(super) struct Admin {
     process: ProcessId,
@@ -55,6 +57,8 @@ impl Admin {
 }
 
 impl Scenario {
+    /// Handles the admin client's response, if one has come, and sends the next queued operation
+    /// once none is in flight.
     pub(super) fn poll_admin(&mut self) {
         let now = self.world.now().monotonic;
         for reply in self.world.admin(self.admin.process).take_replies(now) {
@@ -93,7 +97,8 @@ impl Scenario {
         Some(Attempt { operation, request, is_node_current, is_leader_current, partition })
     }
 
-    /// Chooses a broker. If a leader is needed, any broker that believes itself the leader will do.
+    /// Chooses the broker to send an admin operation to, and returns it with the partition that it
+    /// must lead, if any. Any broker that believes itself the leader will do.
     fn addressee(&mut self, operation: &Operation) -> Option<(i32, Option<TopicIdPartition>)> {
         let needed = match operation {
             Operation::DeleteRecords(name, _) => Some(name.clone()),
@@ -137,6 +142,7 @@ impl Scenario {
         }
     }
 
+    /// Updates the expected state after an admin operation was acknowledged.
     fn note_success(&mut self, attempt: &Attempt) {
         let operation = &attempt.operation;
         let Some((id, length_before)) = attempt.partition else { return self.admin.ledger.note_success() };

@@ -109,7 +109,8 @@ impl Scenario {
         grown.into_iter().for_each(|id| self.check_in_sync(id));
     }
 
-    /// Checks all nodes.
+    /// Updates the model from all nodes, and checks the invariants on leaders, offsets and
+    /// ownership.
     pub(super) fn watch(&mut self) {
         self.follow_traces();
         for node in self.shape.nodes() {

@@ -135,9 +135,9 @@ impl Scenario {
         }
     }
 
-    /// Damages or deletes an object whose local files are not about to be deleted, or else the next
-    /// upload. No broker could notice damage between its last check of an object and its deletion
-    /// of a file.
+    /// Corrupts or deletes a random remote segment whose local files are not about to be deleted,
+    /// or else schedules the fault for the next upload. No broker could notice damage between its
+    /// last check of a remote segment and its deletion of the local file.
     pub(super) fn harm_some_object(&mut self, rng: &mut Rng, fault: Fault) {
         let objects: Vec<Uuid> = self.objects().collect();
         let stays_local = |object: &Uuid| {
@@ -150,7 +150,8 @@ impl Scenario {
         }
     }
 
-    /// Damages or deletes an object that the last event has stored, if a fault awaits an upload.
+    /// Corrupts or deletes a newly uploaded remote segment, if such a fault is scheduled for the
+    /// next upload.
     pub(super) fn harm_upload(&mut self) {
         let Some((fault, older)) = &self.damage.next_upload else { return };
         let Some(object) = self.objects().find(|object| !older.contains(object)) else { return };

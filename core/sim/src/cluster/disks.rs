@@ -64,6 +64,7 @@ impl Scenario {
         }
     }
 
+    /// Returns the number of disks of node `id`, or 0 if there is no such node.
     fn devices(&mut self, id: i32) -> usize {
         self.world.host_mut(id).map_or(0, |host| host.store.devices())
     }

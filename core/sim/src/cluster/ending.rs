@@ -44,8 +44,8 @@ impl Scenario {
         }
     }
 
-    /// Stops the load and the faults, and waits for the growth stages to end and the cluster to be
-    /// healthy.
+    /// Stops the load and the faults, and waits until the planned changes to the cluster's size
+    /// have finished and the cluster is healthy.
     fn heal(&mut self) {
         self.is_loaded = false;
         self.heal_network();
@@ -133,7 +133,8 @@ impl Scenario {
             || log.is_tiered() && exceeds(log.size(), "local.retention.bytes")
     }
 
-    /// Deletes the workloads' topics while the store fails now and then.
+    /// Deletes the workloads' topics while the remote store fails now and then, and checks that all
+    /// their remote segments are eventually removed.
     fn empty_store(&mut self) {
         self.needs_topics = false;
         self.world.remote.failures_in_100 = 30;

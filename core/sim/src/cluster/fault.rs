@@ -161,7 +161,8 @@ impl Fault {
         [&Self::ALL, Self::MISTAKES, Self::OF_DATA].concat().into_iter()
     }
 
-    /// Draws some of [`Fault::ALL`].
+    /// Picks a random, non-empty set of fault kinds from `Fault::ALL`, leaving out those that need
+    /// a healthy cluster.
     #[doc(hidden)]
     pub fn some(rng: &mut Rng) -> Vec<Self> {
         let some: Vec<Self> =

@@ -77,7 +77,8 @@ impl Growth {
 }
 
 impl Scenario {
-    /// Starts the first node, and draws the stages.
+    /// Starts a one-node cluster, and plans the random stages in which it grows to four nodes and
+    /// shrinks again.
     pub(super) fn begin_growth(&mut self) {
         use Stage::*;
         self.world.is_growing = true;
@@ -118,7 +119,8 @@ impl Scenario {
         self.growth.copies = 0;
     }
 
-    /// Works on the next stage.
+    /// Advances the current stage of the plan that grows and shrinks the cluster, such as adding a
+    /// node or waiting for the balancer.
     pub(super) fn grow(&mut self) {
         let Some(stage) = self.growth.stages.front().copied() else { return };
         let Some(goals) = self.model.image().map(Goals::stored) else { return };
@@ -235,7 +237,8 @@ impl Scenario {
         }
     }
 
-    /// Follows the balancer's moves in new metadata.
+    /// Records the replica assignments in new metadata and counts the added replicas. In a run
+    /// without faults, checks that the balancer's moves keep enough replicas in sync.
     pub(super) fn check_moves(&mut self) {
         let growth = &mut self.growth;
         let Some(image) = self.model.image().filter(|_| !growth.stages.is_empty()) else { return };
@@ -271,6 +274,7 @@ impl Scenario {
     }
 }
 
+/// Returns a copy of the replica assignments with each partition's brokers sorted by id.
 fn sorted(layout: &Layout) -> Layout {
     let mut sorted = layout.clone();
     sorted.values_mut().for_each(|replicas| replicas.sort_unstable());

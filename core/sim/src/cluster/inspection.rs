@@ -50,7 +50,8 @@ impl Scenario {
     }
 }
 
-/// Lists the workloads' records in the sound batches of a segment.
+/// Returns the partition and offset of each committed workload record in a segment's undamaged
+/// batches.
 pub(super) fn places_in(model: &Model, segment: &Bytes) -> Vec<Place> {
     let mut places = Vec::new();
     for entry in batches(segment).map_while(Result::ok).flat_map(|batch| entries(&batch)) {
@@ -71,6 +72,8 @@ struct Inspection<'a> {
 }
 
 impl Inspection<'_> {
+    /// Checks the replica's local batches, records and time index against the partition's committed
+    /// history.
     fn check_local_log(&mut self) {
         let log = self.replica.log();
         let start = log.local_log_start_offset().max(log.log_start_offset());
@@ -96,6 +99,8 @@ impl Inspection<'_> {
         self.check_gaps(committed, &held);
     }
 
+    /// Checks a batch's CRC, that it does not begin before `previous_end`, and that its leader
+    /// epoch matches the log's epoch cache.
     fn check_batch(&mut self, batch: &Batch, previous_end: i64) {
         let name = &self.name;
         let offset = batch.base_offset;

@@ -12,7 +12,8 @@ use super::plan::{Feature, OFFSET_EXPIRY_MS};
 use super::promises::Promise;
 use super::scenario::Scenario;
 
-/// A piece of cluster state whose value the ledger tracks.
+/// A value that the simulated administrator sets and later verifies: a partition count, topic
+/// setting, user credential or committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     /// A topic's number of partitions.
@@ -39,6 +40,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
+    /// Records a sent operation as having an unknown outcome until it succeeds or is refused.
     pub fn note_request(&mut self, operation: &Operation, now: Timestamp) {
         self.in_doubt.push(operation.clone());
         self.requested_at = now;
@@ -122,7 +124,8 @@ impl Scenario {
         self.plan.has(Feature::ShortExpiries) && age_ms >= OFFSET_EXPIRY_MS
     }
 
-    /// Looks a subject up in the cluster. `None` while it is unavailable.
+    /// Reads the cluster's actual value of a partition count, topic setting, user credential or
+    /// committed offset; `None` while it is unavailable.
     fn value_of(&self, subject: &Subject) -> Option<Value> {
         let image = self.model.image()?;
         Some(match subject {

@@ -37,7 +37,8 @@ pub use promises::Promise;
 pub use protocols::Protocols;
 pub use scenario::{Report, Scenario, Trim};
 
-/// Runs a seed, optionally with a planted bug, and with the steps that `trim` selects.
+/// Runs one cluster simulation from `seed` and returns its report. `mutation` injects a deliberate
+/// bug, and `trim` selects the steps and faults.
 #[doc(hidden)]
 pub fn play(preset: Preset, seed: u64, mutation: Option<Mutation>, trim: Trim) -> Report {
     let mut scenario = Scenario::start(preset, seed, mutation, trim);

@@ -104,7 +104,8 @@ impl Model {
         &self.histories[&id].entries[offset as usize]
     }
 
-    /// Finds the record with this number at an offset, in the newest topic that has it there.
+    /// Returns the topic id, partition and offset of workload record `number`, if it was committed
+    /// at this partition index and offset. If several topics have it there, the newest counts.
     pub fn place_of(&self, number: usize, partition: i32, offset: i64) -> Option<Place> {
         let places = &self.records.get(number)?.places;
         places.iter().rfind(|place| place.0.partition == partition && place.1 == offset).copied()
@@ -169,7 +170,8 @@ impl Model {
         true
     }
 
-    /// Looks for the markers by which a replica's last stable offset has passed open transactions.
+    /// Records the commit or abort markers in a replica's log, if its last stable offset has passed
+    /// a transaction that the model still has as undecided.
     pub fn learn_verdicts(&mut self, replica: &Partition<SimDisk>, disk: &SimDisk) {
         let Some(history) = self.histories.get_mut(&replica.id()) else { return };
         if let Some(first) =
@@ -192,6 +194,8 @@ impl Model {
         self.histories.get_mut(&id).expect("a known partition").push(entry);
     }
 
+    /// Checks that an idempotent producer's record is not committed twice, and that no two
+    /// non-transactional producers share a producer id.
     fn check_idempotence(
         &mut self,
         id: TopicIdPartition,
@@ -292,13 +296,15 @@ fn read_files(replica: &Partition<SimDisk>, disk: &SimDisk) -> Vec<Batch> {
     found
 }
 
-/// Reads a record's number from its value, or from the first header of a tombstone.
+/// Reads the unique number that the workload put into a record's value, or into the first header of
+/// a tombstone.
 pub(super) fn number_of(value: Option<&Bytes>, header: Option<&Bytes>) -> Option<usize> {
     let bytes = value.or(header)?.strip_prefix(b"#")?;
     Some(u32::from_be_bytes(*bytes.first_chunk()?) as usize)
 }
 
-/// Builds a value that carries a record's number.
+/// Builds a record value that holds the record's unique number in the workload, followed by
+/// `padding` filler bytes.
 pub(super) fn numbered(number: usize, padding: usize) -> Bytes {
     [b"#", &(number as u32).to_be_bytes()[..], &vec![b'x'; padding]].concat().into()
 }

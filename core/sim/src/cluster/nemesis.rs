@@ -101,6 +101,7 @@ impl Scenario {
         self.down.insert(id, self.now_us() + down_us);
     }
 
+    /// Injects a network fault, such as cutting or slowing the links of `node`.
     fn disturb_network(&mut self, rng: &mut Rng, fault: Fault, node: i32) {
         let mut others = self.shape.nodes();
         others.retain(|other| *other != node);
@@ -204,6 +205,8 @@ impl Scenario {
         true
     }
 
+    /// Starts a node's controlled shutdown, and notes that it is to stay down for `down_us`
+    /// afterwards.
     pub(super) fn begin_stop(&mut self, id: i32, down_us: u64) {
         self.world.stop_host(id);
         self.stopping.insert(id, (self.world.now().monotonic.0, down_us));

@@ -140,6 +140,8 @@ impl Shape {
         settings
     }
 
+    /// Returns the settings of node `id`: its id, roles and listeners, together with the `common`
+    /// ones.
     fn settings_of(&self, id: i32, common: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
         let is_controller = self.controllers.contains(&id);
         let is_broker = self.brokers.contains(&id);
@@ -193,6 +195,7 @@ pub(super) fn address(id: i32) -> Target {
     Target { host: host(id).into(), port: PORT }
 }
 
+/// Returns a node's host name, such as `node-1`.
 fn host(id: i32) -> String {
     format!("node-{id}")
 }

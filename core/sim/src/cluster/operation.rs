@@ -33,6 +33,7 @@ const TIMEOUT_MS: i32 = 900;
 /// A key and its value.
 pub(super) type Setting = (&'static str, &'static str);
 
+/// An admin request that the simulation sends to the cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Operation {
     CreateTopic {

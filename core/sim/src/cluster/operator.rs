@@ -30,7 +30,8 @@ const PARTITIONS_MAX: i32 = 5;
 const QUEUE_MAX: usize = 2;
 
 impl Scenario {
-    /// Queues an operation on a random partition or its topic. `None` if that is impossible now.
+    /// Queues the admin operation that `fault` stands for, such as deleting records, on a random
+    /// partition or its topic. Returns `None` if that is impossible now.
     pub(super) fn operate(&mut self, rng: &mut Rng, fault: Fault) -> Option<()> {
         if self.admin.queue.len() >= QUEUE_MAX {
             return None;

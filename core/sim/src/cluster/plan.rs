@@ -75,7 +75,8 @@ impl Feature {
     }
 }
 
-/// Narrows the draw to one subject. The checkers are the same for all presets.
+/// A focus for simulation runs, which restricts the features that a seed may enable. The checkers
+/// are the same for all presets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Preset {

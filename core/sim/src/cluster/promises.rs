@@ -118,7 +118,7 @@ impl Promise {
     ];
 }
 
-/// The checks of a run.
+/// The results of a run's invariant checks: how often each ran, and the violations.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Promises {
     pub of_cluster: Checks<Promise>,
@@ -138,7 +138,8 @@ impl Promises {
     }
 }
 
-/// A [`Promise`] or a [`Checker`].
+/// A type of invariant whose checks a run records: `Promise` for the cluster's, or `Checker` for
+/// those shared with the single-broker simulation.
 pub(super) trait Guarantee: Copy + Ord {
     /// Returns the check results for this type of guarantee.
     fn checks(promises: &mut Promises) -> &mut Checks<Self>;

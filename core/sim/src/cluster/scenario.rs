@@ -258,13 +258,13 @@ impl Scenario {
         })
     }
 
-    /// Advances time, and stops early if a promise is broken.
+    /// Advances the simulation, and stops early if an invariant is violated.
     pub(super) fn pass(&mut self, microseconds: u64) {
         self.pass_while_up(microseconds, None);
     }
 
-    /// Advances time, and stops early if a promise is broken or right after the event in which
-    /// `node` dies.
+    /// Advances the simulation, and stops early if an invariant is violated or right after the
+    /// event in which `node` dies.
     pub(super) fn pass_while_up(&mut self, microseconds: u64, node: Option<i32>) {
         let end_us = self.now_us() + microseconds;
         while self.now_us() < end_us && !self.promises.is_broken() {
@@ -311,7 +311,8 @@ impl Scenario {
         self.with_workloads(Workloads::poll);
     }
 
-    /// Advances time until `obstacle` returns `None`. The promise is broken if that takes too long.
+    /// Advances the simulation until `obstacle` returns `None`. After `PATIENCE_US` it records a
+    /// violation of the invariant `promise`, with the text that `obstacle` returned.
     pub(super) fn wait_for(
         &mut self,
         promise: Promise,
@@ -353,6 +354,7 @@ impl Scenario {
         result
     }
 
+    /// Returns the connection settings for this run's clients.
     pub(super) fn session(&self) -> SessionConfig {
         session(&self.plan)
     }
@@ -363,12 +365,14 @@ impl Scenario {
         self.growth.is_calm = false;
     }
 
-    /// Adds a line to the journal.
+    /// Adds a timestamped line to the run's debugging log.
     pub(super) fn note(&mut self, event: std::fmt::Arguments<'_>) {
         self.journal.push(format!("{} {event}", self.now_us()));
     }
 }
 
+/// Builds the clients' connection settings for a run: bootstrap servers, request timeout and
+/// metadata age.
 fn session(plan: &Plan) -> SessionConfig {
     SessionConfig {
         bootstrap: [1, 2, 3].map(address).into(),

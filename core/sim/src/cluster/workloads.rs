@@ -19,6 +19,8 @@ pub(super) use self::writers::Writer;
 use super::plan::{Feature, Plan};
 use super::scenario::Scenario;
 
+/// The client applications of a simulation run, such as producers, consumer groups and
+/// transactional workers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Workloads {
     pub writers: Vec<Writer>,
@@ -65,8 +67,8 @@ impl Workloads {
         self.groups.iter_mut().for_each(|group| group.maybe_replace_member(run));
     }
 
-    /// Replaces a copier and a share consumer, which are killed or paused. Returns `false` if there
-    /// are none.
+    /// Kills or pauses one exactly-once copy worker and one share consumer, and starts
+    /// replacements. Returns `false` if the run has neither workload.
     pub fn replace_workers(&mut self, run: &mut Scenario, is_killed: bool) -> bool {
         self.copiers.iter_mut().for_each(|copiers| copiers.replace_worker(run, is_killed));
         self.queue.iter_mut().for_each(|queue| queue.replace_worker(run, is_killed));

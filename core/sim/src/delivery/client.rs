@@ -7,6 +7,8 @@ use ottla_log::record::Compressors;
 
 use crate::{ProcessId, Program, ProgramEvent, SimDisk, World};
 
+/// A Kafka client that runs as a simulated process: a producer, consumer, share consumer or admin
+/// session.
 #[derive(Clone, Debug)]
 pub enum Client {
     Producer(Producer),

@@ -6,7 +6,8 @@ use ottla_protocol::ApiKey;
 use crate::world::Party;
 use crate::{Program, SimDisk, World};
 
-/// Delays frames of one API past their time-out. It needs a world that records its flights.
+/// A fault that delays one API's requests or responses past the client's time-out. The simulation
+/// must be recording its in-flight frames.
 #[derive(Clone, Copy, Debug)]
 pub struct LateFrames {
     pub api: ApiKey,

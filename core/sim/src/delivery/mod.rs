@@ -199,8 +199,8 @@ impl<P: Program> Stage<P> {
         Some(&self.nodes().map(|node| &node.published).max_by_key(|published| published.offset)?.image)
     }
 
-    /// Returns a clock that stops while no commit can succeed: without a quorum, or while a
-    /// partition has no leader.
+    /// Returns the total simulated time, in ms, during which commits could succeed: with a quorum,
+    /// and a leader for every partition.
     pub fn available_ms(&self) -> i64 {
         self.available_ms
     }
@@ -215,6 +215,7 @@ impl<P: Program> Stage<P> {
             && topics.all(|topic| topic.partitions.values().all(|partition| partition.leader >= 0))
     }
 
+    /// Returns the connection settings for a client of this cluster.
     pub fn session(&self) -> SessionConfig {
         SessionConfig {
             bootstrap: self.bootstrap.clone(),

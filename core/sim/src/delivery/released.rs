@@ -58,8 +58,9 @@ pub mod transactions {
         AbortedUnseen, CommittedWhole, NothingTwice, NothingLost, NoneHangs, StableOffsetsMove);
 }
 
-/// Runs a preset, and maps its faults and promises by name. A broken promise without a match is
-/// reported as the first of `promises`.
+/// Runs a cluster simulation preset, and converts its report to an earlier release's fault and
+/// invariant types by variant name. A violation without a match is reported as the first of
+/// `promises`.
 fn play<P: Copy + Debug + Ord>(
     preset: Preset,
     seed: u64,
@@ -79,10 +80,13 @@ fn play<P: Copy + Debug + Ord>(
     }
 }
 
+/// Re-keys counts by the values in `all` that have the same `Debug` name, dropping those without a
+/// match.
 fn renamed<T: Copy + Debug + Ord>(counts: &BTreeMap<impl Debug, u64>, all: &[T]) -> BTreeMap<T, u64> {
     counts.iter().filter_map(|(key, count)| Some((named(all, &format!("{key:?}"))?, *count))).collect()
 }
 
+/// Finds the value in `all` whose `Debug` output is `name`.
 fn named<T: Copy + Debug>(all: &[T], name: &str) -> Option<T> {
     all.iter().copied().find(|variant| format!("{variant:?}") == name)
 }

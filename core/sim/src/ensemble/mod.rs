@@ -124,7 +124,8 @@ impl Ensemble {
     }
 }
 
-/// Runs a seed, optionally with a planted bug.
+/// Simulates a ZooKeeper ensemble under the faults of one seed, and returns the results. `mutation`
+/// injects a deliberate bug.
 pub fn run(seed: u64, mutation: Option<Mutation>) -> Report {
     let mut rng = Rng::from_seed(seed);
     let Ensemble { mut world, clients, mut promises } = Ensemble::start(&mut rng, Planted::new(mutation));
@@ -178,7 +179,8 @@ fn trouble(world: &mut World<SimDisk, Client>, rng: &mut Rng, clients: &[Process
     fault
 }
 
-/// Collects the clients' checks, and checks the promises that span all clients.
+/// Merges the clients' check results, and checks the invariants that span all clients, such as the
+/// order of writes. Each client must have been served after `healed`.
 fn judge(promises: &mut Promises, clients: &[&Client], healed: Instant) {
     for client in clients {
         let own = &client.promises;

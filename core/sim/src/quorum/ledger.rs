@@ -8,7 +8,7 @@ use ottla_node::quorum::SnapshotId;
 use ottla_node::quorum::control;
 use ottla_node::quorum::raft::VoterSet;
 
-/// The state that results from applying the records.
+/// The test state machine of a Raft replica: a map in which each committed record sets one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ledger {
     /// The first offset that has not been applied.
@@ -48,6 +48,8 @@ impl Ledger {
         }
     }
 
+    /// Applies one record to the map and updates the digest. Ignores a record whose key or value is
+    /// missing or too short.
     fn set(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let key = key.and_then(|key| Some(u32::from_be_bytes(*key.first_chunk()?)));
         let value = value.and_then(|value| Some(u64::from_be_bytes(*value.first_chunk()?)));

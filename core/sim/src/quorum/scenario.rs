@@ -145,7 +145,8 @@ pub struct Report {
     pub journal: Vec<String>,
 }
 
-/// Runs a seed.
+/// Simulates a Raft quorum under the faults of one seed, and returns the results. `mutation`
+/// injects a deliberate bug.
 pub fn run(seed: u64, mutation: Option<Mutation>) -> Report {
     let mut scenario = Scenario::new(seed, mutation);
     scenario.run();
@@ -177,7 +178,8 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Creates and formats the replicas of a seed.
+    /// Creates a quorum with a random number of voters and observers, chosen by `seed`, and formats
+    /// their disks.
     pub fn new(seed: u64, mutation: Option<Mutation>) -> Self {
         let mut rng = Rng::from_seed(seed);
         let planted = Planted::new(mutation);
@@ -427,8 +429,8 @@ impl Scenario {
         }
     }
 
-    /// Counts the replicas that died as planned. One that failed without a disk fault breaks a
-    /// promise.
+    /// Counts the injected faults that have now stopped a replica. Records a violation for a
+    /// replica that failed without a disk fault.
     fn bury(&mut self) {
         for id in self.ids() {
             let Some(node) = self.world.nodes.get_mut(&id) else { continue };

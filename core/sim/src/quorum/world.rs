@@ -143,7 +143,7 @@ impl World {
         self.hash.0
     }
 
-    /// Returns the bug that is planted in all replicas.
+    /// Returns the deliberate bug, if any, that is injected into all replicas to test the checkers.
     pub fn planted(&self) -> Planted {
         self.planted
     }
@@ -217,6 +217,8 @@ impl World {
         }
     }
 
+    /// Decodes a request and passes it to replica `to`. If that replica is down, the sender gets a
+    /// disconnection unless the way back is cut.
     fn deliver(&mut self, to: i32, asker: Asker, body: Bytes) {
         let Asker::Replica { id, life, correlation, api_key, version, .. } = asker else { return };
         let delay = self.network.delay(&mut self.rng);
@@ -332,8 +334,8 @@ impl World {
         }
     }
 
-    /// Returns whether a planned death in a disk operation has happened, and if so leaves only the
-    /// disk.
+    /// Returns whether a node's injected crash in a disk operation has happened. If so, stops the
+    /// node and resets its disk to the state at the crash.
     fn dies(&mut self, id: i32) -> bool {
         let Some(node) = self.nodes.get_mut(&id) else { return false };
         let Some(remains) = node.disk.take_remains() else { return false };
@@ -474,6 +476,8 @@ impl World {
         }
     }
 
+    /// Sends a replica's response over the simulated network. A response to the administrator only
+    /// updates the counts of added and removed voters.
     fn answer(&mut self, from: i32, asker: Asker, response: Response) {
         let Asker::Replica { id, life, correlation, api_key, version, .. } = asker else {
             match response {

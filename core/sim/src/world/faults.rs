@@ -116,7 +116,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Restores one direction to normal speed, and delivers the events held in it.
+    /// Restores the cut or slowed network link from `from` to `to`, and delivers the traffic held
+    /// back on it.
     pub fn mend(&mut self, from: i32, to: i32) {
         self.cut.remove(&(from, to));
         self.slow.remove(&(from, to));
@@ -159,17 +160,19 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Cuts one direction. Its events are held until it is restored.
+    /// Blocks network traffic from `from` to `to`, in that direction only. The traffic is held back
+    /// until the link is restored.
     pub fn cut(&mut self, from: i32, to: i32) {
         self.cut.insert((from, to));
     }
 
-    /// Returns whether a direction is cut.
+    /// Tells whether network traffic from `from` to `to` is blocked.
     pub fn is_cut(&self, from: i32, to: i32) -> bool {
         self.cut.contains(&(from, to))
     }
 
-    /// Ends all faults of single directions and hosts' addresses, and delivers the held events.
+    /// Restores all cut or slowed network links and unreachable addresses, and delivers the traffic
+    /// that was held back.
     pub fn join(&mut self) {
         self.cut.clear();
         self.slow.clear();

@@ -72,7 +72,7 @@ pub(super) struct Flights {
 }
 
 impl Flights {
-    /// Records a frame that was sent, if the world is watched.
+    /// Records a sent frame, if recording was enabled with `World::watch_flights`.
     pub fn begin(&mut self, number: u64, flight: impl FnOnce() -> Flight) {
         if !self.is_watched {
             return;

@@ -39,6 +39,7 @@ impl End {
         }
     }
 
+    /// Returns the broker or client process at this end of the connection.
     fn party(self) -> Party {
         match self {
             Self::Process(id) => Party::Process(id),
@@ -307,7 +308,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Counts a frame, records it if the world is watched, and returns its number.
+    /// Counts a sent frame and returns its sequence number. Also records it, if that was enabled
+    /// with `World::watch_flights`.
     fn frame_sent(
         &mut self,
         arrives: Instant,

@@ -158,6 +158,7 @@ impl std::ops::AddAssign for Tally {
     }
 }
 
+/// An entry in the simulation's queue, such as a frame's arrival, a finished sync or a timer tick.
 #[derive(Clone, Debug)]
 enum Event<D> {
     /// A connection reaches the host.
@@ -289,7 +290,7 @@ impl<S: Disk, P: Program> World<S, P> {
         std::mem::take(&mut self.traces)
     }
 
-    /// Plants a bug in every machine that is set up from now on.
+    /// Injects a deliberate bug into every host that is set up from now on, to test the checkers.
     pub fn plant(&mut self, planted: Planted) {
         self.planted = planted;
     }
@@ -306,7 +307,7 @@ impl<S: Disk, P: Program> World<S, P> {
         self.start_host(id)
     }
 
-    /// Sets up a machine.
+    /// Adds a simulated host with this configuration and disk, without starting its broker.
     pub fn set_up_host(&mut self, config: Arc<BrokerConfig>, store: S) {
         self.hosts.insert(config.node_id, Host::new(config, store, self.planted));
     }

@@ -16,7 +16,8 @@ use crate::Disk;
 /// How long a frame is drawn in flight, µs. Its real arrival time is unknown.
 const TRAVEL_US: u64 = 2_000;
 
-/// The pending effects of outside links, and the requests sent on each.
+/// The connections from simulated programs to a real cluster: their pending effects, and the
+/// unanswered requests on each.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outside {
     is_open: bool,
@@ -25,7 +26,8 @@ pub(super) struct Outside {
 }
 
 impl Outside {
-    /// Queues a program's effect if links lead outside, and returns the effect otherwise.
+    /// Queues a program's network effect for a real cluster, if the simulation is attached to one.
+    /// Otherwise returns the effect, for the simulated network to carry out.
     pub fn take(&mut self, process: ProcessId, effect: LinkEffect) -> Option<LinkEffect> {
         if !self.is_open {
             return Some(effect);
@@ -50,17 +52,20 @@ impl Outside {
 }
 
 impl<S: Disk, P: Program> World<S, P> {
-    /// Makes the links of all programs lead outside from now on.
+    /// Routes all programs' connections to real nodes from now on, instead of simulated hosts. The
+    /// caller performs their I/O.
     pub fn open_outside(&mut self) {
         self.outside.is_open = true;
     }
 
-    /// Takes the effects of outside links since the last call.
+    /// Takes the programs' pending opens, sends and closes on connections to real nodes, for the
+    /// caller to perform.
     pub fn take_outside(&mut self) -> Vec<(ProcessId, LinkEffect)> {
         std::mem::take(&mut self.outside.effects)
     }
 
-    /// Delivers an event of an outside link to its program. Events of closed links are dropped.
+    /// Delivers an event from a connection to a real node to its program. Events of closed
+    /// connections are dropped.
     pub fn arrive(&mut self, process: ProcessId, event: LinkEvent) {
         let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) = &event;
         let key = (process, *link);
@@ -73,7 +78,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Records a frame (without its length) on an outside link to or from a node, for drawing.
+    /// Records a frame (without its length prefix) between a program and a real node, so that the
+    /// page can draw it.
     pub fn see(&mut self, (process, link): (ProcessId, LinkId), node: i32, frame: &Bytes, is_response: bool) {
         let Some(asked) = self.outside.links.get_mut(&(process, link)) else { return };
         self.tally.frames += 1;

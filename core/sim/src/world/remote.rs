@@ -13,6 +13,8 @@ use ottla_protocol::Uuid;
 use super::{Event, Program, World};
 use crate::Disk;
 
+/// The simulated object store for tiered storage, shared by all hosts, with injectable failures and
+/// delays.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemoteStore {
     /// `None` for a copy that has only begun.
@@ -27,7 +29,8 @@ pub(crate) struct RemoteStore {
 }
 
 impl RemoteStore {
-    /// Counts the offsets from `start` on at which one copy of a partition ends inside another.
+    /// Counts the distinct offsets, from `start` on, at which one uploaded segment of a partition
+    /// ends inside another. Unfinished uploads count too.
     pub(crate) fn overlaps(&self, partition: TopicIdPartition, start: i64) -> u64 {
         let copies = || self.begun.iter().filter(|(of, _)| *of == partition).map(|(_, offsets)| offsets);
         let ends = BTreeSet::from_iter(copies().map(|copy| copy.end));

@@ -18,7 +18,8 @@ const TIMEOUT_MS: i64 = 4_000;
 const BACKOFF_MS: i64 = 100;
 const KAFKA_PORT: u16 = 9092;
 
-/// Searches for a server that accepts the tool's requests, and then holds the link to it.
+/// A tool's connection for sending Kafka requests to a `--zookeeper` address. It probes the listed
+/// servers until one accepts them.
 #[derive(Clone, Debug)]
 pub struct ZooKeeperPort {
     pub network: Network,
@@ -43,7 +44,8 @@ enum Stage {
     Found(Target),
 }
 
-/// The outcome of a search that did not find ZooKeeper's port.
+/// The reason why probing the `--zookeeper` addresses found no ZooKeeper server to use: a broker
+/// answered, or the attempt failed.
 #[derive(Clone, Debug)]
 pub enum Missed {
     /// A broker responded, so the tool continues as with `--bootstrap-server`.
@@ -81,6 +83,8 @@ impl ZooKeeperPort {
         }
     }
 
+    /// Drops the current server, and schedules a new probe of the `--zookeeper` addresses after the
+    /// backoff.
     pub fn search_again(&mut self, now: Instant) {
         self.stage = Stage::Due(now.plus_ms(BACKOFF_MS));
     }

@@ -19,7 +19,8 @@ pub(super) struct AbortedTransactions {
 }
 
 impl AbortedTransactions {
-    /// Reads the index. The file is missing if no transaction was aborted.
+    /// Reads and validates a segment's `.txnindex`, which is missing if no transaction was aborted.
+    /// With `mended`, faults are only notes, since recovery repairs them.
     pub(super) fn read<S: LogStore>(
         run: &mut Run<'_, S>,
         path: String,
@@ -108,6 +109,7 @@ impl AbortedTransactions {
     }
 }
 
+/// Decodes the commit or abort marker in a control batch's first record.
 fn marker_of(batch: &Batch) -> Option<EndTxnMarker> {
     let record = batch.records(&ottla_log::record::Compressors::default()).ok()?.next()?.ok()?;
     EndTxnMarker::read(&record.key?, &record.value?)

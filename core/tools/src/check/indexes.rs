@@ -80,6 +80,8 @@ impl<T: Copy> Entries<T> {
 pub(super) struct OffsetEntries(Entries<offset_index::OffsetPosition>);
 
 impl OffsetEntries {
+    /// Reads an `.index` file, and checks that its entries ascend. With `mended`, faults are only
+    /// notes, since recovery repairs them.
     pub(super) fn read<S: LogStore>(
         run: &mut Run<'_, S>,
         path: String,
@@ -135,6 +137,8 @@ pub(super) struct TimeEntries {
 }
 
 impl TimeEntries {
+    /// Reads a `.timeindex` file, and checks that its entries ascend. With `mended`, faults are
+    /// only notes, since recovery repairs them.
     pub(super) fn read<S: LogStore>(
         run: &mut Run<'_, S>,
         path: String,

@@ -84,7 +84,8 @@ impl LogDir {
         self.partitions.iter().any(|(topic, partition)| format!("{topic}-{partition}") == METADATA_DIR)
     }
 
-    /// Collects the facts that are needed to check a replica's files.
+    /// Returns a replica's directory, with the clean-shutdown flag, recovery point and compaction
+    /// status needed to check its files.
     pub(super) fn place(&self, topic: &str, partition: i32, may_have_gaps: bool) -> Place {
         let key = (topic.to_owned(), partition);
         Place {
@@ -213,6 +214,8 @@ pub(super) fn compare<S: LogStore>(run: &mut Run<'_, S>, log_dirs: &[LogDir]) {
     }
 }
 
+/// Checks the log directory's write journal, and notes how many bytes the next start would restore
+/// from it.
 fn check_journal<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) {
     let path = journal::path(log_dir);
     match journal::Replay::plan(run.store, log_dir) {

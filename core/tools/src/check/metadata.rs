@@ -161,6 +161,8 @@ impl Replay {
         }
     }
 
+    /// Applies a record to the metadata, unless the snapshot already covers its offset or an
+    /// earlier record has failed.
     fn replay(&mut self, offset: i64, record: &MetadataRecord) -> Result<(), String> {
         if offset < self.from || self.broken {
             return Ok(());
@@ -192,6 +194,8 @@ fn quorum_state<S: LogStore>(run: &mut Run<'_, S>, dir: &str, clean: bool) {
     }
 }
 
+/// Checks that the metadata log's `partition.metadata`, if there is one, has the metadata topic's
+/// id.
 fn topic_id<S: LogStore>(run: &mut Run<'_, S>, dir: &str) {
     let path = join(dir, PARTITION_METADATA);
     match partition_metadata::read(run.store, dir) {

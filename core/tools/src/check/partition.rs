@@ -17,7 +17,8 @@ use super::{LogStore, Run};
 /// Called for every intact batch, with its path and position.
 pub(super) type OnBatch<'a> = &'a mut dyn FnMut(&mut Report<'_>, &str, u64, &Batch);
 
-/// A replica's directory, with the facts about it that are stored elsewhere.
+/// A replica's directory to check, with its recovery point, whether the last shutdown was clean,
+/// and whether compaction may have left gaps.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) dir: String,
@@ -108,7 +109,8 @@ impl Place {
         Some(files)
     }
 
-    /// Describes a file that is not part of the log. Returns `None` for a file that belongs there.
+    /// Explains why a stray file is in a replica's directory, such as an unfinished deletion.
+    /// Returns `None` for a checkpoint or metadata file that belongs there.
     fn leftover(&self, name: &str) -> Option<&'static str> {
         if [LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA].contains(&name)
             || self.is_metadata() && (name == quorum_state::FILE || SnapshotId::parse(name).is_some())

@@ -14,7 +14,8 @@ use super::partition::{OnBatch, Place};
 use super::report::At;
 use super::{LogStore, Run};
 
-/// State carried from one segment to the next.
+/// The state carried from one segment to the next while a log is checked: the expected offset, the
+/// leader epochs and the open transactions.
 #[derive(Debug)]
 pub(super) struct Walk {
     /// The offset after the last batch; `None` before the first segment, and where a segment cannot
@@ -118,7 +119,8 @@ impl Segments<'_> {
         }
     }
 
-    /// Reads one of the indexes that every segment has.
+    /// Reads a segment's offset or time index with `read`. If the file is missing, reports that and
+    /// returns an empty index.
     fn index<S: LogStore, I: Default>(
         &self,
         run: &mut Run<'_, S>,

@@ -37,6 +37,7 @@ struct Configs {
     later: VecDeque<Step>,
 }
 
+/// The request that `kafka-configs` sends next, with the data that it needs.
 #[derive(Clone, Debug)]
 enum Step {
     /// Lists the existing entities.
@@ -65,8 +66,9 @@ pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> 
 }
 
 impl Step {
-    /// Returns the first step of each change. With `--zookeeper` one command may change a user's
-    /// quotas and several credentials, which the controller accepts only one at a time.
+    /// Splits the command into separate operations, and returns the first step of each. With
+    /// `--zookeeper` one command may change a user's quotas and several credentials, which the
+    /// controller accepts only one at a time.
     fn all(command: &Command, rng: &mut Rng) -> Result<VecDeque<Self>, Refusal> {
         let parts = match &command.alter {
             Some(changes) if command.is_old && command.types == [USERS] => quotas::one_by_one(changes),

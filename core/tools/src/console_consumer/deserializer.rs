@@ -125,6 +125,8 @@ fn exactly<const N: usize>(bytes: &Bytes, class: &str) -> Result<[u8; N], String
     exact.map_err(|_| failed(&format!("Size of data received by {class} is not {N}")))
 }
 
+/// Formats a byte as Kafka's `Bytes` does: printable ASCII as it is, and a backslash or any other
+/// byte as `\xNN`.
 fn escaped(byte: u8) -> String {
     match byte {
         b'\\' => "\\x5C".to_owned(),

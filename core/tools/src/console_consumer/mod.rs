@@ -65,8 +65,8 @@ impl ConsoleConsumer {
         self.work = Some(Work::new(record_ms, commits_first));
     }
 
-    /// Passes each later record through the rewrite that `make` builds from the formatter's
-    /// properties.
+    /// Installs a transformation that is applied to each record before it is printed. `make` builds
+    /// it from the formatter's properties.
     #[doc(hidden)]
     pub fn rewrite_records(
         &mut self,

@@ -144,6 +144,8 @@ fn source(options: &Options) -> Result<Source, String> {
     })
 }
 
+/// Builds the consumer's settings and group protocol from the options and the properties files that
+/// they name.
 fn config(
     options: &Options,
     environment: &Environment,

@@ -140,8 +140,8 @@ impl ConsoleProducer {
         })
     }
 
-    /// Passes each later record through the rewrite that `make` builds from the reader's
-    /// properties.
+    /// Installs a transformation that is applied to each record before it is sent. `make` builds it
+    /// from the line reader's properties.
     #[doc(hidden)]
     pub fn rewrite_records(
         &mut self,
@@ -152,6 +152,8 @@ impl ConsoleProducer {
         make(&self.reader_properties).map(|rewrite| self.rewrite = Some(rewrite))
     }
 
+    /// Parses an input line into a record, and applies the transformation from `rewrite_records`,
+    /// if any.
     fn read(&mut self, line: &str) -> Result<ProducerRecord, String> {
         let mut record = self.reader.read(line)?;
         let rewritten = self.rewrite.as_ref().map_or(Ok(()), |rewrite| rewrite.0(&mut record));
@@ -228,6 +230,8 @@ impl ConsoleProducer {
     }
 }
 
+/// Collects the producer's properties from the configuration files, the `key=value` options and
+/// dedicated options such as `--batch-size`.
 fn properties(options: &Options, environment: &Environment) -> Result<Properties, String> {
     let files = ["producer.config", "command-config"];
     let pairs = ["producer-property", "command-property"];

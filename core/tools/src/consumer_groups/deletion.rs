@@ -100,6 +100,8 @@ impl Deletion {
         Ok(After::Exit)
     }
 
+    /// Appends the outcome of `--delete-offsets` to `out`: a line for the `overall` error code, and
+    /// a table of the partitions' results.
     fn print(&self, out: &mut String, overall: ErrorCode) {
         out.push_str(&match overall {
             ErrorCode::None => {

@@ -36,7 +36,8 @@ pub struct Member {
     pub is_upgraded: bool,
 }
 
-/// The outcome of [`ask`].
+/// The result of describing a consumer group: its description, that it is missing, or that the
+/// request must be retried.
 pub enum Found {
     Group(Group),
     /// There is no such group, or it is a share or streams group.
@@ -57,7 +58,8 @@ pub fn ask(now: Instant, admin: &mut Admin, coordinator: &Destination, group: &S
     admin.ask(now, coordinator, (0, 6), DescribeGroupsRequest { groups: ids(), ..Default::default() });
 }
 
-/// Decodes the responses to [`ask`].
+/// Decodes the ConsumerGroupDescribe and DescribeGroups responses for group `id`, using whichever
+/// describes it.
 pub fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
     let [as_consumer, as_classic] = replies else { return Ok(Found::Later) };
     let mut why = None;
@@ -88,6 +90,7 @@ pub fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
     }
 }
 
+/// Converts a group from a `ConsumerGroupDescribe` response.
 fn of_consumer(group: consumer::DescribedGroup) -> Group {
     let partitions = |assignment: consumer::Assignment| {
         let topics = assignment.topic_partitions.iter();

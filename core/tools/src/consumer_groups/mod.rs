@@ -32,7 +32,8 @@ use super::runner::{Next, Runner, Steps};
 use super::table::{Column, capitalized, columns};
 use super::{Environment, Exit, Output, ToolCx, json_output};
 
-/// The steps of `kafka-consumer-groups`.
+/// The state of a run of `kafka-consumer-groups`: its command, current step, remaining groups and
+/// results.
 #[derive(Clone, Debug)]
 struct ConsumerGroups {
     command: Command,
@@ -49,6 +50,8 @@ struct ConsumerGroups {
     planned: BTreeMap<Str, Offsets>,
 }
 
+/// The current work of `kafka-consumer-groups`: listing groups, finding a coordinator, or running
+/// the action on one group.
 #[derive(Clone, Debug)]
 enum Step {
     List,

@@ -12,8 +12,8 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 /// Kafka's CSV writer quotes every field that is longer than this.
 const UNQUOTED_MAX: usize = 24;
 
-/// Reads `topic,partition,offset` of the one group that is named, or
-/// `group,topic,partition,offset`.
+/// Parses the CSV of `--from-file` into each group's offsets. Lines are
+/// `group,topic,partition,offset`, or may be `topic,partition,offset` if `group` is given.
 pub fn read(text: &str, group: Option<&Str>) -> Result<BTreeMap<Str, Offsets>, Refusal> {
     let lines: Vec<Vec<String>> = text.lines().filter(|line| !line.is_empty()).map(fields).collect();
     let group = group.filter(|_| lines.first().is_some_and(|line| row(line).is_some()));
@@ -58,7 +58,7 @@ fn fields(line: &str) -> Vec<String> {
     fields
 }
 
-/// Returns the plan as the rows of a table, with the header first.
+/// Returns the groups' planned new offsets as the rows of a table, with the header first.
 pub fn rows(plan: &BTreeMap<Str, Offsets>) -> Vec<Vec<String>> {
     let mut rows = vec![["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"].map(str::to_owned).to_vec()];
     for (group, offsets) in plan {
@@ -69,7 +69,8 @@ pub fn rows(plan: &BTreeMap<Str, Offsets>) -> Vec<Vec<String>> {
     rows
 }
 
-/// Formats the plan as CSV, with a line for each partition.
+/// Formats the groups' planned new offsets as the CSV of `--export`, with a line for each
+/// partition.
 pub fn written(plan: &BTreeMap<Str, Offsets>, with_groups: bool) -> String {
     let word = |word: &str| {
         let is_plain = word.len() <= UNQUOTED_MAX && word.chars().all(|letter| letter >= '-');

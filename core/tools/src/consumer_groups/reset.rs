@@ -66,8 +66,8 @@ impl Reset {
         }
     }
 
-    /// Plans for these partitions and the command's whole topics, without checking the group's
-    /// state.
+    /// Makes the reset apply to `partitions`, as well as any whole topics that the command names,
+    /// and skips the check that the group is inactive.
     pub fn of(self, partitions: BTreeSet<TopicPartition>) -> Self {
         Self { partitions, stage: Stage::Topics, ..self }
     }
@@ -257,8 +257,8 @@ impl Reset {
         Ok(After::Proceed)
     }
 
-    /// Returns the timestamp for the first ListOffsets. Fails if the scenario is missing or
-    /// invalid.
+    /// Returns the timestamp for the first ListOffsets request, according to the reset option such
+    /// as `--to-datetime`. Fails if that option is missing or invalid.
     fn scenario(&mut self, cx: &ToolCx<'_>, command: &Command) -> Result<i64, Refusal> {
         match &command.scenario {
             Some(Scenario::Datetime(time)) => self.timestamp = time.clone()?,

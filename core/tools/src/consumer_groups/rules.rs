@@ -5,7 +5,8 @@ use crate::options::Options;
 
 pub const NEEDS_GROUP: &str = "takes one of these options: [all-groups], [group]";
 
-/// Fails with a message that ends in `rest`, if the option is given and `is_wrong` is true.
+/// Fails with the message `Option [name] rest` if the option `name` was given and `is_wrong` is
+/// true.
 pub fn refuse(options: &Options, name: &str, is_wrong: bool, rest: &str) -> Result<(), String> {
     if options.has(name) && is_wrong { Err(format!("Option [{name}] {rest}")) } else { Ok(()) }
 }

@@ -83,6 +83,7 @@ impl<S: LogStore> Dump<'_, S> {
     }
 }
 
+/// Appends a v2 batch's header fields, from `baseOffset` to `deleteHorizonMs`, to `text`.
 fn batch_fields(header: &BatchHeader, text: &mut String) {
     let _ = write!(
         text,
@@ -102,6 +103,8 @@ fn batch_fields(header: &BatchHeader, text: &mut String) {
     );
 }
 
+/// Appends the summary line of the batch at byte `position` to `text`. Fails on an unknown
+/// compression type.
 fn batch_line(header: &BatchHeader, batch: &Batch, position: u64, text: &mut String) -> Result<(), Refusal> {
     match header.is_legacy() {
         true => _ = write!(text, "offset: {}", header.last_offset()),
@@ -125,6 +128,7 @@ fn batch_line(header: &BatchHeader, batch: &Batch, position: u64, text: &mut Str
     Ok(())
 }
 
+/// Appends a record's offset, timestamp, key and value sizes, sequence and header keys to `text`.
 fn record_metadata(header: &BatchHeader, record: &Record, text: &mut String) {
     let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| bytes.len() as i64);
     let relative = i32::try_from(record.offset.saturating_sub(header.base_offset)).unwrap_or(0);

@@ -33,8 +33,8 @@ pub(super) enum Decoder {
     RemoteLogMetadata,
 }
 
-/// The decoders of `org.apache.kafka.tools.api`, except the one that would print a Java array's
-/// identity hash.
+/// A decoder that prints a key or value as a string, an integer or a long. These are the decoders
+/// of `org.apache.kafka.tools.api`, except the one that would print a Java array's identity hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Plain {
     String,
@@ -53,6 +53,8 @@ impl Plain {
         }
     }
 
+    /// Decodes a key or value into text, from UTF-8 or from a big-endian number. Fails if the bytes
+    /// are too few for the number.
     fn decode(self, bytes: &Bytes) -> Result<String, Refusal> {
         let number = match self {
             Self::String => return Ok(java_text(bytes)),
@@ -142,6 +144,7 @@ trait Key: Sized {
     fn read_value(&self, value: Bytes) -> Result<(Self::Value, i16), DecodeError>;
     /// Returns the record's type id.
     fn number(&self) -> i16;
+    /// Returns the key's fields as a generic protocol structure, for printing as JSON.
     fn structure(&self) -> &dyn Struct;
 }
 
@@ -213,8 +216,8 @@ impl Value for ShareValue {
     }
 }
 
-/// Decodes a consumer protocol message, which begins with its version. Returns `None` if it cannot
-/// be decoded, for example because its version is too new.
+/// Decodes a consumer protocol message, which begins with its version, and formats it as JSON.
+/// Returns `None` if it cannot be decoded, for example because its version is too new.
 fn embedded<M: Message>(bytes: &[u8]) -> Option<String> {
     let mut input = ottla_protocol::Decoder::new(Bytes::copy_from_slice(bytes));
     let version = input.i16().ok()?;

@@ -44,7 +44,8 @@ impl<'a, F: Clone> Entries<'a, F> {
         self.end.saturating_sub(self.position)
     }
 
-    /// Advances past the next entry of any format, and returns its position and size.
+    /// Advances past the next batch, whatever its message format, and returns its position and size
+    /// in bytes. Returns `None` if no whole batch is left.
     fn bounds<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<Option<(u64, usize)>, Refusal> {
         if self.rest() <= HEADER_UP_TO_MAGIC as u64 {
             return Ok(None);

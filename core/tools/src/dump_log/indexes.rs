@@ -49,8 +49,8 @@ impl IndexBytes<OFFSET_INDEX_ENTRY_SIZE> {
         (self.offset([a, b, c, d]), i32::from_be_bytes([e, f, g, h]))
     }
 
-    /// Returns the position of the last entry at or below `offset`. The search is exactly Apache
-    /// Kafka's, which matters if the entries are out of order.
+    /// Returns the log file position held by the last entry at or below `offset`, or 0 if there is
+    /// none. The search is exactly Apache Kafka's, which matters if the entries are out of order.
     fn lookup(&self, offset: i64) -> i32 {
         let entries = self.entries();
         let at = |slot: usize| entries.get(slot).map_or((i64::MAX, 0), |entry| self.parse(entry));

@@ -19,7 +19,8 @@ const DELETE_STATES: [&str; 3] =
 /// The frame version before every record.
 const FRAME_VERSION: u32 = 1;
 
-/// Decodes and formats a value: frame version, type and version as varints, then the record.
+/// Decodes the value of a `__remote_log_metadata` record and formats it as Apache Kafka does. The
+/// value holds frame version, type and version as varints, then the record.
 pub(super) fn shown(value: Bytes) -> Result<String, String> {
     let mut decoder = Decoder::new(value);
     let mut number = || decoder.varint().map_err(|error| error.to_string());
@@ -37,12 +38,14 @@ pub(super) fn shown(value: Bytes) -> Result<String, String> {
     }
 }
 
+/// Decodes a message of the given version, and fails if bytes are left over.
 fn read<M: Message>(mut decoder: Decoder, version: i16) -> Result<M, String> {
     let record = M::decode(&mut decoder, version).map_err(|error| error.to_string())?;
     decoder.finish().map_err(|error| error.to_string())?;
     Ok(record)
 }
 
+/// Formats the record as Kafka's `RemoteLogSegmentMetadata`.
 fn segment_metadata(record: &RemoteLogSegmentMetadataRecord) -> Result<String, String> {
     let epochs = record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset));
     Ok(format!(
@@ -109,12 +112,14 @@ fn snapshot(record: &RemoteLogSegmentMetadataSnapshotRecord) -> Result<String, S
     ))
 }
 
+/// Formats the id as Kafka's `RemoteLogSegmentId`.
 fn segment_id(id: &segment::RemoteLogSegmentIdEntry) -> String {
     let of = &id.topic_id_partition;
     let partition = partition(of.id, &of.name, of.partition);
     format!("RemoteLogSegmentId{{topicIdPartition={partition}, id={}}}", id.id)
 }
 
+/// Formats a partition as `topic_id:topic-partition`.
 fn partition(topic_id: Uuid, topic: &str, partition: i32) -> String {
     format!("{topic_id}:{topic}-{partition}")
 }

@@ -199,6 +199,8 @@ fn understand(
 }
 
 impl ConsumerPerformance {
+    /// Handles the consumer's events and counts the records that have arrived. Ends the test once
+    /// enough are read, or none has arrived within the time-out.
     fn consume(&mut self, cx: &mut ToolCx<'_>) -> Result<(), Refusal> {
         let (Some(run), now) = (&mut self.started, cx.now.wall) else { return Ok(()) };
         let out = &mut cx.output.stdout;

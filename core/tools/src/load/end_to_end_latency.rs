@@ -73,6 +73,7 @@ struct Plan {
     consumer: ConsumerConfig,
 }
 
+/// The stage of a latency test: preparing the topic, or measuring.
 #[derive(Clone, Debug)]
 enum Phase {
     /// The topic is looked up, or created.

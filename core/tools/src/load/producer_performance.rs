@@ -27,6 +27,7 @@ const TURN: usize = 1_000;
 const RECORD_OVERHEAD: u64 = 10;
 const CLIENT_ID: &str = "perf-producer-client";
 
+/// Declares an option that takes several `PROP-NAME=PROP-VALUE` arguments.
 const fn properties_option(name: &'static str, help: &'static str) -> OptionSpec {
     OptionSpec { name, takes: Takes::Several("PROP-NAME=PROP-VALUE"), help }
 }
@@ -306,7 +307,8 @@ impl ProducerPerformance {
         self.due = Some(cx.now.monotonic);
     }
 
-    /// Counts the delivered records.
+    /// Takes the producer's delivery reports, frees their buffer space, and adds the latency and
+    /// size of each delivered record to the statistics.
     fn settle(&mut self, cx: &mut ToolCx<'_>) {
         let Some((_, stats)) = &mut self.started else { return };
         for delivery in self.producer.take_deliveries() {

@@ -32,6 +32,7 @@ struct Sums {
 }
 
 impl Sums {
+    /// Counts one record with its latency and size.
     fn add(&mut self, latency_ms: i64, bytes: u64) {
         self.count += 1;
         self.bytes += bytes;

@@ -3,7 +3,8 @@
 
 use ottla_client::{LinkEffect, LinkEvent, LinkId};
 
-/// Renumbers the link in an effect of client 0 or 1, for the shell.
+/// Maps the link id in an effect of client 0 or 1 to an id that is unique in the tool: even for
+/// client 0, odd for client 1.
 pub fn outward(effect: LinkEffect, client: u64) -> LinkEffect {
     let named = |link: LinkId| LinkId(link.0 * 2 + client);
     match effect {
@@ -13,7 +14,8 @@ pub fn outward(effect: LinkEffect, client: u64) -> LinkEffect {
     }
 }
 
-/// Returns the client that an event belongs to, and the event with that client's link number.
+/// Routes a connection's event to client 0 or 1, by whether its link id is even or odd. Returns the
+/// client, and the event with that client's own link id.
 pub fn inward(event: LinkEvent) -> (u64, LinkEvent) {
     let named = |link: LinkId| LinkId(link.0 / 2);
     match event {

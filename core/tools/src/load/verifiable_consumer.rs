@@ -185,6 +185,7 @@ fn list(items: impl Iterator<Item = String>) -> String {
     format!("[{}]", items.join(","))
 }
 
+/// Formats a consumed record as the JSON line of a `record_data` event.
 fn record_data(now: Now, record: &ConsumerRecord) -> String {
     let text = |bytes: &Option<bytes::Bytes>| {
         bytes.as_ref().map_or("null".to_owned(), |bytes| quoted(&String::from_utf8_lossy(bytes)))
@@ -198,6 +199,7 @@ fn record_data(now: Now, record: &ConsumerRecord) -> String {
 }
 
 impl VerifiableConsumer {
+    /// Returns whether the consumer has read its maximum number of records, if it has one.
     fn is_finished(&self) -> bool {
         self.plan.records.is_some_and(|records| self.consumed >= records)
     }

@@ -162,12 +162,16 @@ impl Plan {
         Some(key.to_string())
     }
 
+    /// Returns the value of the record with this sequence number: the number itself, or
+    /// `prefix.number` with `--value-prefix`.
     fn value(&self, number: u64) -> String {
         self.value_prefix.map_or(number.to_string(), |prefix| format!("{prefix}.{number}"))
     }
 }
 
 impl VerifiableProducer {
+    /// Sends the next numbered records, as far as the rate limit and the limit on undelivered
+    /// records allow. Begins to shut down once all are sent.
     fn send(&mut self, cx: &ToolCx<'_>) {
         self.due = None;
         let Some((throttle, started)) = self.started else { return };

@@ -27,6 +27,8 @@ use super::partitions::{TopicPartition, ask_metadata};
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
+/// The state of a run of `kafka-reassign-partitions`: its action, its current stage, and the
+/// cluster state fetched so far.
 #[derive(Clone, Debug)]
 struct ReassignPartitions {
     action: Action,
@@ -100,6 +102,8 @@ fn told(refusal: &Refusal) -> String {
 }
 
 impl ReassignPartitions {
+    /// Returns the reassignment plan of `--execute`, `--verify` or `--cancel`, or `None` for other
+    /// actions.
     fn plan(&self) -> Option<&Plan> {
         match &self.action {
             Action::Execute(Execution { plan, .. }) => Some(plan),
@@ -108,6 +112,8 @@ impl ReassignPartitions {
         }
     }
 
+    /// Returns the topics that the action concerns: those to move for `--generate`, otherwise those
+    /// in the reassignment plan, if any.
     fn topics(&self) -> Vec<Str> {
         match &self.action {
             Action::Generate { topics, .. } => topics.clone(),
@@ -142,7 +148,8 @@ impl ReassignPartitions {
         }
     }
 
-    /// Prepares the config changes of the next stage, and the text to print once they are applied.
+    /// Prepares the next stage's config changes for the named resources in `holders`, whose
+    /// resource type is `kind`. `saying` is printed once they are applied.
     fn set(&mut self, kind: i8, holders: impl IntoIterator<Item = (Str, Settings)>, saying: String) {
         self.altering = holders.into_iter().map(|(name, settings)| (kind, name, settings)).collect();
         self.saying = saying;
@@ -171,7 +178,8 @@ impl ReassignPartitions {
         Stage::ClearBrokers
     }
 
-    /// Returns the stage that follows `after`, and prepares its throttle if it sets one.
+    /// Returns the stage of `--execute` that follows `after`. If that stage sets a replication or
+    /// log directory throttle, prepares its config changes.
     fn throttled(&mut self, after: Stage) -> Stage {
         let Action::Execute(execution) = &self.action else { return Stage::End };
         let (rate, of_directories) = (execution.throttle, execution.directories_throttle);
@@ -201,7 +209,8 @@ impl ReassignPartitions {
         }
     }
 
-    /// Returns the stage that follows the moves between directories.
+    /// Returns the stage after the moves between log directories: the end, or for `--cancel`
+    /// without `--preserve-throttles` the clearing of throttles, which it prepares.
     fn moved(&mut self, admin: &Admin, out: &mut String) -> Stage {
         match self.action {
             Action::Cancel { preserves_throttles: false, .. } => self.clear(admin, out),

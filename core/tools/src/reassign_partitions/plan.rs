@@ -16,7 +16,8 @@ pub type Replica = (i32, Str, i32);
 /// The replicas' broker ids for each partition.
 pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 
-/// A plan, in the order of its file.
+/// The contents of a reassignment JSON file: each partition's target replicas, in the file's order,
+/// and their target log directories.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     pub partitions: Vec<(TopicPartition, Vec<i32>)>,

@@ -26,7 +26,8 @@ struct Move {
     destinations: BTreeSet<i32>,
 }
 
-/// The moves of all partitions.
+/// The source and destination brokers of each partition being reassigned, from which the
+/// replication throttles are derived.
 #[derive(Clone, Debug, Default)]
 pub struct Moves(BTreeMap<TopicPartition, Move>);
 

@@ -61,7 +61,8 @@ enum Step {
     Delete,
 }
 
-/// The reason why a response cannot be used.
+/// The failure of a request about a share group: either the coordinator must be looked up again, or
+/// the request was refused.
 enum Setback {
     CoordinatorMoved,
     Refused(Refusal),

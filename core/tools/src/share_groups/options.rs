@@ -39,6 +39,8 @@ static SPECS: [OptionSpec; 20] = [
     flag("verbose", "With --describe: epochs too."),
 ];
 
+/// Parses and validates the arguments of `kafka-share-groups`. Returns the command, and the options
+/// that it was built from.
 pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Command, Options), Exit> {
     let usage = |sentence: String| MANUAL.usage(&sentence);
     let options = MANUAL.read(arguments, usage)?;

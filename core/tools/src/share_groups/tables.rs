@@ -40,6 +40,8 @@ pub fn offsets(id: &str, starts: &Starts, verbose: bool) -> String {
     of_group(id, heads, rows, verbose)
 }
 
+/// Formats the table of `--describe --state`: a share group's coordinator, state and member count,
+/// and its epochs if `verbose`.
 pub fn state(
     group: &DescribedGroup,
     (Target { host, port }, node_id): &(Target, i32),
@@ -62,6 +64,8 @@ pub fn state(
     of_group(&group.group_id, heads, [row], verbose)
 }
 
+/// Formats the table of `--describe --members`: a share group's members and their assignments, and
+/// their epochs if `verbose`.
 pub fn members(group: &DescribedGroup, verbose: bool) -> String {
     let heads = [
         ("CONSUMER-ID", AtLeast(15), false),

@@ -43,6 +43,8 @@ static SPECS: [OptionSpec; 13] = [
     value("to-offset", "offset", "Resets to this offset."),
 ];
 
+/// The state of `kafka-streams-application-reset`, which resets the offsets of an application's
+/// input topics and deletes its internal topics.
 #[derive(Clone, Debug)]
 struct ApplicationReset {
     id: Str,
@@ -56,6 +58,8 @@ struct ApplicationReset {
     code: i32,
 }
 
+/// The current step of an application reset: find the coordinator, describe the group, remove its
+/// members, reset offsets, or delete internal topics.
 #[derive(Clone, Debug)]
 enum Step {
     Coordinator,
@@ -276,6 +280,8 @@ fn members(classic: &Reply, streams: &Reply) -> Result<Option<[Vec<Str>; 2]>, Re
     ]))
 }
 
+/// Decodes a DeleteTopics response, and fails with the error of the first topic that was not
+/// deleted.
 fn check_deleted(reply: &Reply) -> Result<(), Refusal> {
     match reply.decode::<DeleteTopicsResponse>()?.responses.iter().find(|topic| topic.error_code != 0) {
         Some(topic) => Err(refusal(ErrorCode::of(topic.error_code), topic.error_message.as_deref())),

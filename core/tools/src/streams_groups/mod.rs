@@ -46,6 +46,8 @@ struct StreamsGroups {
     summary: Summary,
 }
 
+/// The current step of `kafka-streams-groups`: listing the groups, or a request about the group
+/// being handled.
 #[derive(Clone, Debug)]
 enum Step {
     List,
@@ -320,6 +322,8 @@ impl StreamsGroups {
         if error.is_some() { After::Group } else { self.delete_topics(out) }
     }
 
+    /// Moves on to deleting the internal topics that the command line selects, or to the next group
+    /// if there are none. Topics skipped as unsafe to delete are reported to `out`.
     fn delete_topics(&mut self, out: &mut String) -> After {
         let topics = self.internal_topics.clone().unwrap_or_else(|| self.group.internal_topics(out));
         if topics.is_empty() { After::Group } else { self.go(Step::DeleteTopics(topics)) }

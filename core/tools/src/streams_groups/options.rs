@@ -49,6 +49,8 @@ static SPECS: [OptionSpec; 28] = [
 
 const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
 
+/// Parses and validates the arguments of `kafka-streams-groups`. Returns the command, and the
+/// options that it was built from.
 pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Command, Options), Exit> {
     let usage = |sentence: String| MANUAL.usage(&sentence);
     let options = MANUAL.read(arguments, usage)?;

@@ -20,6 +20,8 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Formats the final output of `--reset-offsets` or `--delete`. Other actions give an empty
+    /// string.
     pub fn text(&self, command: &Command) -> String {
         match command.action {
             Action::ResetOffsets => self.reset(command),

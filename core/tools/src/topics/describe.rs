@@ -41,6 +41,8 @@ pub struct Description {
     moving: BTreeMap<(Str, i32), (Vec<i32>, Vec<i32>)>,
 }
 
+/// The data that `kafka-topics --describe` is fetching: partitions first, then configs, then
+/// ongoing reassignments.
 #[derive(Clone, Debug)]
 enum Stage {
     Partitions {
@@ -52,12 +54,14 @@ enum Stage {
     Reassignments,
 }
 
+/// A topic's id and partitions, as collected for `--describe`.
 #[derive(Clone, Debug, Default)]
 struct Topic {
     id: Uuid,
     partitions: VecDeque<Partition>,
 }
 
+/// A partition's leader, replicas, ISR and eligible leader replicas, as `--describe` prints them.
 #[derive(Clone, Debug, Default)]
 struct Partition {
     index: i32,
@@ -69,6 +73,7 @@ struct Partition {
     last_known_elr: Option<Vec<i32>>,
 }
 
+/// A topic config from DescribeConfigs: its name, value and source.
 #[derive(Clone, Debug)]
 struct Setting {
     name: Str,
@@ -246,6 +251,8 @@ impl Description {
         }
     }
 
+    /// Appends a topic's summary line and partition lines to `out`, as far as the filter of
+    /// `--describe` selects them.
     fn print(&self, name: &Str, topic: &Topic, command: &Command, out: &mut String) {
         let settings = self.configs.get(name).map(Vec::as_slice).unwrap_or_default();
         let is_old = command.zookeeper.is_some();
@@ -297,6 +304,8 @@ impl Description {
         }
     }
 
+    /// Appends a partition's line to `out`. `is_old` selects the format of the ZooKeeper-era tool,
+    /// which ends after the ISR.
     fn print_partition(&self, name: &Str, partition: &Partition, is_old: bool, out: &mut String) {
         let leader = if partition.leader < 0 { "none".to_owned() } else { partition.leader.to_string() };
         out.push_str(&format!(

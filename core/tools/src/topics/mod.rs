@@ -287,7 +287,9 @@ enum Next {
     Exit,
 }
 
-/// Exits if all results succeeded or have the `tolerated` error. Otherwise retries or fails.
+/// Chooses how to continue from the topics' error codes: `Exit` if all succeeded or have the
+/// `tolerated` error, and `Again` for `NOT_CONTROLLER` or `THROTTLING_QUOTA_EXCEEDED`. Fails at any
+/// other error.
 fn settle(
     results: impl Iterator<Item = (i16, Option<Str>)>,
     tolerated: Option<ErrorCode>,

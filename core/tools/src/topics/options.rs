@@ -210,7 +210,7 @@ impl Command {
         })
     }
 
-    /// Returns the changes of `--alter`. A key without a value is unset.
+    /// Returns the topic config changes of `--alter`. A key without a value is to be unset.
     pub fn settings(&self) -> Vec<(Str, Option<Str>)> {
         let unset = self.deleted_configs.iter().map(|key| (key.as_str().into(), None));
         let set = self.configs.iter().map(|(key, value)| (key.as_str().into(), Some(value.as_str().into())));

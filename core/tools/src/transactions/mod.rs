@@ -49,7 +49,7 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     })
 }
 
-/// Sends ListTransactions to every broker.
+/// The step of `kafka-transactions` that sends ListTransactions to every broker.
 #[derive(Clone, Debug)]
 struct List {
     request: ListTransactionsRequest,
@@ -191,7 +191,8 @@ fn described(
     ])
 }
 
-/// Checks an error code. Returns `false` if the request must be retried.
+/// Returns `true` if the error code means success, and `false` if the request must be retried.
+/// Fails at any other error, with the message from `sentence`.
 fn is_answered(code: i16, sentence: impl FnOnce(ErrorCode) -> String) -> Result<bool, Refusal> {
     match ErrorCode::of(code) {
         ErrorCode::None => Ok(true),
@@ -205,6 +206,7 @@ fn or_none(number: Option<i64>) -> String {
     number.map_or_else(|| "None".to_owned(), |number| number.to_string())
 }
 
+/// Formats values as the cells of a table row.
 fn cells(values: &[&dyn std::fmt::Display]) -> Vec<String> {
     values.iter().map(ToString::to_string).collect()
 }

@@ -18,6 +18,8 @@ const NUMBERS: &[(&str, Typed)] = &[
     ("start-offset", Typed::Long),
 ];
 
+/// Declares a subcommand of `kafka-transactions`, with its options and the names of the required
+/// ones.
 const fn command(
     (name, help): (&'static str, &'static str),
     options: &'static [OptionSpec],

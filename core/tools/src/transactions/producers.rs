@@ -46,6 +46,8 @@ enum Goal {
     Abort(ProducerState),
 }
 
+/// The request that the command is at: Metadata, DescribeProducers, ListTransactions,
+/// DescribeTransactions, or writing the abort marker.
 #[derive(Clone, Debug)]
 enum Stage {
     Metadata,
@@ -330,7 +332,8 @@ impl Steps for Producers {
     }
 }
 
-/// Checks the first error among the codes. Returns `false` if the request must be retried.
+/// Returns `true` if all error codes mean success, and `false` if the first error calls for a
+/// retry. Otherwise fails with that error.
 fn is_done(codes: impl IntoIterator<Item = i16>) -> Result<bool, Refusal> {
     is_answered(codes.into_iter().find(|code| *code != 0).unwrap_or(0), |error| error.message().to_owned())
 }

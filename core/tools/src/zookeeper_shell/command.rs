@@ -59,7 +59,8 @@ const UNBUILT: [&str; 9] = [
     "whoami",
 ];
 
-/// A command under way.
+/// A running `zookeeper-shell` command, such as `ls` or `deleteall`, which may take several
+/// requests.
 #[derive(Clone, Debug)]
 pub struct Command {
     root: Root,

@@ -31,6 +31,7 @@ pub struct Quota {
     writes: VecDeque<(String, Writer)>,
 }
 
+/// The operation on a ZooKeeper quota: list it, set or remove one limit, or delete it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     List,
@@ -99,6 +100,7 @@ impl Quota {
         Ok((quota, frame))
     }
 
+    /// Returns the path of the znode that the quota applies to.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -119,7 +121,7 @@ impl Quota {
         }
     }
 
-    /// Begins a reading step, and returns its request.
+    /// Moves on to `step`, and builds its read request: `exists`, `getChildren` or `getData`.
     fn ask(&mut self, root: &Root, step: Step) -> Writer {
         self.step = step;
         match self.step {
@@ -174,7 +176,9 @@ impl Quota {
         })
     }
 
-    /// Decides on the changes, now that all quotas are known.
+    /// Decides which quota znodes to create, change or delete, once all existing ones have been
+    /// listed, and returns how the command continues. `setquota` fails if an ancestor or a
+    /// descendant has a quota.
     fn plan(&mut self, root: &Root, output: &mut Output) -> Next {
         let holder = self.holder();
         let is_there = self.found.contains(&below(&holder, LIMITS));
@@ -209,7 +213,7 @@ impl Quota {
         self.write(root)
     }
 
-    /// Returns whether `path` is among the znodes found so far.
+    /// Returns whether `path` is among the znodes listed so far at or below `/zookeeper/quota`.
     fn has(&self, path: &str) -> bool {
         self.found.iter().any(|other| other == path)
     }
@@ -236,7 +240,8 @@ impl Quota {
         self.writes.push_back((path, frame));
     }
 
-    /// Sends the next change. After the last, `listquota` and `setquota` read the usage.
+    /// Returns the next queued request that changes a quota znode. After the last, `listquota` and
+    /// `setquota` read the usage, and `delquota` is done.
     fn write(&mut self, root: &Root) -> Next {
         match (self.writes.pop_front(), self.action) {
             (Some((path, frame)), _) => {
@@ -267,6 +272,8 @@ impl Quota {
 }
 
 impl Figures {
+    /// Reads a quota znode's data from a response, and parses its pairs, such as
+    /// `count=5,bytes=-1`. Malformed pairs are skipped.
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let text = String::from_utf8_lossy(reader.buffer()?.unwrap_or_default());
         let figure = |pair: &str| {
@@ -300,6 +307,8 @@ fn usage(name: &str) -> String {
     line.unwrap_or(name).to_owned()
 }
 
+/// Parses `text` as the value of the limit named `limit`. A count must be positive, and a number of
+/// bytes must not be negative.
 fn parse_limit(limit: &str, text: &str) -> Result<i64, String> {
     let value = text.parse().map_err(|_| format!("a quota is a whole number, not {text}"))?;
     match (limit.starts_with("count"), value) {
@@ -309,7 +318,8 @@ fn parse_limit(limit: &str, text: &str) -> Result<i64, String> {
     }
 }
 
-/// Iterates over a znode and its ancestors below [`QUOTAS`], from the bottom up.
+/// Iterates over a znode's path and those of its ancestors below `/zookeeper/quota`, from the
+/// bottom up.
 fn line(path: &str) -> impl Iterator<Item = &str> {
     let ancestors = std::iter::successors(Some(path), |path| Some(path.rsplit_once('/')?.0));
     ancestors.take_while(|path| *path != QUOTAS)

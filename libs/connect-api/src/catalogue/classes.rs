@@ -15,6 +15,7 @@ pub(crate) enum Origin {
     Installed,
 }
 
+/// One version of a plugin class in the catalogue, either built in or installed.
 #[derive(Clone)]
 pub(crate) struct Entry<T> {
     class: String,

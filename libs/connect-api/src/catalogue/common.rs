@@ -8,6 +8,8 @@ pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The upper limit of `tasks.max`. Each task has a thread, a configuration and a status.
 const TASKS_MAX: i64 = 10_000;
 
+/// Defines the configuration keys that Connect gives every source or sink connector, such as
+/// `name`, `tasks.max` and `transforms`.
 pub(crate) fn definition(kind: ConnectorKind) -> ConfigDef {
     let of_sinks = if kind == ConnectorKind::Sink { subscription() } else { Vec::new() };
     let all = ConfigDef::new()

@@ -66,6 +66,7 @@ pub struct ConfigKey {
     validators: Vec<Validator>,
 }
 
+/// A check of a configuration key's parsed value, which returns the reason if it is invalid.
 #[derive(Clone)]
 struct Validator(Arc<dyn Fn(&Parsed) -> Result<(), String> + Send + Sync>);
 
@@ -278,6 +279,8 @@ impl ConfigKey {
         ConfigValue { name: self.name.clone(), value, recommended_values, errors, visible: true }
     }
 
+    /// Parses and validates the user's value, or else the default. If there is neither, fails for a
+    /// required key and otherwise returns `Parsed::Null`.
     pub(super) fn parse(&self, written: Option<&String>) -> Result<Parsed> {
         let name = &self.name;
         let Some(text) = written.or(self.default_value.as_ref()) else {

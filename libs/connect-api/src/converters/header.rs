@@ -83,11 +83,15 @@ pub(crate) fn parse_string(text: &str) -> SchemaAndValue {
     parsed.unwrap_or_else(|| SchemaAndValue::new(Schema::string(), text))
 }
 
+/// A parser that infers a value and its schema from a header's text, like Java's
+/// `Values.parseString`.
 struct Parser<'a> {
     rest: &'a str,
 }
 
 impl Parser<'_> {
+    /// Parses the next array, map or scalar and infers its schema. Returns `None` if the text is
+    /// malformed or nested deeper than `MAX_VALUE_DEPTH`.
     fn value(&mut self, depth: usize) -> Option<SchemaAndValue> {
         if depth > MAX_VALUE_DEPTH {
             None
@@ -135,6 +139,8 @@ impl Parser<'_> {
         Some(typed(value))
     }
 
+    /// Parses the rest of an array after its `[`, and converts the elements to their common schema,
+    /// if any.
     fn array(&mut self, depth: usize) -> Option<SchemaAndValue> {
         let mut elements = Vec::new();
         while !self.eat(']') {
@@ -147,6 +153,7 @@ impl Parser<'_> {
         Some(SchemaAndValue::new(element.map_or_else(|| Schema::of(Type::Array), Schema::array), values))
     }
 
+    /// Parses the rest of a map after its `{`, and infers the schemas of its keys and values.
     fn map(&mut self, depth: usize) -> Option<SchemaAndValue> {
         let (mut keys, mut values) = (Vec::new(), Vec::new());
         while !self.eat('}') {

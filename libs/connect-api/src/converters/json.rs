@@ -91,6 +91,8 @@ impl JsonConverter {
         Ok(schema)
     }
 
+    /// Decodes a record's JSON. With `schemas.enable`, the schema comes from `schema.content`, or
+    /// else from the record's envelope.
     fn read(&mut self, bytes: &[u8]) -> Result<SchemaAndValue> {
         let (schema, payload) = match (self.envelopes, self.content.clone()) {
             (false, _) => (None, bytes),

@@ -16,6 +16,7 @@ const CLASSES: [(&str, Type); 7] = [
     ("org.apache.kafka.connect.converters.ShortConverter", Type::Int16),
 ];
 
+/// Returns the plugins of Kafka's converters for one primitive type: bytes, numbers and booleans.
 pub(super) fn plugins() -> impl Iterator<Item = ConverterPlugin> {
     CLASSES.into_iter().map(|(class, kind)| {
         ConverterPlugin::new(class, common_keys(), move |_, _, _| {
@@ -24,6 +25,7 @@ pub(super) fn plugins() -> impl Iterator<Item = ConverterPlugin> {
     })
 }
 
+/// A converter for one primitive type: raw bytes, a big-endian number or a boolean.
 struct PlainConverter {
     class: &'static str,
     schema: Schema,
@@ -38,6 +40,8 @@ impl PlainConverter {
         ))
     }
 
+    /// Decodes bytes as the converter's primitive type. Returns `None` if their length is wrong, or
+    /// a boolean is neither 0 nor 1.
     fn read(&self, bytes: &Bytes) -> Option<Value> {
         let slice = &bytes[..];
         Some(match self.schema.kind() {

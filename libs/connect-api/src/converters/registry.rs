@@ -29,6 +29,7 @@ pub(super) fn plugins() -> impl Iterator<Item = ConverterPlugin> {
     })
 }
 
+/// A converter for Avro, Protobuf or JSON Schema records whose schemas are in a schema registry.
 struct RegistryConverter {
     format: Format,
     is_key: bool,
@@ -60,6 +61,8 @@ impl RegistryConverter {
         Ok(Self { format, is_key, serializer, deserializer: Deserializer::new(registry, settings) })
     }
 
+    /// Decodes a key or value with the registry's schema that its prefix or the schema id `header`
+    /// identifies. Fails if that schema's format is not this converter's.
     fn read(&self, topic: &str, bytes: Option<&Bytes>, header: Option<&[u8]>) -> Result<SchemaAndValue> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
         let opened = self.deserializer.open(topic, bytes, header).map_err(|error| match error.kind {
@@ -131,6 +134,7 @@ fn converted(error: registry::Error) -> Error {
     Error { kind, message: error.message, key: error.key, notices: None }
 }
 
+/// Defines the configuration keys of the schema registry converter for `format`.
 fn definition(format: Format) -> ConfigDef {
     let flags = Options::FLAGS.iter().filter(|flag| flag.formats.contains(&format));
     let flags = flags.map(|flag| {
@@ -168,6 +172,8 @@ fn definition(format: Format) -> ConfigDef {
     only.into_iter().fold(definition, |definition, (key, value)| definition.only(key, value))
 }
 
+/// Defines the configuration keys for reaching the schema registry, such as its URLs, retries and
+/// timeout.
 fn registry_keys() -> [ConfigKey; 6] {
     [
         ConfigKey::list(URL)
@@ -202,6 +208,7 @@ fn registry_keys() -> [ConfigKey; 6] {
     ]
 }
 
+/// Defines the configuration keys for basic and bearer authentication to the schema registry.
 fn login_keys() -> [ConfigKey; 10] {
     [
         ConfigKey::string("basic.auth.credentials.source")
@@ -250,6 +257,7 @@ fn tls_keys() -> impl Iterator<Item = ConfigKey> {
     ])
 }
 
+/// Defines the configuration keys for naming subjects, and for registering and choosing schemas.
 fn subject_keys() -> [ConfigKey; 8] {
     let strategy = |side: &str| {
         ConfigKey::class(format!("{side}.subject.name.strategy"))

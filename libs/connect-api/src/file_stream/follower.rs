@@ -18,6 +18,8 @@ pub(super) struct Follower {
     pub(super) context: Context,
 }
 
+/// The file being tailed: its line reader, and the identity and modification time by which a
+/// rotation is detected.
 pub(super) struct OpenFile {
     pub(super) lines: Lines,
     /// The file was read to its end, and the writer has moved on to another file.
@@ -109,6 +111,8 @@ impl Follower {
         Some(rotated.split_off(next))
     }
 
+    /// Opens a file to read lines from the saved position `mark`. Returns `None` if the file does
+    /// not match the mark's fingerprint or is too short.
     fn open(&self, path: &str, mark: Mark) -> io::Result<Option<OpenFile>> {
         let (files, identity) = (self.context.files(), self.context.files().identity(path));
         Ok(Lines::open(files, path, mark, self.encoding)?.map(|lines| OpenFile {

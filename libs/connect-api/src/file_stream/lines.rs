@@ -60,16 +60,19 @@ impl Lines {
         Ok(is_same.then_some(lines))
     }
 
+    /// Returns the byte position in the file at which the next line begins.
     pub(super) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Returns the mark after the last consumed line.
+    /// Returns the file position after the last consumed line, with a fingerprint of the bytes
+    /// before it.
     pub(super) fn mark(&self) -> Mark {
         self.mark_at(self.start)
     }
 
-    /// Returns the mark after the last buffered byte.
+    /// Returns the file position after the last buffered byte, with a fingerprint of the bytes
+    /// before it.
     pub(super) fn end(&self) -> Mark {
         self.mark_at(self.buffer.len())
     }
@@ -110,6 +113,8 @@ impl Lines {
         }
     }
 
+    /// Consumes `length` buffered bytes: the length that `peek` returned for a line and its
+    /// terminator.
     pub(super) fn advance(&mut self, length: usize) {
         (self.start, self.searched) = (self.start + length, 0);
         self.position += length as u64;

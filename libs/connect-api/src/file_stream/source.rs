@@ -124,6 +124,7 @@ struct FileSourceTask {
 }
 
 impl FileSourceTask {
+    /// Returns the file's path, or `standard input`, for use in messages.
     fn name(&self) -> &str {
         self.follower.path.as_deref().unwrap_or("standard input")
     }
@@ -219,7 +220,8 @@ impl SourceTask for FileSourceTask {
     }
 }
 
-/// Builds the source offset for a mark. As in Java, standard input has a null position.
+/// Builds the source offset for a byte position in a file and its fingerprint. As in Java, standard
+/// input has a null position.
 fn offset(path: Option<&str>, Mark { position, fingerprint }: Mark) -> SourceOffset {
     let offset = match path.and(fingerprint) {
         Some(hash) => json!({ "position": position, FINGERPRINT: format!("{hash:x}") }),

@@ -20,7 +20,8 @@ pub(crate) trait Running {
     fn work(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()>;
 }
 
-/// The components of a source or sink pipeline, other than the task.
+/// The inputs for building a source or sink pipeline, besides the task: its transforms and
+/// converters, Connect's common settings, the task's class name and its context.
 pub(crate) struct Parts<'a> {
     pub(crate) steps: Steps,
     pub(crate) common: &'a Config,
@@ -28,13 +29,16 @@ pub(crate) struct Parts<'a> {
     pub(crate) context: &'a Context,
 }
 
-/// A plugin instance. `running` is `None` once it has ended.
+/// A connector, task or single call that a host runs, with its context. `running` is `None` once it
+/// has ended.
 pub(crate) struct Instance {
     running: Option<Box<dyn Running>>,
     context: Context,
 }
 
 impl Start {
+    /// Creates the new plugin instance's context, with its connector name, task number and saved
+    /// offsets.
     pub(crate) fn context(&self, environment: &Environment) -> Context {
         let task = if let Job::Task { index, .. } = self.job { index } else { 0 };
         let name = self.config.get("name").map_or("", String::as_str);
@@ -79,7 +83,8 @@ impl Instance {
         }
     }
 
-    /// Calls the running plugin, emits its notices, and fails the instance on an error.
+    /// Runs `call` on the connector or task unless it has ended, and emits its new warnings and
+    /// counters before the call's events. An error fails the instance.
     fn run(
         &mut self,
         events: &mut Vec<Event>,
@@ -103,6 +108,8 @@ impl Instance {
     }
 }
 
+/// Takes the warnings, counters and other updates gathered in the context, as an event for the
+/// worker. Returns `None` if there are none.
 fn take_notices(context: &Context) -> Option<Event> {
     Some(std::mem::take(&mut *context.notices()))
         .filter(|it| *it != Notices::default())
@@ -130,6 +137,8 @@ fn begin(
     Ok((Event::Started { version: connector.version().to_owned() }, Some(running)))
 }
 
+/// Starts a task and wraps it in a source or sink pipeline with its transforms and converters.
+/// `config` is the connector's configuration, and `of_task` the task's.
 fn start_task(
     catalogue: &Catalogue,
     config: &Properties,

@@ -76,6 +76,8 @@ impl ThreadHost {
 }
 
 impl Shared {
+    /// Runs a plugin instance on the current thread until it ends: handles its commands, does its
+    /// due work and passes its events to the worker.
     fn run(&self, id: InstanceId, start: Start, context: &Context, commands: &Receiver<Command>) {
         let began = Instant::now();
         let now_ms = || i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX);

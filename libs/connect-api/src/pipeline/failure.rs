@@ -52,7 +52,8 @@ impl From<Role> for Stage {
     }
 }
 
-/// The error of one record.
+/// An error in processing one record, with the pipeline stage and the plugin class in which it
+/// occurred.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Failure {
     pub(crate) stage: Stage,

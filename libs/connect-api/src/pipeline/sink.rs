@@ -16,6 +16,8 @@ const IDLE_PUT_INTERVAL_MS: i64 = 1_000;
 /// The decoded size at which a batch is split into several puts.
 const PUT_BYTES_MAX: usize = 32 << 20;
 
+/// A running sink task with its converters, transforms and error policy. It turns consumed batches
+/// into records for the task, and tracks the offsets to commit.
 pub(crate) struct SinkPipeline {
     task: Box<dyn SinkTask>,
     chain: Chain,
@@ -153,6 +155,8 @@ impl SinkPipeline {
         Ok(())
     }
 
+    /// Passes the converted records to the task's `put`, and on success advances the current
+    /// offsets past them.
     fn put(&mut self, now_ms: i64) -> Result<()> {
         self.last_put_ms = now_ms;
         self.task.put(&self.delivery.records)?;

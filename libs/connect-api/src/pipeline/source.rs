@@ -25,6 +25,8 @@ const RECORD_OVERHEAD_BYTES: usize = 64;
 /// within this time.
 const PAUSED_CALL_INTERVAL_MS: i64 = 3_000;
 
+/// A running source task with its transforms, converters and error policy. It turns each poll into
+/// a batch to produce, and limits how much is unacknowledged.
 pub(crate) struct SourcePipeline {
     task: Box<dyn SourceTask>,
     chain: Chain,
@@ -48,7 +50,8 @@ pub(crate) struct SourcePipeline {
     due_ms: i64,
 }
 
-/// The bookkeeping for a batch, kept until it is acknowledged.
+/// The size of a source batch and the outcome of each polled record in it, kept until the worker
+/// acknowledges the batch.
 #[derive(Default)]
 struct Receipt {
     bytes: usize,
@@ -58,6 +61,8 @@ struct Receipt {
     lacks_offsets: bool,
 }
 
+/// The outcome of a polled source record: produced to its topic, sent to the dead letter queue, or
+/// dropped.
 #[derive(Clone, Copy)]
 enum RecordOutcome {
     Produced,
@@ -88,7 +93,8 @@ impl SourcePipeline {
         })
     }
 
-    /// Transforms and serializes the polled records. Returns `false` if a step awaits a retry.
+    /// Transforms and serialises the polled records. Returns `false` if a transform or converter
+    /// awaits a retry.
     fn convert(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<bool> {
         self.batch.records.reserve(self.polled.len());
         while let Some(SourceRecord { record, source_offset, boundary, verdict }) = self.polled.pop_front() {

@@ -22,7 +22,8 @@ pub struct Steps {
 }
 
 impl Steps {
-    /// Stops the steps from replacing a null by its field's default, unless their settings say so.
+    /// Stops the transforms and converters from replacing a null by its field's default, unless
+    /// their settings ask for that.
     pub fn keep_nulls(&mut self) {
         self.set_default("replace.null.with.default", "false");
         self.set_default("ignore.default.for.nullables", "true");
@@ -81,6 +82,8 @@ impl Catalogue {
     }
 }
 
+/// A configured transform, with the optional predicate that decides whether it applies and that
+/// predicate's `negate` setting.
 #[derive(Debug)]
 pub(crate) struct TransformStep {
     pub(crate) transform: Step<TransformPlugin>,
@@ -113,7 +116,8 @@ impl<F: ?Sized> Step<Plugin<F>> {
         }
     }
 
-    /// Adds the full name of the key to change to an error of this plugin.
+    /// Makes an error of this plugin name the configuration key to change, with its full prefix. A
+    /// permanent error without a key gets the key that names the plugin's class.
     pub(crate) fn blame(&self, error: Error) -> Error {
         let mut error = error.below(&self.prefix);
         if error.is_permanent() {
@@ -128,6 +132,8 @@ impl<F: ?Sized> Step<Plugin<F>> {
         error
     }
 
+    /// Wraps an error of this plugin as a record's failure at `stage`, naming the plugin's class
+    /// and the configuration key to change.
     fn failure(&self, stage: Stage, error: Error) -> Box<Failure> {
         Box::new(Failure {
             stage,

@@ -114,6 +114,8 @@ pub(super) enum Call {
     },
 }
 
+/// The JSON head of a plugin process's reply: the call's result or error, and the requests and bad
+/// records reported since the last reply.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Reply {
@@ -127,7 +129,8 @@ pub(super) struct Reply {
     pub(super) filtered: u64,
 }
 
-/// A sink's bad record.
+/// A record that a sink's plugin process reports as failed, with its position, its error and the
+/// data for a dead letter.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Report {
     pub(super) partition: TopicPartition,
@@ -139,6 +142,7 @@ pub(super) struct Report {
     pub(super) failure: Failure,
 }
 
+/// A plugin's class name and version.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Class {
     pub(super) name: String,

@@ -94,6 +94,7 @@ impl Encoder {
         own.body
     }
 
+    /// Encodes Kafka record headers whose values are bytes without a schema.
     pub(super) fn raw_headers(&mut self, headers: &[(String, Option<Bytes>)]) {
         self.count(headers.len());
         for (key, value) in headers {
@@ -212,7 +213,8 @@ impl Encoder {
         self.bytes(text.map(str::as_bytes));
     }
 
-    /// Writes a count. An overflow is harmless, since such a frame is refused for its size.
+    /// Writes the length of a list as an `i32`. An overflow is harmless, since such a frame is
+    /// refused for its size.
     fn count(&mut self, count: usize) {
         self.body.put_i32(count as i32);
     }
@@ -273,6 +275,7 @@ impl Decoder {
         Ok(ConsumedRecord { partition, offset, timestamp, key, value, headers: own.raw_headers()? })
     }
 
+    /// Decodes Kafka record headers whose values are bytes without a schema.
     pub(super) fn raw_headers(&mut self) -> Result<Vec<(String, Option<Bytes>)>> {
         self.list(|this| Ok((this.text()?.unwrap_or_default().to_string(), this.bytes()?)))
     }
@@ -390,6 +393,7 @@ impl Decoder {
         self.bytes()?.map(|bytes| Ok(str::from_utf8(&bytes).map_err(malformed)?.into())).transpose()
     }
 
+    /// Decodes a topic name, reusing the previous name's allocation if they are equal.
     fn topic(&mut self) -> Result<Arc<str>> {
         let bytes = self.bytes()?.unwrap_or_default();
         if bytes != self.topic.as_bytes() {
@@ -398,6 +402,7 @@ impl Decoder {
         Ok(self.topic.clone())
     }
 
+    /// Decodes length-prefixed bytes as JSON. Returns `None` if the bytes are null.
     fn json<T: serde::de::DeserializeOwned>(&mut self) -> Result<Option<T>> {
         self.bytes()?.map(|bytes| serde_json::from_slice(&bytes).map_err(malformed)).transpose()
     }

@@ -28,6 +28,7 @@ const COMMON_KEYS: [&str; 6] = [
     "transaction.boundary",
 ];
 
+/// A proxy for a connector that runs in a child process: a JVM or an executable of `plugin.path`.
 #[derive(Clone)]
 pub(super) struct RemoteConnector {
     process: Arc<Process>,
@@ -59,7 +60,8 @@ impl RemoteConnector {
             .then(|| Error::setting("connector.class", message))
     }
 
-    /// Opens a new session with the plugin process, unless the connector is refused.
+    /// Opens a new session with the plugin process. Fails if this connector's class is known not to
+    /// work in Ottla.
     fn begin(&self, context: &Context) -> Result<Session> {
         self.refusal().map_or(Ok(()), Err)?;
         Session::begin(&self.process, &self.class, context)
@@ -112,8 +114,8 @@ impl RemoteConnector {
         HostedSteps { transforms, converters }
     }
 
-    /// Describes the step for the plugin process, or returns `None` if that process lacks its
-    /// class.
+    /// Returns the class and settings with which the plugin process can run a transform, predicate
+    /// or converter itself, or `None` if that process lacks the class.
     fn hosted<F: ?Sized>(&self, kind: PluginKind, step: &Step<Plugin<F>>) -> Option<HostedStep> {
         let class = Class { name: step.plugin.class.clone(), version: step.plugin.version.clone() };
         let is_there = self.classes.iter().any(|known| known.0 == kind && known.1 == class.name);
@@ -200,6 +202,7 @@ impl Connector for RemoteConnector {
     }
 }
 
+/// A proxy for a source or sink task that runs in a plugin process.
 struct RemoteTask {
     session: Session,
     idle_ms: u64,

@@ -18,6 +18,8 @@ const PREFIX_BYTES: usize = 9;
 /// The largest frame: a poll or a put, with all of its records.
 const FRAME_BYTES_MAX: usize = 1 << 30;
 
+/// Writes a frame to a plugin's socket: the protocol version, both lengths, `head` as JSON, then
+/// `body`. Fails above `FRAME_BYTES_MAX`.
 pub(super) fn write(mut socket: impl Write, head: &impl Serialize, body: &[u8]) -> io::Result<()> {
     let head = serde_json::to_vec(head)?;
     check_size(head.len() + body.len())?;
@@ -30,6 +32,8 @@ pub(super) fn write(mut socket: impl Write, head: &impl Serialize, body: &[u8]) 
     socket.write_all(body)
 }
 
+/// Reads a frame from a plugin's socket, and returns its parsed JSON head and its raw body. Fails
+/// for another protocol version or above `FRAME_BYTES_MAX`.
 pub(super) fn read<T: DeserializeOwned>(mut socket: impl Read) -> io::Result<(T, Bytes)> {
     let mut prefix = [0; PREFIX_BYTES];
     socket.read_exact(&mut prefix)?;

@@ -45,6 +45,7 @@ impl Program {
     }
 }
 
+/// A child process that hosts plugins. It is started on demand, and restarted if it has died.
 #[derive(Debug)]
 pub(crate) struct Process {
     /// The levels of loggers that were set through REST.

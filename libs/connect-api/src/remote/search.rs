@@ -20,6 +20,8 @@ pub(super) struct Found {
     pub(super) warnings: Vec<String>,
 }
 
+/// Scans the comma-separated entries of `plugin.path` for plugin executables and for files that
+/// need a JVM.
 pub(super) fn search(plugin_path: &str) -> Found {
     let mut found = Found::default();
     for entry in plugin_path.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
@@ -54,6 +56,8 @@ impl Found {
         }
     }
 
+    /// Scans a folder recursively, or records a file if it needs a JVM or is a plugin executable.
+    /// `depth` counts the levels below the entry of `plugin.path`.
     fn try_visit(&mut self, path: &Path, depth: usize) -> io::Result<()> {
         let metadata = fs::metadata(path)?;
         if metadata.is_dir() && depth < DEPTH_MAX {

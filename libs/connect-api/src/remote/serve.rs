@@ -132,6 +132,7 @@ fn describe(connectors: &[&dyn Connector]) -> Vec<Described> {
     connectors.iter().map(describe).collect()
 }
 
+/// Converts a call's result to JSON, or to null if it cannot be serialised.
 fn json(result: impl Serialize) -> serde_json::Value {
     serde_json::to_value(result).unwrap_or_default()
 }
@@ -145,6 +146,8 @@ struct Session<'a> {
     decoder: Decoder,
 }
 
+/// The state of a session in the plugin process: nothing started, a running connector, or a running
+/// task.
 enum State {
     Begun,
     Connector {

@@ -23,6 +23,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a blocked call checks whether its task is stopping.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The worker's end of one connection to a plugin process, on which it makes calls and waits for
+/// their replies.
 pub(super) struct Session {
     process: Arc<Process>,
     socket: UnixStream,
@@ -75,6 +77,8 @@ impl Session {
         Ok(Self { process: process.clone(), socket, context: context.clone(), encoder, decoder })
     }
 
+    /// Sends a call with the encoder's body, and waits for its result. Leaves the reply's body in
+    /// the decoder, and queues the plugin's requests on the context.
     pub(super) fn call<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T> {
         let sent = frame::write(&self.socket, call, &self.encoder.body);
         self.encoder.body.clear();
@@ -114,8 +118,8 @@ impl Session {
         Ok(())
     }
 
-    /// Closes the socket and converts the error. A late reply must not be mistaken for the next
-    /// one.
+    /// Shuts the socket down after an I/O error, so that a late reply is not mistaken for the next
+    /// one. Returns an error saying that the plugin process has ended or failed.
     fn broken(&self, error: &io::Error) -> Error {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
         self.socket.shutdown(Shutdown::Both).ok();

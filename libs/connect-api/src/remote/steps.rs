@@ -13,6 +13,7 @@ use crate::{
     SchemaAndValue, SourceOffset, TopicPartition, Transform, TransformPlugin,
 };
 
+/// Builds a transform plugin whose instances forward each record to `class` in the plugin process.
 pub(super) fn transform(process: Arc<Process>, class: Class, definition: ConfigDef) -> TransformPlugin {
     let Class { name, version } = class.clone();
     let plugin = TransformPlugin::new(name, definition, move |config, context| {
@@ -21,6 +22,7 @@ pub(super) fn transform(process: Arc<Process>, class: Class, definition: ConfigD
     plugin.with_version(version)
 }
 
+/// Builds a predicate plugin whose instances forward each test to `class` in the plugin process.
 pub(super) fn predicate(process: Arc<Process>, class: Class, definition: ConfigDef) -> PredicatePlugin {
     let Class { name, version } = class.clone();
     let plugin = PredicatePlugin::new(name, definition, move |config, context| {
@@ -29,6 +31,8 @@ pub(super) fn predicate(process: Arc<Process>, class: Class, definition: ConfigD
     plugin.with_version(version)
 }
 
+/// Builds a converter plugin whose instances forward each conversion to `class` in the plugin
+/// process.
 pub(super) fn converter(process: Arc<Process>, class: Class, definition: ConfigDef) -> ConverterPlugin {
     let Class { name, version } = class.clone();
     let plugin = ConverterPlugin::new(name, definition, move |config, role, context| {

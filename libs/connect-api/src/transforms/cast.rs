@@ -108,6 +108,7 @@ fn in_field(error: Error, name: &str) -> Error {
     Error { message: format!("Field {name}: {}", error.message), ..error }
 }
 
+/// Returns a copy of a struct schema in which the fields named in `casts` have their target types.
 fn with_retyped_fields(schema: &Schema, casts: &[(String, Type)]) -> Result<Schema> {
     let field = |field: &Field| match casts.iter().find(|(name, _)| name == field.name()) {
         Some((name, target)) => Ok((Arc::from(name.as_str()), retyped(field.schema(), *target)?)),
@@ -184,6 +185,7 @@ fn from_float(number: f64, target: Type) -> Value {
     }
 }
 
+/// Casts a decimal. For an integer type, it drops the fraction and keeps the low bits.
 fn from_decimal(number: &BigDecimal, target: Type) -> Value {
     if matches!(target, Type::Float32 | Type::Float64) {
         return from_text(&java::decimal(number), target).unwrap_or_default();
@@ -193,6 +195,8 @@ fn from_decimal(number: &BigDecimal, target: Type) -> Value {
     from_integer(if whole.sign() == Sign::Minus { low_bits.wrapping_neg() } else { low_bits }, target)
 }
 
+/// Parses a string as a number or boolean of the `target` type. Returns `None` if it is not a valid
+/// number of that type.
 fn from_text(text: &str, target: Type) -> Option<Value> {
     match target {
         Type::Int8 => text.parse().ok().map(Value::Int8),

@@ -53,7 +53,8 @@ fn is_envelope(value: &SchemaAndValue) -> bool {
     value.schema.as_ref().and_then(Schema::name).is_some_and(|name| name.ends_with(".Envelope"))
 }
 
-/// A no-op that replaces a transform that only monitors.
+/// A transform that passes every record on unchanged. It stands in for Debezium's `OpenLineage`,
+/// which only monitors.
 struct Unchanged;
 
 impl Transform for Unchanged {

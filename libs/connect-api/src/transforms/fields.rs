@@ -35,7 +35,8 @@ impl<T: Clone> SchemaCache<T> {
     }
 }
 
-/// The value of `replace.null.with.default`.
+/// The setting `replace.null.with.default`: whether a transform reads a null field as its schema's
+/// default.
 #[derive(Clone, Copy)]
 pub(super) struct Defaults(pub(super) bool);
 
@@ -47,6 +48,7 @@ impl Defaults {
         ConfigKey::boolean(Self::KEY).default(true).doc("Whether a field that is null counts as its default.")
     }
 
+    /// Reads `replace.null.with.default` from a transform's configuration.
     pub(super) fn of(config: &Config) -> Self {
         Self(config.boolean(Self::KEY))
     }

@@ -61,7 +61,7 @@ impl PartTransform for Flatten {
     }
 }
 
-/// Joins names with the delimiter.
+/// The delimiter with which `Flatten` joins the names of nested fields into one, such as `a.b`.
 struct Names<'a>(&'a str);
 
 impl Names<'_> {

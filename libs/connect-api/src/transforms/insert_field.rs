@@ -68,6 +68,8 @@ impl InsertField {
         Ok(Self { fields, constant, defaults: Defaults::of(config), schemas: SchemaCache::default() })
     }
 
+    /// Returns the value to insert: the record's topic, partition, offset or timestamp, or the
+    /// configured constant. Fails for the offset of a source record, which has none.
     fn value(&self, source: Source, record: &Record, has_schema: bool) -> Result<Value> {
         Ok(match source {
             Source::Topic => record.topic.clone().into(),

@@ -33,6 +33,7 @@ pub(super) struct ReplaceField {
     selections: SchemaCache<Selection>,
 }
 
+/// The settings of `ReplaceField`: the fields to exclude, to include and to rename.
 struct Rules {
     exclude: Vec<String>,
     include: Vec<String>,
@@ -98,6 +99,8 @@ pub(super) struct Selection {
 }
 
 impl Selection {
+    /// Selects the fields of a struct schema for which `new_name` returns a name, and gives them
+    /// that name. Fails if two get the same name.
     fn new(schema: &Schema, new_name: impl Fn(&str) -> Option<Arc<str>>) -> Result<Self> {
         let fields =
             schema.fields().iter().map(|field| Some((new_name(field.name())?, field.schema().clone())));
@@ -111,6 +114,8 @@ impl Selection {
         Self::new(schema, |name| names.iter().all(|dropped| dropped != name).then(|| name.into()))
     }
 
+    /// Builds a struct of the selected fields from all field values of the original. Fails if a
+    /// required field is null.
     pub(super) fn apply(self, mut values: Vec<Value>) -> Result<SchemaAndValue> {
         let mut is_kept = self.is_kept.iter();
         values.retain(|_| is_kept.next() == Some(&true));

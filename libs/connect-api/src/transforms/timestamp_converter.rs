@@ -52,6 +52,8 @@ pub(super) struct TimestampConverter {
     schemas: SchemaCache,
 }
 
+/// The settings with which `TimestampConverter` converts a value: the target type, the string
+/// format and the unit of Unix times.
 struct Conversion {
     /// The non-optional schema of `target.type`.
     target: Schema,
@@ -130,6 +132,7 @@ impl PartTransform for TimestampConverter {
 }
 
 impl Conversion {
+    /// Returns the schema of `target.type`, which is optional if `source` is.
     fn schema(&self, source: &Schema) -> Schema {
         self.target.clone().with_optional(source.is_optional())
     }

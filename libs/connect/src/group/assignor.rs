@@ -31,6 +31,7 @@ pub(crate) struct Assignor {
 }
 
 impl Assignor {
+    /// Returns the URL of the worker that a connector or task was last assigned to.
     pub(crate) fn owner_url(&self, job: &Job) -> Option<&str> {
         self.owners.get(job).map(String::as_str)
     }

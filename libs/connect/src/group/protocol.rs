@@ -122,10 +122,13 @@ fn put_string(output: &mut Vec<u8>, text: &str) {
     output.put(text.as_bytes());
 }
 
+/// Writes a length or an item count as a big-endian `i32`, saturating if it does not fit.
 fn put_count(output: &mut Vec<u8>, count: usize) {
     output.put_i32(count.try_into().unwrap_or(i32::MAX));
 }
 
+/// Encodes connectors and tasks as a list of connector names, each with its task numbers.
+/// `CONNECTOR_TASK` stands for the connector itself.
 fn put_jobs(output: &mut Vec<u8>, jobs: &BTreeSet<Job>) {
     let numbered = jobs.iter().map(|job| (&job.connector, job.task.unwrap_or(CONNECTOR_TASK)));
     let connectors: Vec<_> = grouped(numbered).collect();

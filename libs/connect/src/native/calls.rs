@@ -49,6 +49,8 @@ impl Caller {
         Ok(Response::new(response.status().as_u16(), path, response.into_body()))
     }
 
+    /// Builds the HTTP request that sends `request` to the worker at `url`, with its authorisation
+    /// and signature headers.
     async fn http_request(&self, url: &str, request: Request) -> Result<http::Request<bytes::Bytes>, String> {
         let mut builder = http::Request::builder()
             .method(&*request.method)

@@ -111,8 +111,8 @@ async fn admit(
     Ok(request)
 }
 
-/// Reduces each trace to where the failure occurred, since plugins and databases quote records in
-/// their errors. Returns `false` if there is no trace.
+/// Reduces each error `trace` in a status response to where the failure occurred, since plugins and
+/// databases quote records in their errors. Returns `false` if there is no trace.
 fn shorten_traces(json: &mut Json) -> bool {
     if let (true, Some(trace)) = (json["worker_id"].is_string(), json["trace"].as_str()) {
         let place = place_of_failure(trace).unwrap_or("It has failed");

@@ -52,12 +52,16 @@ pub(super) struct Handle {
     messages: mpsc::UnboundedSender<Message>,
 }
 
+/// An item in the event loop's queue: an input for the worker, or a REST request with the channel
+/// for its response.
 enum Message {
     Input(Input),
     Request(Request, oneshot::Sender<Response>),
 }
 
 impl Shell {
+    /// Creates a worker with its event loop and its host for plugins. `ready` is the line to log
+    /// once the worker is ready.
     pub(super) fn new(settings: Settings, catalogue: Arc<Catalogue>, ready: String) -> Result<Self, String> {
         let (caller, surroundings) =
             (Caller::new(&settings.keys)?, ThisMachine::new(&settings.keys, Arc::clone(&catalogue))?);
@@ -108,6 +112,8 @@ impl Shell {
         }
     }
 
+    /// Drains `messages` into the worker and ticks it. Returns the effects to carry out, and the
+    /// time of the next tick.
     fn tick(
         &mut self,
         started: Instant,

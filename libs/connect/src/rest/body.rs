@@ -61,7 +61,8 @@ pub(crate) fn creation(json: &Json) -> Result<Operation, Refusal> {
     put(name, patch(json.get("config").ok_or_else(|| bad(FORM))?)?, PutKind::Create(state))
 }
 
-/// Builds a `Put`, adding `name` to the configuration. Fails if that has a different name.
+/// Builds the operation that creates, replaces or patches a connector's configuration, adding
+/// `name` to that configuration. Fails if it already has a different name.
 pub(crate) fn put(name: String, mut given: Patch, kind: PutKind) -> Result<Operation, Refusal> {
     if let Some(other) =
         given.insert("name".to_owned(), Some(name.clone())).flatten().filter(|other| *other != name)

@@ -70,6 +70,7 @@ pub(crate) struct Expanded<'a> {
     pub(crate) info: Option<ConnectorInfo<'a>>,
 }
 
+/// The response body of `GET /connectors/NAME/offsets`.
 #[derive(Serialize)]
 pub(crate) struct Offsets {
     pub(crate) offsets: Vec<SourceOffset>,

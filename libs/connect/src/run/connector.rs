@@ -49,8 +49,9 @@ impl Publisher {
         self.published.is_some()
     }
 
-    /// Accepts new task configurations. Restores their placeholders, since the values of config
-    /// providers must not reach the config topic.
+    /// Accepts the task configurations that the connector has generated, to be sent to the leader.
+    /// Restores their placeholders, since the values of config providers must not reach the config
+    /// topic.
     pub(super) fn take(&mut self, mut tasks: Vec<Properties>) {
         for (key, stored) in
             self.stored.iter().filter(|(key, stored)| self.expanded.get(*key) != Some(*stored))

@@ -13,6 +13,8 @@ use super::Scope;
 const WARNINGS_MAX: usize = 32;
 const WARNING_BYTES_MAX: usize = 2_000;
 
+/// The counts of records, retries, commits and failures of a connector or task on this worker, with
+/// its current warnings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) records: u64,

@@ -13,6 +13,8 @@ use crate::clients::{Role, bad_setting, fenced, undelivered};
 use crate::source_offsets::SourceOffsets;
 use crate::stores::Store;
 
+/// The worker's side of an exactly-once source task, whose records and source offsets are written
+/// in the same transaction.
 #[derive(Clone)]
 pub(super) struct ExactlyOnceSource {
     pub(super) outbox: Outbox,
@@ -148,7 +150,8 @@ impl ExactlyOnceSource {
     }
 
     /// Ends the transaction if its boundary is reached. Batches are acknowledged only after the
-    /// commit, so this also commits early or returns credit before the plugin runs out of it.
+    /// commit, so before the plugin reaches its limit of unacknowledged batches, this also commits
+    /// early or lets the plugin send more.
     fn end_if_due(&mut self, scope: &mut Scope<'_>, flow: Flow) {
         let sent = &mut self.outbox.sent;
         let is_short_of_credit = sent.len() >= SOURCE_CREDIT_BATCHES / 2

@@ -35,7 +35,8 @@ pub(super) struct Outbox {
     last_progress: Instant,
 }
 
-/// A batch that was passed to the producer.
+/// A source task's batch that was passed to the producer, with its source offsets and the delivery
+/// state of each record.
 #[derive(Clone)]
 pub(super) struct Sent {
     first: RecordId,
@@ -117,6 +118,8 @@ impl Outbox {
         }
     }
 
+    /// Explains for a warning why the producer is stalled: no broker answers, a topic does not
+    /// exist, or the brokers do not accept the records.
     fn wait_reason(&mut self) -> String {
         let session = self.producer.session();
         match (

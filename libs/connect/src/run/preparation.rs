@@ -32,6 +32,8 @@ pub(super) struct Preparation {
     producer: Option<Client<Producer>>,
 }
 
+/// The current step before a plugin starts, such as creating the dead letter topic, fencing earlier
+/// producers or reading the source offsets.
 #[derive(Clone)]
 enum Step {
     Begin,
@@ -118,7 +120,8 @@ impl Preparation {
         })
     }
 
-    /// Returns the step that follows the creation of the dead letter queue.
+    /// Returns the step after the dead letter topic's creation: `Done` for a sink, fencing for an
+    /// exactly-once task, and otherwise reading the source offsets.
     fn after_queue(&self, scope: &mut Scope<'_>) -> Result<Step> {
         match self.plan.kind {
             ConnectorKind::Sink => Ok(Step::Done(None)),

@@ -110,6 +110,8 @@ impl Sink {
         self.consumer.assignment().filter_map(|partition| self.consumer.lag(partition)).sum()
     }
 
+    /// Handles an event from the sink's plugin, such as a finished put or close, dead letters to
+    /// produce, or flushed offsets to commit.
     pub(super) fn take_event(&mut self, scope: &mut Scope<'_>, event: Event) {
         match event {
             Event::Taken => self.puts = self.puts.saturating_sub(1),
@@ -259,8 +261,8 @@ impl Sink {
         }
     }
 
-    /// Passes batches to the plugin while it has credit, unless the task is paused or dead letters
-    /// have piled up.
+    /// Passes fetched records to the plugin until `SINK_CREDIT_BATCHES` batches are in flight,
+    /// unless the task is paused or dead letters have piled up.
     fn put(&mut self, scope: &mut Scope<'_>, flow: Flow) {
         let is_congested =
             self.dead_letters.as_ref().is_some_and(|it| it.buffered_bytes() > SOURCE_CREDIT_BYTES);

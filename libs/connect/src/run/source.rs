@@ -39,6 +39,7 @@ impl Source {
         }
     }
 
+    /// Returns whether a write of source offsets to the offset store is in progress.
     pub(super) fn is_saving(&self) -> bool {
         self.saving.is_some()
     }

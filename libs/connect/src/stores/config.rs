@@ -50,7 +50,8 @@ pub(crate) struct SessionKey {
     pub(crate) created_ms: i64,
 }
 
-/// A record that asks the running workers to do something once.
+/// A one-off instruction to the running workers, read from the config topic: restart a connector,
+/// or set a logger's level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     Restart(String, Restart),
@@ -91,6 +92,7 @@ impl ConfigStore {
         self.target_states.get(connector).copied().unwrap_or_default()
     }
 
+    /// Returns all configured connectors and their tasks.
     pub(crate) fn jobs(&self) -> BTreeSet<Job> {
         let mut jobs = BTreeSet::new();
         for (name, connector) in &self.connectors {
@@ -167,6 +169,8 @@ impl ConfigStore {
         Some(())
     }
 
+    /// Stores a connector's configuration, or removes the connector and its tasks if `config` is
+    /// `None`.
     fn put_connector(&mut self, name: &str, config: Option<Arc<Properties>>) {
         if self.connectors.contains_key(name) != config.is_some() {
             self.jobs_offset = self.offset;
@@ -179,8 +183,9 @@ impl ConfigStore {
         (connector.config, connector.version) = (config, self.offset);
     }
 
-    /// Applies a commit of task configurations. Compaction can leave the set incomplete, in which
-    /// case it is regenerated, or without its connector.
+    /// Applies a commit record, which makes `count` pending task configurations the connector's
+    /// current ones. If compaction has left the set incomplete, it must be regenerated; if the
+    /// connector is missing, it is dropped.
     fn commit(&mut self, name: &str, count: i32) {
         let mut written: BTreeMap<Job, _> =
             self.uncommitted.extract_if(Job::all_of(name), |_, _| true).collect();

@@ -18,6 +18,7 @@ const STORES: [Store; 3] = [Store::Config, Store::Status, Store::Offsets];
 /// The backoff before the leader replaces its failed producer.
 const CLAIM_BACKOFF_MS: i64 = 1_000;
 
+/// The reader and writers of a distributed worker's config, status and offset topics.
 #[derive(Clone)]
 pub(super) struct InternalTopics {
     pub(super) logs: Logs,
@@ -157,6 +158,8 @@ impl InternalTopics {
         self.sent_status = (!entries.is_empty()).then(|| self.write(io, Store::Status, entries));
     }
 
+    /// Advances the pending work on the config topic: setting up the leader's transactional
+    /// producer, waiting for a write, and reading the topic back to its end.
     fn advance_config(&mut self, io: &mut Io) -> Result<()> {
         let topic = &self.names[Store::Config as usize];
         let is_committed = self.leader_writer.as_mut().map_or(Ok(false), |writer| writer.poll(io, topic))?;

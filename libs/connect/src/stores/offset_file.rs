@@ -20,6 +20,8 @@ const REFERENCE: u8 = b'q';
 const END: u8 = b'x';
 const LOAD_FACTOR: f32 = 0.75;
 
+/// Encodes keys and values as a standalone worker's offset file, which is a serialised Java
+/// `HashMap<byte[], byte[]>`.
 pub(crate) fn encode<'a>(entries: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Bytes {
     let entries: Vec<_> = entries.collect();
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);

@@ -103,6 +103,7 @@ pub(crate) fn text_of(partition: &Fields) -> String {
     serde_json::to_string(partition).unwrap_or_default()
 }
 
+/// Serialises JSON as the key or value of an offset record.
 fn bytes_of(json: &Json) -> Bytes {
     let mut writer = Writer::record();
     writer.json(json);

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::Entry;
 use crate::job::Job;
 
+/// The state of a connector or task as the status topic reports it, such as `RUNNING` or `FAILED`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub(crate) enum State {
@@ -19,6 +20,8 @@ pub(crate) enum State {
     Stopped,
 }
 
+/// The value of a connector's or task's record in the status topic: its state, its worker and any
+/// error trace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     pub(crate) state: State,

@@ -29,8 +29,8 @@ pub(crate) fn provider_paths(value: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Worker {
-    /// Resolves placeholders for a restricted caller, and refuses any path outside
-    /// `ottla.connect.file.roots`.
+    /// Resolves config providers' placeholders for a caller who logs in or is on another machine,
+    /// and refuses any path outside `ottla.connect.file.roots`.
     pub(super) fn expand_restricted(&self, config: &Properties) -> Result<Properties> {
         let has_providers = ottla_part::common::PROVIDERS.is_set(&self.settings.keys);
         for (key, value) in config {

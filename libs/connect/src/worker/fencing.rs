@@ -28,6 +28,8 @@ pub(super) struct Fencing {
 }
 
 impl Worker {
+    /// Starts fencing the transactional producers of a source connector's earlier tasks. Responds
+    /// at once if none is needed, and waits if a round is already under way.
     pub(super) fn begin_fencing(&mut self, name: &str) -> Result<Next, Refusal> {
         let stored = self.connector(name)?;
         if !stored.needs_fencing {

@@ -65,6 +65,7 @@ pub(super) struct Slot {
     agreed: u64,
 }
 
+/// The error trace of a failed connector or task, and the time of its automatic restart, if any.
 #[derive(Clone)]
 struct Failure {
     trace: String,
@@ -93,6 +94,8 @@ impl Jobs {
 }
 
 impl Worker {
+    /// Starts, advances, pauses or stops this worker's connectors and tasks to match the
+    /// configuration and the assignment, and reports their status.
     pub(super) fn tick_jobs(&mut self) {
         self.assign_slots();
         let config = &self.stores.state.config;
@@ -255,6 +258,8 @@ impl Slot {
         state == TargetState::Started && may_restart
     }
 
+    /// Starts the connector or task with its stored configuration. Marks it as failed if a
+    /// placeholder or its class cannot be resolved.
     fn start(
         &mut self,
         io: &mut Io,

@@ -31,6 +31,8 @@ enum Side {
     Sink(SinkOffsets),
 }
 
+/// The progress of a request about a connector's offsets: fencing its tasks, reading, checking with
+/// the connector, or writing.
 #[derive(Clone)]
 enum OffsetsStep {
     /// Fences zombie tasks, so that one that missed the stop cannot overwrite the offsets.

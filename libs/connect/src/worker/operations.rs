@@ -143,8 +143,8 @@ impl Worker {
             .any(|(job, _)| self.stores.state.config.version(job).is_none())
     }
 
-    /// Returns whether the connector and all its tasks have settled at their current configuration
-    /// on this worker.
+    /// Returns whether the connector and each of its tasks has, with its current configuration,
+    /// either reached its target state on this worker or failed.
     fn has_started(&self, name: &str) -> bool {
         let config = &self.stores.state.config;
         let has_settled = |job: &Job| {

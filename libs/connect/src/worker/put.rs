@@ -45,6 +45,8 @@ impl Worker {
         has_changed
     }
 
+    /// Starts validating the configuration in a request, after restoring any redacted secrets. With
+    /// `is_patch`, it is first merged into the stored one, and a null removes its key.
     pub(super) fn begin_validation(
         &mut self,
         id: Id,

@@ -46,6 +46,8 @@ pub(super) enum Origin {
     Declared(String),
 }
 
+/// The current stage of a pending REST request, such as being forwarded, validated or written to
+/// the config store.
 #[derive(Clone)]
 pub(super) enum Step {
     Begin,
@@ -178,6 +180,8 @@ impl Worker {
         }
     }
 
+    /// Clears a connector's set of active topics (KIP-558). Fails with 403 if topic tracking or its
+    /// reset is disabled.
     fn reset_topics(&mut self, name: &str) -> Result<Response, Refusal> {
         self.check_tracking()?;
         if !self.settings.resets_topics {

@@ -119,7 +119,8 @@ impl SinkOffsets {
         }))
     }
 
-    /// Begins to save offsets that are [`normalised`]. A reset deletes the group.
+    /// Queues the requests that commit or delete these offsets in the sink's consumer group, or
+    /// that delete the group if `is_reset`. The offsets must come from `normalised`.
     pub(super) fn save(&mut self, offsets: &[SourceOffset], is_reset: bool) {
         let group_id = self.group_id.clone();
         if is_reset {

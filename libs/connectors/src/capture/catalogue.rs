@@ -56,7 +56,8 @@ pub(super) fn all_tables(connection: &mut Connection) -> Result<Vec<CapturedTabl
     tables(connection, "WHERE relkind IN ('r', 'p') AND nspname !~ '^(pg_|information_schema$)'")
 }
 
-/// The table itself, and then those that it is a partition of. None if it was dropped.
+/// Returns the table with this OID, followed by the partitioned tables above it, nearest first. The
+/// list is empty if the table was dropped.
 pub(super) fn lineage(connection: &mut Connection, oid: u32) -> Result<Vec<CapturedTable>> {
     let rest = format!(
         "JOIN (WITH RECURSIVE up(id, depth) AS (SELECT {oid}::oid, 0 UNION SELECT inhparent, depth + 1 \
@@ -66,7 +67,8 @@ pub(super) fn lineage(connection: &mut Connection, oid: u32) -> Result<Vec<Captu
     tables(connection, &rest)
 }
 
-/// The tables that hold the rows of this one: itself, its partitions, or its heirs too.
+/// Lists the tables that hold the rows of the table with this OID: itself, its partitions and the
+/// tables that inherit from it, except those that are themselves partitioned.
 pub(super) fn leaves(connection: &mut Connection, oid: u32) -> Result<Vec<CapturedTable>> {
     let rest = format!(
         "WHERE relkind <> 'p' AND c.oid IN (WITH RECURSIVE down(id) AS (SELECT {oid}::oid \
@@ -94,8 +96,8 @@ fn tables(connection: &mut Connection, rest: &str) -> Result<Vec<CapturedTable>>
     connection.rows(&sql, &[])?.into_iter().map(table).collect()
 }
 
-/// Whether other sessions see these transactions yet. The log has a commit a moment earlier, and
-/// much earlier while it waits for a synchronous standby.
+/// Returns whether other sessions see all these committed transactions yet. The write-ahead log has
+/// a commit a moment earlier, and much earlier while it waits for a synchronous standby.
 pub(super) fn are_visible(connection: &mut Connection, xids: &[u32]) -> Result<bool> {
     let running = running_transactions(connection)?;
     Ok(!xids.iter().any(|xid| running.contains(xid)))
@@ -130,14 +132,16 @@ pub(super) fn await_visible(connection: &mut Connection, xid: u32) -> Result<boo
     are_visible(connection, &[xid])
 }
 
-/// The end of the log that a stream can be sent.
+/// Returns the LSN up to which the server can stream its write-ahead log: the flushed position, or
+/// the replayed one on a standby.
 pub(super) fn log_end(connection: &mut Connection) -> Result<u64> {
     let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
                ELSE pg_current_wal_flush_lsn() END - '0/0'";
     connection.value(sql, &[])
 }
 
-/// A column as the table has it now.
+/// A column's current definition in PostgreSQL's catalogue, including its nullability and its
+/// default.
 pub(super) struct CurrentColumn {
     pub(super) column: RelationColumn,
     pub(super) is_required: bool,
@@ -172,7 +176,7 @@ pub(super) fn columns(connection: &mut Connection, table: u32) -> Result<Vec<Cur
     connection.rows(sql, &[&table.to_string()])?.into_iter().map(column).collect()
 }
 
-/// The columns of the primary key, or else of a unique index.
+/// Returns the column names of a table's primary key, or else of a unique index.
 pub(super) fn key(connection: &mut Connection, table: u32) -> Result<Vec<String>> {
     let sql = "WITH chosen AS (SELECT indkey, indnkeyatts FROM pg_index \
                JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = $1 AND indisunique \
@@ -228,6 +232,7 @@ pub(super) fn column_type(connection: &mut Connection, column: &RelationColumn) 
     Ok(found)
 }
 
+/// Parses a number from the text of a query result.
 pub(super) fn number<T: FromStr>(text: &str) -> Result<T> {
     text.parse().map_err(|_| unexpected())
 }

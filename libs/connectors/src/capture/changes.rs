@@ -14,7 +14,8 @@ use super::settings::Settings;
 use super::table::Table;
 use crate::postgres::{Connection, Row};
 
-/// The parts of the task that a step of the stream uses.
+/// The state that is borrowed from the capture task to turn replication messages into events: its
+/// SQL connection, settings, event buffer, position and snapshot state.
 pub(super) struct Reading<'a> {
     pub(super) catalogue: &'a mut Connection,
     pub(super) settings: &'a Settings,
@@ -28,8 +29,8 @@ pub(super) struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    /// Borrows the state of exact copies and the resources that they need, or returns `None` if
-    /// they are disabled.
+    /// Borrows the state of the table copies of `ottla.exact.copies`, with the connection, settings
+    /// and event buffer that they use. Returns `None` if that setting is off.
     pub(super) fn exact(&mut self) -> Option<(&mut Copies, Parts<'_>)> {
         let parts = Parts { sql: self.catalogue, settings: self.settings, events: self.events };
         Some((self.copies.as_deref_mut()?, parts))
@@ -43,13 +44,15 @@ impl Reading<'_> {
         Table::with_later_columns(oid, relation, row, &is_later, self.catalogue, self.settings)
     }
 
-    /// Whether the event of this operation takes the place of a row of an incremental snapshot.
+    /// Lets a streamed change supersede the same row in the incremental snapshot, unless its
+    /// operation is skipped. Returns whether it has replaced a row.
     pub(super) fn replaces_row(&mut self, operation: &str, table: &Table, tuple: &[Datum<'_>]) -> bool {
         !self.events.skips(operation) && self.incremental.replace(table, tuple)
     }
 
-    /// The log lacks the large values that an update has not changed. A placeholder does for them
-    /// only if the readers have an earlier row under this key.
+    /// Emits the events for an updated row. The log lacks the large (TOAST) values that it has not
+    /// changed, so they are taken from the old row or queried. A placeholder does for them only if
+    /// consumers have an earlier row under this key.
     pub(super) fn update<'a>(
         &mut self,
         table: &Table,
@@ -98,7 +101,9 @@ impl Reading<'_> {
         table.read_unchanged(tuple, self.catalogue)
     }
 
-    /// `all` are the tables of the statement. No event can say that only some partitions are empty.
+    /// Emits the event for a truncated table; `all` holds the OIDs of the statement's tables. Warns
+    /// instead if truncates are skipped, or if only some partitions were emptied, which no event
+    /// can express.
     pub(super) fn truncate(&mut self, table: &Table, all: &[u32]) -> Result<()> {
         self.incremental.discard();
         let root = self.captured_lineage(table.oid)?.filter(|root| root.oid != table.oid);
@@ -123,7 +128,8 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// The nearest captured one of a table and those that it is a partition of.
+    /// Returns the table with this OID if it is captured, or else the nearest captured table of
+    /// which it is a partition.
     pub(super) fn captured_lineage(&mut self, oid: u32) -> Result<Option<CapturedTable>> {
         Ok(catalogue::lineage(self.catalogue, oid)?
             .into_iter()

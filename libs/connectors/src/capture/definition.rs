@@ -74,7 +74,7 @@ pub(super) fn modernised(config: &Config) -> Result<Config> {
     }
 }
 
-/// The first value is the default.
+/// Defines a string setting that accepts only `values`, the first of which is the default.
 fn choice(name: &str, values: &[&str], doc: &str) -> ConfigKey {
     ConfigKey::string(name).default(values[0]).one_of(values).doc(doc)
 }
@@ -84,6 +84,7 @@ fn text(name: &str, doc: &str) -> ConfigKey {
     ConfigKey::string(name).optional().doc(doc)
 }
 
+/// Defines a boolean setting.
 fn flag(name: &str, default: bool, doc: &str) -> ConfigKey {
     ConfigKey::boolean(name).default(default).doc(doc)
 }

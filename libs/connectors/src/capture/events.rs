@@ -12,7 +12,8 @@ use super::table::Table;
 use super::values::{Binary, name_uuid};
 use super::{DEBEZIUM_VERSION, types};
 
-/// Where in the log, or in a snapshot, an event comes from.
+/// The origin of a change event, for its `source` field: its time, transaction and LSN in the
+/// write-ahead log or in a snapshot.
 #[derive(Default)]
 pub(super) struct Source {
     /// In microseconds.
@@ -24,7 +25,8 @@ pub(super) struct Source {
     pub(super) origin: Option<(Value, u64)>,
 }
 
-/// Makes records, and holds them until they are polled.
+/// The builder of Debezium's change, message, transaction and heartbeat records, which buffers them
+/// until they are polled.
 pub(super) struct Events {
     pub(super) records: Vec<Record>,
     pub(super) source: Source,
@@ -45,7 +47,8 @@ pub(super) struct Events {
     heartbeats: Topic,
 }
 
-/// A topic whose keys have one field.
+/// The name and schemas of the topic for logical messages, transaction metadata or heartbeats. Its
+/// keys have one field.
 struct Topic {
     name: Arc<str>,
     key: Schema,
@@ -53,6 +56,7 @@ struct Topic {
 }
 
 impl Topic {
+    /// Builds a record for this topic from the key's only field and the value's fields.
     fn record(&self, key: Value, value: Vec<Value>) -> Record {
         let record =
             Record::new(self.name.clone(), SchemaAndValue::new(self.value.clone(), Value::Struct(value)));
@@ -100,7 +104,8 @@ impl Events {
         }
     }
 
-    /// A row of a snapshot. `place` says whether it is a first or a last one.
+    /// Emits the `r` event for a row of a snapshot. `place` becomes `source.snapshot`, which says
+    /// whether the row is a first or a last one.
     pub(super) fn read(&mut self, table: &Table, key: SchemaAndValue, value: Value, place: &str) {
         let source = self.source_block(&table.names, place.into());
         self.push(table, key, [Value::Null, value, source, Value::Null], "r", None);
@@ -111,7 +116,8 @@ impl Events {
         Ok(())
     }
 
-    /// An update of the key is a delete and an insert, so that compaction forgets the old key.
+    /// Emits the event for an updated row. A change of the key becomes a delete and an insert, so
+    /// that compaction forgets the old key.
     pub(super) fn update(
         &mut self,
         table: &Table,
@@ -209,7 +215,8 @@ impl Events {
         self.records.push(record);
     }
 
-    /// The values of an envelope outside of any transaction's count.
+    /// Builds the field values of a change event from the schema and table `names` and the `rows`
+    /// before and after. The event has a null `transaction`, and is not counted in one.
     pub(super) fn envelope_fields(
         &self,
         names: &[Value; 2],
@@ -262,7 +269,8 @@ impl Events {
         self.records.push(record);
     }
 
-    /// The field `transaction` of the next event of a table.
+    /// Counts an event of a table in the current transaction, and returns the event's `transaction`
+    /// field. That is null without `provide.transaction.metadata`.
     fn count(&mut self, table: impl FnOnce() -> String) -> Value {
         let Some(counts) = &mut self.counts else { return Value::Null };
         let table = table();
@@ -311,6 +319,8 @@ impl Events {
     }
 }
 
+/// Completes a change event's fields: appends `op` and the current time in ms, µs and ns to
+/// `before`, `after`, `source` and `transaction`.
 fn with_operation_and_time(start: [Value; 4], operation: &str) -> Vec<Value> {
     let ([before, after, source, transaction], nanos) = (start, now_nanos());
     let [millis, micros, nanos] = [nanos / 1_000_000, nanos / 1000, nanos].map(Value::Int64);
@@ -372,6 +382,7 @@ fn transaction_schema() -> Schema {
     named("event.block", fields).optional()
 }
 
+/// Describes the topic for logical decoding messages, whose payloads have the schema `content`.
 fn message_topic(name: String, content: Schema) -> Topic {
     let prefix = || ("prefix", Schema::string().optional());
     let fields = [

@@ -54,7 +54,8 @@ const LOCK_RETRY: Duration = Duration::from_secs(1);
 /// Fewer failures in a row may come from migrations that ran at the same moment.
 const LASTING_FAILURES: u32 = 3;
 
-/// The state of exact copies: the tables that await a copy, the copy in progress and the tables
+/// The state of `ottla.exact.copies`, which writes all rows of a table to its topic and then
+/// streams its changes. It tracks the tables that await a copy, the copy in progress and the tables
 /// being streamed.
 pub(super) struct Copies {
     stored: Stored,
@@ -111,6 +112,8 @@ struct Entry {
     last_number: i64,
 }
 
+/// The retry state of a table whose copy has failed or could not start: its failure count and the
+/// earliest time of the next attempt.
 #[derive(Default)]
 struct Retry {
     failures: u32,
@@ -119,6 +122,8 @@ struct Retry {
     needs_dry_run: bool,
 }
 
+/// The transaction that the replication stream is in: its id, its commit LSN and the number of its
+/// changes so far.
 #[derive(Clone, Copy, Default)]
 struct Transaction {
     xid: u32,
@@ -127,14 +132,15 @@ struct Transaction {
     changes: u64,
 }
 
-/// The content of a logical message with the prefix of [`signal_prefix`].
+/// A request to the connector to check its tables and copy some again. It is the JSON content of a
+/// logical decoding message with the prefix of `signal_prefix`.
 #[derive(Default, Serialize, Deserialize)]
 struct Signal {
     /// The topics whose tables are to be copied again.
     copy: Vec<String>,
 }
 
-/// The parts of the task that copies use.
+/// The SQL connection, settings and event buffer that table copies borrow from the capture task.
 pub(super) struct Parts<'a> {
     pub(super) sql: &'a mut Connection,
     pub(super) settings: &'a Settings,
@@ -142,6 +148,8 @@ pub(super) struct Parts<'a> {
 }
 
 impl Copies {
+    /// Restores the state of the table copies from the JSON in a saved offset, or starts afresh if
+    /// `text` is `None`. Tables that are now excluded are forgotten.
     pub(super) fn new(text: Option<&str>, settings: &Settings) -> serde_json::Result<Self> {
         let mut stored: Stored = text.map(serde_json::from_str).transpose()?.unwrap_or_default();
         // An excluded table must not count as dropped: its copies stay.
@@ -164,11 +172,13 @@ impl Copies {
         })
     }
 
-    /// Gives up the running copy, whose table stays due.
+    /// Abandons the table copy in progress. The table remains scheduled for a copy.
     pub(super) fn interrupt(&mut self) {
         self.copy = None;
     }
 
+    /// Returns the saved history of the source server, such as its start time and the last streamed
+    /// commit.
     pub(super) fn history(&self) -> &History {
         &self.stored.history
     }
@@ -180,7 +190,8 @@ impl Copies {
         Ok(self.stored.history.note_server(sql)?)
     }
 
-    /// Tells whether a copy waits for the stream to be started again at `lsn`.
+    /// Returns whether a pending table copy is waiting for the replication stream to be restarted
+    /// at `lsn`.
     pub(super) fn need_stream_from(&self, lsn: u64) -> bool {
         self.copy.is_none() && self.has_due() && self.writers.need_stream_from(lsn)
     }
@@ -190,7 +201,7 @@ impl Copies {
         self.streamed.len() < self.stored.tables.len()
     }
 
-    /// Makes every table due, since the slot has lost changes.
+    /// Schedules every table for a new copy, since the replication slot has lost changes.
     pub(super) fn copy_all(&mut self) {
         // The server may be another, with a shorter log.
         self.stored.history = History::default();
@@ -199,7 +210,8 @@ impl Copies {
         Vec::from_iter(self.stored.tables.keys().cloned()).iter().for_each(|topic| self.make_due(topic));
     }
 
-    /// Takes the field of an offset that the worker has saved.
+    /// Records that the worker has saved an offset with the copy state `text`, so that the table
+    /// copies scheduled in that state may begin.
     pub(super) fn note_saved(&mut self, text: &str) {
         #[derive(Deserialize)]
         struct Saved {
@@ -240,7 +252,8 @@ impl Copies {
         }
     }
 
-    /// Numbers the events of a poll. Until then, events that a restart repeats may be taken back.
+    /// Gives each event of a poll the next sequence number of its topic. This is not done earlier,
+    /// because until then events that a restart repeats may be taken back.
     pub(super) fn number(&mut self, records: &mut [Record]) {
         for record in records {
             if let Some(entry) = self.stored.tables.get_mut(&*record.topic) {
@@ -251,7 +264,8 @@ impl Copies {
         }
     }
 
-    /// Brings `text` up to date. The stream has passed all transactions before `lsn`.
+    /// Serialises the copy state for the next source offset, forgetting the snapshots that end at
+    /// or before `lsn`. The stream must have passed all transactions before `lsn`.
     pub(super) fn prepare_offset(&mut self, lsn: u64) {
         for entry in self.stored.tables.values_mut() {
             if entry.snapshot.take_if(|snapshot| snapshot.end_lsn <= lsn).is_some() {
@@ -261,7 +275,8 @@ impl Copies {
         self.text.get_or_insert_with(|| serde_json::to_string(&self.stored).unwrap_or_default());
     }
 
-    /// Publishes new tables, and makes those due whose structure has changed.
+    /// Rereads the tables' structures, adds new tables to the publication, and schedules a new copy
+    /// of each whose structure has changed.
     pub(super) fn check(&mut self, sql: &mut Connection, settings: &Settings) -> Result<()> {
         let started = Instant::now();
         let mut all = structure::read(sql, settings, &[])?;
@@ -313,8 +328,8 @@ impl Copies {
         })
     }
 
-    /// Whether the last copy and the stream still give the table. A new empty partition needs no
-    /// copy.
+    /// Adopts a table's current structure if its last copy and the stream still reproduce the
+    /// table, and returns whether they do. A new empty partition needs no copy.
     fn follow(
         &mut self,
         topic: &str,
@@ -340,8 +355,9 @@ impl Copies {
         Ok(true)
     }
 
-    /// Goes on with the copies. Call it between transactions, and read the stream only if it gives
-    /// `None`. `recent` are the last transactions of the stream.
+    /// Begins a pending table copy or reads its next row, and returns the bytes read. Call it
+    /// between transactions, and read the replication stream only if it returns `None`. `recent`
+    /// holds the ids of the stream's last transactions.
     pub(super) fn step(&mut self, recent: &VecDeque<u32>, parts: &mut Parts<'_>) -> Option<usize> {
         let (topic, outcome) = match &mut self.copy {
             Some(copy) => match copy.next(parts.events) {
@@ -365,7 +381,8 @@ impl Copies {
         Some(0)
     }
 
-    /// Schedules another attempt at a due table, and tells its readers if the failure lasts.
+    /// Warns that a table's copy has failed, and schedules another attempt. If the failure lasts,
+    /// writes a `Failed` marker event for the topic's consumers.
     fn fail(&mut self, topic: &str, error: &DatabaseError, parts: &mut Parts<'_>) {
         let retry = self.retries.entry(topic.to_owned()).or_default();
         retry.not_before = Some(Instant::now() + RETRY.count_failure(&mut retry.failures));
@@ -457,15 +474,18 @@ impl Copies {
         self.schedule.hurry();
     }
 
-    /// The table of a change, unless that is due or its last copy has the change.
+    /// Returns the streamed table that a change to the relation with the OID `leaf` belongs to.
+    /// Returns `None` if the table awaits a copy, or its last copy already includes the current
+    /// transaction.
     fn table_of(&self, leaf: u32) -> Option<Rc<ExactTable>> {
         let (table, Transaction { xid, commit_lsn, .. }) = (self.by_leaf.get(&leaf)?, self.transaction);
         let snapshot = self.stored.tables.get(&*table.topic)?.snapshot.as_ref();
         snapshot.is_none_or(|it| commit_lsn >= it.end_lsn || !it.sees(xid)).then(|| Rc::clone(table))
     }
 
-    /// An insert has no old row, and a delete no new one. A change that does not fit the structure
-    /// of the last copy makes its table due.
+    /// Emits the events for a changed row of the relation with the OID `leaf`; an insert has no
+    /// `old` row, and a delete no `new` one. A change that does not fit the structure of the
+    /// table's last copy schedules a new copy instead.
     pub(super) fn change(
         &mut self,
         leaf: u32,
@@ -495,7 +515,9 @@ impl Copies {
         Ok(())
     }
 
-    /// No event can say that only some partitions are empty, so their table becomes due.
+    /// Emits a truncate event for each streamed table that a `TRUNCATE` of the OIDs in `leaves`
+    /// empties. No event can say that only some partitions are empty, so such a table is scheduled
+    /// for a new copy.
     pub(super) fn truncate(&mut self, leaves: &[u32], events: &mut Events) {
         self.transaction.changes += 1;
         let tables = leaves.iter().filter_map(|leaf| self.table_of(*leaf));
@@ -507,8 +529,9 @@ impl Copies {
         }
     }
 
-    /// Carries out a signal. Every topic then gets a mark with the signal's place in the log, as
-    /// soon as it has all that was committed before.
+    /// Handles a logical decoding message if it is a signal to this connector: checks the tables,
+    /// and schedules the requested copies. Every topic then gets a marker event with the signal's
+    /// LSN, as soon as it has all that was committed before.
     pub(super) fn message(&mut self, prefix: &str, content: &[u8], parts: &mut Parts<'_>) -> Result<()> {
         let signal = serde_json::from_slice(content).ok().filter(|_| prefix == signal_prefix(parts.settings));
         let Some(Signal { copy }) = signal else { return Ok(()) };
@@ -532,12 +555,14 @@ fn signal_prefix(settings: &Settings) -> String {
     format!("ottla.v1.{}", settings.config.string("slot.name"))
 }
 
-/// A partition is captured as a part of its table.
+/// Returns whether the settings select this table and it is not a partition. A partition is
+/// captured as a part of its table.
 fn is_captured(table: &Structure, settings: &Settings) -> bool {
     table.parent.is_none() && settings.captures(&table.schema, &table.name)
 }
 
-/// Covers all that decides the table's rows and events, apart from some of its partitions.
+/// Returns a digest of all in a table's structure that determines its rows and events: columns,
+/// types, key and partitions. The partitions with OIDs in `without` are left out.
 fn structure_digest(table: &Structure, without: &BTreeSet<u32>) -> String {
     let columns = table.columns.iter().map(|column| (column.declaration(), &column.generated));
     let leaves = table.leaves().iter().filter(|leaf| !without.contains(&leaf.oid));

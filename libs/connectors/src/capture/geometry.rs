@@ -64,7 +64,8 @@ impl Shape {
         schema.with_version(if name == "Geometry" { 2 } else { 1 })
     }
 
-    /// The text of the value that a required field has where the log has none.
+    /// Returns PostgreSQL's text for a stand-in value of this shape, which a required field gets
+    /// where the log has no value.
     pub(super) fn zero(self) -> &'static str {
         match self {
             Self::Point => "(0,0)",
@@ -126,7 +127,8 @@ impl Shape {
     }
 }
 
-/// `head` is the type, and then the counts of rings and points that it has.
+/// Encodes a geometry as little-endian well-known binary (WKB). `head` is its type, followed by the
+/// counts of rings and points that it has.
 fn wkb(head: &[u32], coordinates: &[f64]) -> Value {
     let head = [LITTLE_ENDIAN].into_iter().chain(head.iter().flat_map(|word| word.to_le_bytes()));
     head.chain(coordinates.iter().flat_map(|number| number.to_le_bytes())).collect::<Vec<u8>>().into()

@@ -34,6 +34,8 @@ pub(super) struct History {
 }
 
 impl History {
+    /// Records the server's start time when streaming begins. The first time, it also records `lsn`
+    /// as the point before which transactions are unknown.
     pub(super) fn note_stream_start(&mut self, lsn: u64, connection: &mut Connection) -> Result<()> {
         if self.server_start.is_none() {
             self.first_lsn = lsn;
@@ -79,6 +81,7 @@ impl History {
     }
 }
 
+/// Queries the time at which the PostgreSQL server was started.
 fn server_start(connection: &mut Connection) -> Result<String> {
     connection.value("SELECT pg_postmaster_start_time()", &[])
 }

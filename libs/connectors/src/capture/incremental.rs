@@ -74,7 +74,9 @@ impl Incremental {
         Self { progress, ..Self::default() }
     }
 
-    /// A bad signal is only warned of: the stream would bring it again after a failure.
+    /// Carries out a Debezium signal that starts, stops, pauses or resumes incremental snapshots;
+    /// `None` stands for a malformed one. A bad signal only causes a warning, since the stream
+    /// would bring it again after a failure.
     pub(super) fn signal(
         &mut self,
         signal: Option<Signal>,
@@ -165,13 +167,14 @@ impl Incremental {
         Ok(())
     }
 
-    /// The chunk will be read again.
+    /// Drops the buffered chunk of snapshot rows, so that it is read again.
     pub(super) fn discard(&mut self) {
         self.chunk = None;
     }
 
-    /// A change that is written takes the place of its row in the chunk. Returns whether it had
-    /// one.
+    /// Removes a changed row from the buffered snapshot chunk, since the change's event supersedes
+    /// it. Returns whether it removed a row. If `tuple` lacks the key, the whole chunk is
+    /// discarded.
     pub(super) fn replace(&mut self, table: &Table, tuple: &[Datum<'_>]) -> bool {
         let is_same = |own: &Relation| own.name == table.relation.name && own.schema == table.relation.schema;
         let Some(chunk) = self.chunk.as_mut().filter(|chunk| is_same(&chunk.table.relation)) else {
@@ -184,7 +187,8 @@ impl Incremental {
         chunk.indexes.remove(&key).and_then(|index| chunk.rows[index].take()).is_some()
     }
 
-    /// Reads or emits a chunk, and returns the size of the emitted rows. Call it between
+    /// Reads the next chunk of an incremental snapshot, or emits the buffered one once the stream's
+    /// LSN `received` has caught up with it. Returns the size of the emitted rows. Call it between
     /// transactions.
     pub(super) fn step(
         &mut self,
@@ -302,7 +306,8 @@ impl Scan {
 }
 
 impl Chunk {
-    /// Returns whether each row of the query has a key of its own.
+    /// Reads the running query's rows into the chunk, up to `rows_max` and a limit in bytes.
+    /// Returns whether each row has a distinct key without nulls.
     fn fill(&mut self, connection: &mut Connection, rows_max: usize) -> Result<bool> {
         let (mut bytes, mut last, mut is_unique) = (0, None, true);
         while let Some(row) = connection.next_row()? {
@@ -320,14 +325,18 @@ impl Chunk {
     }
 }
 
+/// Converts a query's row to column values in the form that the replication stream uses.
 fn tuple(row: &Row) -> Result<Vec<Datum<'_>>> {
     Ok(row.texts()?.into_iter().map(|text| text.map_or(Datum::Null, Datum::Text)).collect())
 }
 
+/// Returns a tuple's values for the columns named in `key`, or `None` if one is missing or null.
 fn key_of(key: &[String], relation: &Relation, tuple: &[Datum<'_>]) -> Option<Vec<String>> {
     key.iter().map(|name| Some(tuple.get(relation.place(name)?)?.text()?.to_owned())).collect()
 }
 
+/// Parses the comma-separated table patterns of a signal's `data-collections`, ignoring double
+/// quotes.
 fn patterns(list: &str) -> Result<Patterns> {
     Patterns::new("data-collections", &list.replace('"', ""))
 }

@@ -31,7 +31,8 @@ pub(super) struct Migrations {
     pub(super) schedule: Schedule,
 }
 
-/// A table at the last check. Columns, labels and partitions with higher numbers are newer.
+/// A table's structure at the last check for migrations, kept as digests. Columns, enum labels and
+/// partitions with numbers above those in `last` were added later.
 #[derive(Clone, Serialize, Deserialize)]
 struct Known {
     oid: u32,
@@ -45,7 +46,8 @@ struct Known {
     change: Option<Change>,
 }
 
-/// The highest of a column, of an enum's label and of a partition.
+/// A table's highest column number, enum label OID and partition OID, by which later additions are
+/// recognised.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Numbers(i16, u32, u32);
 
@@ -70,7 +72,8 @@ impl Migrations {
         })
     }
 
-    /// Takes the tables as they are. `connection` is in the transaction of a snapshot.
+    /// Forgets all earlier migrations, and takes the tables' current structure as the baseline.
+    /// `connection` is in the transaction of a snapshot.
     pub(super) fn begin_again(&mut self, connection: &mut Connection, settings: &Settings) -> Result<()> {
         self.tables.clear();
         self.check(connection, settings)
@@ -82,7 +85,8 @@ impl Migrations {
         self.schedule.hurry();
     }
 
-    /// Whether copies of the table may lack the column.
+    /// Returns whether the column was not in the table when the connector first saw it, so that
+    /// downstream copies may lack it.
     pub(super) fn is_later_column(&self, table: &str, column: &str) -> bool {
         self.tables.get(table).is_some_and(|known| {
             let own = name_digest(column);
@@ -164,13 +168,16 @@ impl Known {
     }
 }
 
-/// A partition has its own numbers for the columns of its table.
+/// Returns whether a column added to `table` after the number `last_column` gave the existing rows
+/// of `leaf` a default value. Columns are matched by name, since a partition has its own numbers
+/// for them.
 fn has_filled_column(leaf: &Structure, table: &Structure, last_column: i16) -> bool {
     let mut added = table.columns.iter().filter(|column| column.number > last_column);
     added.any(|column| leaf.columns.iter().any(|own| own.name == column.name && own.is_filled))
 }
 
-/// Leaves out the later columns, labels and partitions, which change no existing row.
+/// Returns a digest of a table's structure up to the given column number, enum label OID and
+/// partition OID. Later ones are left out, since adding them changes no existing row.
 fn digest_up_to(table: &Structure, Numbers(column, label, leaf): Numbers) -> String {
     let columns = table.columns.iter().filter(|it| it.number <= column).map(|it| it.declaration());
     let parts = table.type_parts.iter().filter(|part| part.column <= column && part.label_oid <= label);

@@ -86,7 +86,8 @@ impl Position {
         offset
     }
 
-    /// The stream can go on from here. The server may forget the log before it once it is saved.
+    /// Returns the LSN from which streaming can resume, or `None` before the snapshot is complete.
+    /// Once it is saved, the server may discard the log before it.
     pub(super) fn resumable(&self) -> Option<u64> {
         (!matches!(self.stage, Stage::New | Stage::InSnapshot)).then_some(self.lsn)
     }

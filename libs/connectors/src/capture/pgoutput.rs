@@ -56,7 +56,8 @@ pub(super) enum Message<'a> {
     },
 }
 
-/// A table as it was when a change was made.
+/// A table's name, columns and replica identity at the time of a change, as a `pgoutput` Relation
+/// message describes them.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Relation {
     pub(super) schema: String,
@@ -122,7 +123,8 @@ pub(super) fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
     }
 }
 
-/// Tells the server that it may forget the log before `confirmed`.
+/// Encodes a standby status update, which reports the LSN `received` and lets the server discard
+/// the log before `confirmed`.
 pub(super) fn status(received: u64, confirmed: u64, now_micros: i64, wants_reply: bool) -> Vec<u8> {
     let numbers = [received, confirmed, confirmed, (now_micros - EPOCH_MICROS).cast_unsigned()];
     [b'r']
@@ -132,7 +134,7 @@ pub(super) fn status(received: u64, confirmed: u64, now_micros: i64, wants_reply
         .collect()
 }
 
-/// `16/B374D848`
+/// Formats an LSN as PostgreSQL does, such as `16/B374D848`.
 pub(super) fn lsn_text(lsn: u64) -> String {
     format!("{:X}/{:X}", lsn >> 32, lsn as u32)
 }

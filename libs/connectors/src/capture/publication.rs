@@ -38,7 +38,8 @@ struct Member {
     rowfilter: Option<String>,
 }
 
-/// The columns and rows of a table that its changes have too.
+/// The columns and rows of a table that a snapshot reads, which are those that the publication
+/// streams.
 pub(super) struct Selection {
     pub(super) table: Table,
     /// `FROM … WHERE …`
@@ -113,6 +114,7 @@ impl Publication {
     }
 }
 
+/// Lists the tables that belong in the publication: the captured tables and the signal table.
 fn wanted_tables(connection: &mut Connection, settings: &Settings) -> Result<Vec<CapturedTable>> {
     let mut tables = catalogue::all_tables(connection)?;
     tables.retain(|it| {
@@ -165,7 +167,8 @@ fn lacks_generated(found: Option<&Publication>, connection: &mut Connection) -> 
     Ok(connection.version()? < GENERATED_VERSION || found.is_some_and(|it| !it.has_generated_columns()))
 }
 
-/// Another connector may share the publication, so tables are removed only if no other slot exists.
+/// Returns the `ALTER PUBLICATION` statements that make the publication hold `tables`. Another
+/// connector may share it, so other tables are removed only if no other slot exists.
 fn alterations(connection: &mut Connection, tables: &[CapturedTable], settings: &Settings) -> Result<String> {
     let [name, slot] = ["publication.name", "slot.name"].map(|key| settings.config.string(key));
     let sql = "SELECT prrelid, prrelid::regclass FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid \
@@ -221,7 +224,8 @@ fn set_identity(
     Ok(())
 }
 
-/// Refuses a table whose primary key is not in the log.
+/// Fails if the write-ahead log would lack a column of a captured table's primary key, because it
+/// is generated or outside the replica identity.
 pub(super) fn check_keys(connection: &mut Connection, settings: &Settings) -> Result<()> {
     let lacks_generated = lacks_generated(Publication::find(connection, settings)?.as_ref(), connection)?;
     let sql = "SELECT nspname, relname, attname, to_jsonb(a) ->> 'attgenerated', attnum <> ALL (other.indkey::int2[]) \
@@ -247,7 +251,8 @@ pub(super) fn check_keys(connection: &mut Connection, settings: &Settings) -> Re
     Ok(())
 }
 
-/// Warns of the changes that will not arrive, and of the tables that the publication harms.
+/// Compares the publication with the captured tables. Warns of changes that will not arrive, and of
+/// published tables at risk, such as those whose updates fail for lack of a key.
 pub(super) fn compare(connection: &mut Connection, settings: &Settings) -> Result<()> {
     let (name, publication) = (
         settings.config.string("publication.name"),

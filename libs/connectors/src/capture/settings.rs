@@ -57,6 +57,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
+    /// Parses `<subject>.include.list` and `<subject>.exclude.list`, and fails if both are set.
     fn new(config: &Config, subject: &str) -> Result<Self> {
         let [include, exclude] = ["include", "exclude"].map(|verb| format!("{subject}.{verb}.list"));
         let (included, excluded) = (patterns(config, &include)?, patterns(config, &exclude)?);
@@ -123,6 +124,8 @@ impl Settings {
         self.keys.iter().any(|(tables, _)| tables.matches(table))
     }
 
+    /// Returns whether `ottla.exact.copies` is on, with which a table is copied again after each
+    /// migration and events lose no value.
     pub(super) fn is_exact(&self) -> bool {
         self.config.boolean(exact::KEY)
     }
@@ -155,7 +158,8 @@ impl Settings {
         }
     }
 
-    /// `topic.prefix`, followed by these parts.
+    /// Builds a topic name by joining `topic.prefix` and `parts` with `topic.delimiter`. Invalid
+    /// characters are replaced as `topic.naming.strategy` says.
     pub(super) fn topic(&self, parts: &[&str]) -> String {
         let name = [&[self.config.string("topic.prefix")], parts]
             .concat()
@@ -175,11 +179,13 @@ impl Settings {
     }
 }
 
+/// Parses the list of regular expressions in the setting `key`.
 fn patterns(config: &Config, key: &str) -> Result<Patterns> {
     Patterns::new(key, &config.list(key).join(","))
 }
 
-/// Entries of the form `TABLE:VALUE`.
+/// Parses the setting `key` as `TABLE:VALUE` entries between separators. `TABLE` is a pattern, and
+/// `value` parses the rest.
 fn by_table<T>(
     config: &Config,
     key: &str,
@@ -226,7 +232,8 @@ fn disguises(config: &Config) -> Result<Vec<(Patterns, Disguise)>> {
     Ok(disguises)
 }
 
-/// A name that Avro takes, unless the mode is `none`.
+/// Makes a name valid for Avro, unless `mode` is `none`: invalid characters become `_`, or `_uXXXX`
+/// with `avro_unicode`. Characters in `separators` are kept, except at the start.
 fn adjusted(name: &str, mode: &str, separators: &str) -> String {
     if mode == "none" {
         return name.to_owned();

@@ -34,6 +34,8 @@ pub(super) fn keys() -> [ConfigKey; 5] {
     ]
 }
 
+/// A Debezium signal: a command to the running connector, such as `execute-snapshot`, with its
+/// arguments.
 #[derive(Deserialize)]
 pub(super) struct Signal {
     #[serde(rename = "type")]
@@ -72,7 +74,8 @@ impl Signal {
 pub(super) struct SignalTopic(Consumer);
 
 impl SignalTopic {
-    /// `next` is the offset of the first signal that was not carried out.
+    /// Creates a consumer of the signal topic, or returns `None` if the `kafka` signal channel is
+    /// not enabled. `next` is the offset of the first signal that was not carried out.
     pub(super) fn open(settings: &Settings, next: Option<i64>) -> Result<Option<Self>> {
         let Settings { config, context, .. } = settings;
         let other =
@@ -102,8 +105,8 @@ impl SignalTopic {
         Ok(Some(Self(consumer)))
     }
 
-    /// The connector's signals that have arrived, each after its offset; `None` for a malformed
-    /// one.
+    /// Returns the signals that have arrived for this connector, each with its Kafka offset,
+    /// without waiting. A malformed signal is `None`.
     pub(super) fn poll(&mut self, settings: &Settings) -> Vec<(i64, Option<Signal>)> {
         let Ok(polled) = links::wait(async { tokio::time::timeout(Duration::ZERO, self.0.poll()).await })
         else {

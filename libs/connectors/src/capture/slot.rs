@@ -15,7 +15,8 @@ pub(super) const LOSS_WARNING: &str = "slot";
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(5);
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A connection for SQL.
+/// Opens an ordinary SQL connection to the source database, with `row_security` off and a
+/// restricted search path, and runs `database.initial.statements`.
 pub(super) fn connect(settings: &Settings) -> Result<Connection> {
     let mut connection = open(settings, &[])?;
     // A table with row-level security then fails, instead of giving some of its rows.
@@ -32,6 +33,7 @@ pub(super) fn connect_for_replication(settings: &Settings) -> Result<Connection>
     open(settings, &[("replication", "database")])
 }
 
+/// Connects and logs in to the source database, with these extra start-up parameters.
 fn open(settings: &Settings, parameters: &[(&str, &str)]) -> Result<Connection> {
     let server = &settings.server;
     let connection =
@@ -49,6 +51,7 @@ pub(super) fn check_server(connection: &mut Connection, settings: &Settings) -> 
     connect_for_replication(settings).map(drop).map_err(|error| error.with_key("database.user"))
 }
 
+/// The positions of a PostgreSQL replication slot: its restart LSN and its confirmed flush LSN.
 pub(super) struct Slot {
     /// The server has the log from here on; `None` if it has given the slot up.
     pub(super) kept_from: Option<u64>,
@@ -76,15 +79,16 @@ pub(super) fn find(connection: &mut Connection, settings: &Settings) -> Result<O
     Ok(Some(Slot { kept_from: parse_lsn(&restart), confirmed }))
 }
 
-/// A point of the log, and the snapshot of the database at it. The snapshot can be imported while
-/// the connection is open and idle.
+/// The LSN at which a new replication slot starts, with the exported snapshot of the database at
+/// that LSN. The snapshot can be imported while the connection is open and idle.
 pub(super) struct Point {
     pub(super) lsn: u64,
     pub(super) snapshot: String,
     _connection: Connection,
 }
 
-/// Creates the connector's slot, or else one that ends with the point.
+/// Creates the connector's replication slot, or a temporary one that lasts until the result is
+/// dropped. Returns its starting LSN and exported snapshot.
 pub(super) fn create(is_temporary: bool, settings: &Settings) -> Result<Point> {
     let mut connection = connect_for_replication(settings)?;
     let slot = match is_temporary {

@@ -19,6 +19,7 @@ use crate::postgres::{Connection, unexpected};
 
 const OVERRIDES: &str = "snapshot.select.statement.overrides";
 
+/// A running snapshot, which reads all rows of the captured tables in one transaction.
 pub(super) struct Snapshot {
     /// Where it stands while it runs.
     pub(super) position: Position,
@@ -30,7 +31,7 @@ pub(super) struct Snapshot {
     has_written: bool,
 }
 
-/// A table whose rows are arriving.
+/// The state of the query with which a snapshot is reading one table's rows.
 struct Scan {
     table: Rc<Table>,
     /// For each column of the result, its place in the table.
@@ -48,7 +49,8 @@ struct HeldRow {
 }
 
 impl Snapshot {
-    /// Begins the transaction. Without a point it shows the database as it is now.
+    /// Begins the snapshot's read-only transaction, in the exported snapshot of `point`. Without
+    /// one, it sees the database as it is now.
     pub(super) fn begin(
         connection: &mut Connection,
         point: Option<&Point>,

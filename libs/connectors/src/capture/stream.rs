@@ -22,6 +22,8 @@ pub(super) const MESSAGES_VERSION: u32 = 140_000;
 /// PostgreSQL's errors for stored text that has no equivalent in UTF-8.
 const UNTRANSLATABLE: [&str; 2] = ["22P05", "22021"];
 
+/// A logical replication connection that reads a slot's changes, with the tables described so far
+/// and the LSNs received and confirmed.
 pub(super) struct Stream {
     connection: Connection,
     /// The described tables by OID; `None` for a table that is not captured.
@@ -67,7 +69,8 @@ impl Stream {
         })
     }
 
-    /// Lets the server forget the log before a saved LSN, and shows it that the task lives.
+    /// Reports a saved LSN to the server, which may then discard the log before it. Also sends the
+    /// periodic status update that keeps the connection alive.
     pub(super) fn confirm(&mut self, lsn: u64) -> Result<()> {
         if lsn > self.confirmed || Instant::now() >= self.status_due {
             self.confirmed = self.confirmed.max(lsn);
@@ -82,8 +85,8 @@ impl Stream {
         Ok(self.connection.send_copy(&status)?)
     }
 
-    /// Returns whether the stream has reached the LSN of a repeated snapshot; false if there is
-    /// none.
+    /// Returns whether the stream has reached `until`, the LSN at which it stops for a new snapshot
+    /// to be read. Returns `false` if no snapshot is waiting.
     pub(super) fn has_caught_up(&self) -> bool {
         self.until.is_some_and(|lsn| self.received >= lsn)
     }
@@ -140,7 +143,9 @@ impl Stream {
         Ok(Some(bytes.len()))
     }
 
-    /// A transaction that was read in part stays noted: it commits later than `lsn`.
+    /// Records that all transactions committed before `lsn` have arrived, and moves `position`
+    /// there unless a snapshot is waiting. A partly read transaction stays in `position`, since it
+    /// commits later.
     fn advance(&mut self, lsn: u64, position: &mut Position) {
         self.received = self.received.max(lsn);
         if self.until.is_none() && lsn > position.lsn {
@@ -218,7 +223,8 @@ impl Stream {
         }
     }
 
-    /// Gives the messages about tables to the exact copies.
+    /// Handles a replication message when `ottla.exact.copies` is on, passing those about tables
+    /// and their rows to `Copies`.
     fn handle_exactly(&mut self, lsn: u64, message: Message<'_>, reading: &mut Reading<'_>) -> Result<()> {
         let length = reading.events.records.len();
         let is_event = matches!(
@@ -358,8 +364,9 @@ impl Stream {
         }
     }
 
-    /// Moves the position past the current event, whose records begin at `length`. They are taken
-    /// back if it was read before a restart; they were made since a transaction counts its events.
+    /// Moves the position past the current event, whose records begin at index `length` of the
+    /// buffer. If it was already read before a restart, drops those records instead: they were only
+    /// built to keep the transaction's event counts right.
     fn note(&self, kind: &'static str, length: usize, reading: &mut Reading<'_>) -> Result<()> {
         let (xid, event) = self.transaction.ok_or_else(unexpected)?;
         if reading.position.covers(xid, event) {

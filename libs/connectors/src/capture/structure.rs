@@ -148,17 +148,20 @@ pub(super) struct TypePart {
     text: String,
 }
 
-/// Tells `ALTER COLUMN … TYPE … USING`, which may keep the type, from `VACUUM FULL` and `TRUNCATE`.
+/// Digests of a table's file numbers and column versions. Together they tell `ALTER COLUMN … TYPE …
+/// USING`, which may keep the type, from `VACUUM FULL` and `TRUNCATE`.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Rewrites(String, String);
 
-/// The time of the next check. A large catalogue is read less often.
+/// The time at which the tables' structure is next checked for migrations. A large catalogue is
+/// read less often.
 pub(super) struct Schedule {
     earliest: Instant,
     due: Instant,
 }
 
-/// Reads some tables with their partitions, or all if none is named.
+/// Reads from PostgreSQL's catalogue the structure of the tables with these OIDs and of their
+/// partitions, or of all tables if `oids` is empty.
 pub(super) fn read(connection: &mut Connection, settings: &Settings, oids: &[u32]) -> Result<Vec<Structure>> {
     let generated = if connection.version()? < GENERATED_COLUMNS_VERSION { "''" } else { "attgenerated" };
     let oids = format!("{{{}}}", Vec::from_iter(oids.iter().map(u32::to_string)).join(","));
@@ -200,6 +203,7 @@ impl Structure {
         format!("{}.{}", self.schema, self.name)
     }
 
+    /// Returns the schema-qualified name, quoted for SQL.
     pub(super) fn quoted(&self) -> String {
         format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name))
     }
@@ -208,12 +212,14 @@ impl Structure {
         self.kind == 'p'
     }
 
-    /// The tables that hold its rows.
+    /// Returns the tables that hold this table's rows: its leaf partitions, or itself if it is not
+    /// partitioned.
     pub(super) fn leaves(&self) -> &[Structure] {
         if self.is_partitioned() { &self.partitions } else { std::slice::from_ref(self) }
     }
 
-    /// The index whose columns the log has of an old row.
+    /// Returns the index that is the table's replica identity, whose columns the log has of an old
+    /// row. Returns `None` if there is none, as with `FULL`.
     pub(super) fn identity_key(&self) -> Option<&Key> {
         self.keys.iter().find(|key| match self.identity {
             'd' => key.is_primary,
@@ -246,7 +252,7 @@ impl Rewrites {
     }
 }
 
-/// Twelve hexadecimal digits, which stay the same in later releases.
+/// Hashes a value's JSON to twelve hexadecimal digits, which stay the same in later releases.
 pub(super) fn digest(value: &impl Serialize) -> String {
     hex::encode(&Md5::digest(serde_json::to_vec(value).unwrap_or_default())[..6])
 }
@@ -267,7 +273,8 @@ impl Schedule {
         Self { earliest: Instant::now() + least, due: Instant::now() + least.max(usual) }
     }
 
-    /// Notes that a table may have changed.
+    /// Brings the next check forward to its earliest allowed time, because a table may have
+    /// changed.
     pub(super) fn hurry(&mut self) {
         self.due = self.earliest;
     }

@@ -16,6 +16,8 @@ use crate::postgres::{Connection, KeyOperators, Row, text};
 
 const ON_FAILURE: &str = "event.converting.failure.handling.mode";
 
+/// A captured table with its topic and Connect schemas, which converts its rows to the keys and
+/// values of change events.
 pub(super) struct Table {
     pub(super) oid: u32,
     pub(super) relation: Relation,
@@ -30,6 +32,8 @@ pub(super) struct Table {
     context: Context,
 }
 
+/// A captured column: its Connect schema, and the rules for converting, masking or substituting its
+/// values.
 struct Column {
     /// The column's index in a tuple.
     index: usize,
@@ -43,8 +47,8 @@ struct Column {
 }
 
 impl Table {
-    /// The relation says which columns a change has. The catalogue adds what it knows of them now,
-    /// but a column that is null in `row` is optional.
+    /// Builds a table's topic and schemas from the columns in `relation` and their current
+    /// definitions in the catalogue. A column that is null in `row` is optional regardless.
     pub(super) fn new(
         oid: u32,
         relation: Relation,
@@ -55,8 +59,9 @@ impl Table {
         Self::with_later_columns(oid, relation, row, &|_| false, connection, settings)
     }
 
-    /// Builds a table of which copies may lack the columns that `is_later` names. Such a field says
-    /// if a sink must not fill the older rows with its default.
+    /// Builds a table's topic and schemas, where `is_later` selects the columns added since the
+    /// capture began, which downstream copies may lack. The schema of such a column says if a sink
+    /// must not fill older rows with its default.
     pub(super) fn with_later_columns(
         oid: u32,
         relation: Relation,
@@ -159,8 +164,8 @@ impl Table {
             .map(|index| self.relation.columns[index].name.as_str())
     }
 
-    /// Whether a new row has a new label of an enum, which the server does not announce, or a null
-    /// from before a NOT NULL.
+    /// Returns whether a row shows that the table's schemas must be rebuilt: it has a new enum
+    /// label, which the server does not announce, or a null from before a `NOT NULL`.
     pub(super) fn is_outdated_by(&self, tuple: &[Datum<'_>]) -> bool {
         self.value.iter().chain(&self.key).any(|column| match (&column.labels, tuple.get(column.index)) {
             (Some(labels), Some(Datum::Text(text))) => !labels.iter().any(|label| label == text),
@@ -179,7 +184,8 @@ impl Table {
         })
     }
 
-    /// Whether an unchanged value of this row has no placeholder that its readers know.
+    /// Returns whether the row's unchanged large (TOAST) values must be queried, because one is
+    /// part of the key or has no placeholder that consumers recognise.
     pub(super) fn needs_values(&self, tuple: &[Datum<'_>]) -> bool {
         let is_unchanged = |column: &&Column| tuple.get(column.index) == Some(&Datum::Unchanged);
         self.key.iter().any(|it| is_unchanged(&it))
@@ -190,8 +196,9 @@ impl Table {
                 .any(|it| it.unchanged.is_none() || it.form.lacks_known_placeholder())
     }
 
-    /// The unchanged values of a row as the table has them now, unless the row or a column is gone.
-    /// If they have changed since, a later event says so too.
+    /// Queries the table for the large (TOAST) values that an update left unchanged and the log
+    /// omits. Returns `None` if the row or a column is gone. If they have changed since, a later
+    /// event says so too.
     pub(super) fn read_unchanged(
         &self,
         tuple: &[Datum<'_>],

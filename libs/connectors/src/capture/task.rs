@@ -177,8 +177,8 @@ impl CaptureTask {
         Ok(Session { sql, snapshot: None, stream: Some(Stream::start(&self.position, None, settings)?) })
     }
 
-    /// The slot's own position, or none if a slot is to be created. A slot that lacks changes is an
-    /// error, unless a snapshot may make up for them.
+    /// Returns the replication slot's confirmed LSN, or `None` if a slot is to be created. A slot
+    /// that lacks changes is an error, unless a snapshot may make up for them.
     fn usable_slot(&mut self, sql: &mut Connection) -> Result<Option<u64>> {
         let (Settings { config, context, .. }, found) = (&self.settings, slot::find(sql, &self.settings)?);
         let (name, end) = (config.string("slot.name"), catalogue::log_end(sql)?);
@@ -230,7 +230,8 @@ impl CaptureTask {
         Ok(confirmed)
     }
 
-    /// Notices a restore that has kept the slot, whose position is `confirmed`.
+    /// Detects and handles a restore of the database from a backup that has kept the replication
+    /// slot. `confirmed` is the slot's confirmed LSN.
     fn check_history(&mut self, confirmed: u64, sql: &mut Connection) -> Result<()> {
         let history = self.copies.as_ref().map_or(&self.history, Copies::history);
         if !history.has_diverged(confirmed, self.position.lsn, sql, &self.settings)? {
@@ -254,7 +255,8 @@ impl CaptureTask {
         Ok(())
     }
 
-    /// The work beside the stream: signals from a topic, warnings, and the slot's lag.
+    /// Does the periodic work besides streaming: handles signals from Kafka, checks the tables for
+    /// migrations, and updates the warnings and the slot's lag.
     fn check(&mut self, sql: &mut Connection) -> Result<()> {
         for (offset, signal) in self.signals.iter_mut().flat_map(|topic| topic.poll(&self.settings)) {
             // A new task reads the signal again.
@@ -277,7 +279,8 @@ impl CaptureTask {
         Ok(())
     }
 
-    /// Fills `events` for one poll.
+    /// Reads snapshot rows or streamed changes into the task's event buffer, up to the limits of
+    /// one poll.
     fn read(&mut self, session: &mut Session) -> Result<()> {
         let (started, records_max) = (Instant::now(), self.settings.config.int("max.batch.size") as usize);
         if let Some(stream) = &mut session.stream {
@@ -323,7 +326,8 @@ impl CaptureTask {
         Ok(())
     }
 
-    /// Reads a row or a frame, and returns its size; `None` if none is available.
+    /// Reads one snapshot row or replication frame, and returns its size in bytes, or `None` if
+    /// none is available.
     fn step(&mut self, session: &mut Session) -> Result<Option<usize>> {
         let Self { settings, events, position, incremental, migrations, history, copies, .. } = self;
         if let Some(stream) = session.stream.as_mut().filter(|stream| !stream.has_caught_up()) {
@@ -460,7 +464,8 @@ fn partition(settings: &Settings) -> serde_json::Value {
     json!({"server": settings.config.string("topic.prefix")})
 }
 
-/// The server takes 0 for no LSN.
+/// Returns the LSN to confirm to the server: `saved`, or 0, which means none, if `lsn.flush.mode`
+/// or `flush.lsn.source` turns confirmation off.
 fn confirmable(settings: &Settings, saved: u64) -> u64 {
     let is_manual =
         settings.config.string("lsn.flush.mode") == "manual" || !settings.config.boolean("flush.lsn.source");

@@ -51,7 +51,8 @@ pub(super) fn field(column: &ColumnType, config: &Config) -> Option<(Schema, For
     ))
 }
 
-/// The field of an exact copy. A type that the lake has no column for is PostgreSQL's own text.
+/// Chooses a column's schema and conversion for `ottla.exact.copies`. A type that Iceberg has no
+/// column for stays PostgreSQL's own text.
 pub(super) fn exact_field(column: &ColumnType) -> (Schema, Form) {
     /// Iceberg's widest decimal.
     const DIGITS_MAX: i32 = 38;
@@ -91,6 +92,7 @@ fn variable_decimal() -> Schema {
     schema.with_name(VARIABLE_SCALE_DECIMAL).with_version(1).with_doc("Variable scaled decimal")
 }
 
+/// Builds Debezium's `Enum` string schema, which allows the comma-separated `labels`.
 pub(super) fn enumeration(labels: &str) -> Schema {
     named(Schema::string(), "data.Enum").with_parameter("allowed", labels)
 }
@@ -223,8 +225,8 @@ fn temporal(name: &str, digits: usize, config: &Config) -> (Schema, Form) {
     (schema, form)
 }
 
-/// The text of the value that Debezium makes the default of a column's field. For a default that a
-/// function gives, such as `now()`, that is a zero of the type.
+/// Extracts from a column's SQL default `expression` the text of the value that Debezium makes the
+/// field's default. For a function call such as `now()`, that is a zero of the type.
 pub(super) fn default_text(column: &ColumnType, form: &Form, expression: &str) -> Option<String> {
     const WITH_DEFAULTS: [&str; 21] = [
         "bit",

@@ -15,7 +15,7 @@ use crate::postgres::text;
 /// Debezium's month of an interval: 30.4375 days.
 const MONTH: i64 = DAY / 16 * 487;
 
-/// How a text becomes a value.
+/// The conversion from a PostgreSQL value's text to the Connect value of a change event's field.
 #[derive(Clone, Debug)]
 pub(super) enum Form {
     Boolean,
@@ -159,7 +159,8 @@ impl Form {
             .into()
     }
 
-    /// The text of the value that a required field of `before` has where the log has none.
+    /// Returns PostgreSQL's text for this type's zero value, which a required field of `before`
+    /// gets where the log has no value.
     pub(super) fn zero(&self) -> &'static str {
         match self {
             Self::Text | Self::Unknown(_) | Self::HstoreJson | Self::HstoreMap | Self::Vector(_) => "",
@@ -172,13 +173,15 @@ impl Form {
         }
     }
 
-    /// Debezium has no placeholder for these, so their readers would take ours for data.
+    /// Returns whether this is an array or vector of 16-bit integers or floats. Debezium has no
+    /// placeholder for an unchanged value of these types, so consumers would take ours for data.
     pub(super) fn lacks_known_placeholder(&self) -> bool {
         let (Self::Vector(element) | Self::Array { element, .. }) = self else { return false };
         matches!(**element, Self::Int16 | Self::Float32 | Self::Float64)
     }
 
-    /// The placeholder for an unchanged large value, if the field can hold it.
+    /// Converts the placeholder for an unchanged large (TOAST) value to this field's type, or
+    /// returns `None` if the field cannot hold it.
     pub(super) fn placeholder(&self, placeholder: &[u8], is_uuid: bool) -> Option<Value> {
         let text = || Value::from(&*String::from_utf8_lossy(placeholder));
         let bytes = placeholder.iter().map(|byte| byte.cast_signed());
@@ -238,6 +241,7 @@ impl Placeholder {
 }
 
 impl Binary {
+    /// Converts bytes to a Connect value: as they are, or as a base64 or hex string.
     pub(super) fn value(self, bytes: Vec<u8>) -> Value {
         match self {
             Self::Bytes => bytes.into(),
@@ -248,6 +252,8 @@ impl Binary {
     }
 }
 
+/// Converts the text of a PostgreSQL `numeric` with the declared `scale` to the representation
+/// `number`. Returns `None` if that cannot hold the value.
 fn numeric(text: &str, number: Number, scale: Option<i32>) -> Option<Value> {
     let exact = || {
         let exact = decimal::parse(text).ok()?;
@@ -274,7 +280,8 @@ fn numeric(text: &str, number: Number, scale: Option<i32>) -> Option<Value> {
     })
 }
 
-/// `{1:0.5,3:2}/5`
+/// Parses the text of a pgvector `sparsevec`, such as `{1:0.5,3:2}/5`, into a struct of its
+/// dimension count and its elements by index.
 fn sparse_vector(text: &str) -> Option<Value> {
     let (elements, dimensions) = text.strip_prefix('{')?.split_once("}/")?;
     let element = |text: &str| {
@@ -285,6 +292,8 @@ fn sparse_vector(text: &str) -> Option<Value> {
     Some(Value::Struct(vec![Value::Int16(dimensions.parse().ok()?), Value::Map(elements)]))
 }
 
+/// Converts the text of a PostgreSQL `date` to days since 1970 or to an ISO string, as `unit`
+/// selects.
 fn date(text: &str, unit: Unit) -> Option<Value> {
     let days = match text {
         "infinity" | "-infinity" if matches!(unit, Unit::Iso) => return Some(text.into()),
@@ -297,6 +306,7 @@ fn date(text: &str, unit: Unit) -> Option<Value> {
     })
 }
 
+/// Converts a time of day in microseconds to the unit or format of the event's field.
 fn time(micros: i64, unit: Unit) -> Option<Value> {
     Some(match unit {
         Unit::Connect => Value::Time((micros / 1000).try_into().ok()?),
@@ -307,6 +317,8 @@ fn time(micros: i64, unit: Unit) -> Option<Value> {
     })
 }
 
+/// Converts the text of a PostgreSQL `timestamp`, which may be infinite, to the unit or format of
+/// the event's field.
 fn timestamp(text: &str, unit: Unit) -> Option<Value> {
     let infinity = text::infinite_millis(text);
     let micros = || Some(Reading::of_timestamp(text)?.local);
@@ -322,7 +334,7 @@ fn timestamp(text: &str, unit: Unit) -> Option<Value> {
     })
 }
 
-/// Java's `UUID.nameUUIDFromBytes`.
+/// Returns the version 3 (MD5) UUID of `name` as text, like Java's `UUID.nameUUIDFromBytes`.
 pub(super) fn name_uuid(name: &[u8]) -> String {
     let mut bytes = Md5::digest(name);
     (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x30, bytes[8] & 0x3f | 0x80);

@@ -16,6 +16,8 @@ const MAX_RECORD_STEPS: usize = 1 << 20;
 const DAYS: i64 = 36_500;
 const MILLIS_OF_DAY: i64 = 86_400_000;
 
+/// A generator of random Avro-encoded values of a schema, which follows the schema's
+/// `arg.properties`.
 pub(super) struct Generator {
     /// The Avro schema. Like every Connect schema, it is not recursive.
     parsed: ParsedSchema,
@@ -166,6 +168,8 @@ impl RandomWriter<'_> {
         Some(())
     }
 
+    /// Writes an Avro string from the rule's options, iteration, regular expression or length,
+    /// between its prefix and suffix.
     fn string(&mut self, rule: &Rule) -> Option<()> {
         let mut text = rule.prefix.clone().into_bytes();
         if let Some(index) = self.index(rule.options.len()) {
@@ -280,7 +284,8 @@ impl RandomWriter<'_> {
         self.out.push(rest as u8);
     }
 
-    /// Deducts steps from the budget; `None` if too few are left.
+    /// Deducts `steps` from the number of values and bytes that the record may still have. Returns
+    /// `None` if too few are left.
     fn spend(&mut self, steps: usize) -> Option<()> {
         self.steps.checked_sub(steps).map(|left| self.steps = left)
     }

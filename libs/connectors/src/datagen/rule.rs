@@ -154,6 +154,8 @@ pub(super) fn fraction(random: &mut Rng) -> f64 {
     (random.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
 }
 
+/// Reads the optional JSON member `key` with `read`. If that fails, the error says that it must be
+/// `expected`.
 fn field<'a, T>(
     given: &'a Json,
     key: &str,

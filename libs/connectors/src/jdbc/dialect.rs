@@ -46,7 +46,7 @@ pub(super) enum Dialect {
     Sqlite,
 }
 
-/// A table. In MySQL its schema is a database.
+/// A table's name with its optional schema. In MySQL the schema is a database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TableId {
     pub(super) schema: Option<String>,
@@ -63,7 +63,8 @@ impl fmt::Display for TableId {
 }
 
 impl Dialect {
-    /// SQLite would take an unknown name in double quotes for a string.
+    /// Quotes an identifier: with double quotes for PostgreSQL, otherwise with backticks. SQLite
+    /// would take an unknown name in double quotes for a string.
     pub(super) fn quote(self, name: &str) -> String {
         match self {
             Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
@@ -78,13 +79,14 @@ impl Dialect {
         parts.join(".")
     }
 
-    /// The place of a parameter, counted from 1.
+    /// Returns the SQL placeholder of the parameter `number`, counted from 1: `$1` and so on for
+    /// PostgreSQL, otherwise `?`.
     pub(super) fn placeholder(self, number: usize) -> String {
         if self == Self::Postgres { format!("${number}") } else { "?".to_owned() }
     }
 
-    /// Gives name, type, and whether it may be null, counts up by itself, is generated, and has a
-    /// default.
+    /// Returns the SQL and parameters that list a table's columns. Each row has the name, the type,
+    /// and whether the column is nullable, auto-increments, is generated and has a default.
     pub(super) fn columns_query(self, table: &TableId) -> (&'static str, Vec<Cell<'_>>) {
         let name = Cell::Text(table.name.as_str().into());
         match self {
@@ -106,8 +108,8 @@ impl Dialect {
         }
     }
 
-    /// Gives schema, name, and the kind as JDBC calls it, of the tables whose schema is `LIKE` the
-    /// parameter.
+    /// Returns the SQL that lists the tables whose schema is `LIKE` its parameter. Each row has the
+    /// schema, the name and JDBC's table type.
     pub(super) fn tables_query(self) -> &'static str {
         match self {
             Self::Postgres => POSTGRES_TABLES,
@@ -124,8 +126,9 @@ impl Dialect {
         }
     }
 
-    /// An expression that can be compared with [`timestamp`](Self::timestamp). SQLite holds a
-    /// timestamp as milliseconds or as text.
+    /// Wraps the SQL expression `timestamp` so that it can be compared with a parameter from
+    /// `Self::timestamp`. Only SQLite needs this, since it holds a timestamp as milliseconds or as
+    /// text.
     pub(super) fn comparable(self, timestamp: &str) -> String {
         match self {
             Self::Sqlite => format!(
@@ -136,7 +139,8 @@ impl Dialect {
         }
     }
 
-    /// An instant in microseconds, as the clocks of `zone` show it. The greatest is infinite.
+    /// Converts microseconds since 1970 to a timestamp parameter: local time in `zone`, or
+    /// milliseconds for SQLite. For PostgreSQL, the limits of `i64` are infinite.
     pub(super) fn timestamp(self, instant: i64, zone: &Zone) -> Cell<'static> {
         let offset = calendar::offset_at(zone, instant);
         let local = instant.saturating_add(offset);
@@ -163,7 +167,7 @@ impl Dialect {
         }
     }
 
-    /// A time of day in microseconds.
+    /// Converts a time of day in microseconds to a parameter: ISO text, or milliseconds for SQLite.
     pub(super) fn time(self, micros: i64) -> Cell<'static> {
         match self {
             Self::Sqlite => Cell::Integer(micros / 1000),
@@ -171,7 +175,8 @@ impl Dialect {
         }
     }
 
-    /// The type of a new column. With `knows_debezium`, its dates and times are no plain numbers.
+    /// Returns the SQL type of a new column for a Connect schema. With `knows_debezium`, Debezium's
+    /// dates and times get temporal types instead of plain numbers.
     pub(super) fn column_type(self, schema: &Schema, is_key: bool, knows_debezium: bool) -> String {
         let of_debezium =
             schema.name().and_then(|name| name.strip_prefix("io.debezium.time.")).filter(|_| knows_debezium);
@@ -231,7 +236,8 @@ impl Dialect {
         name.to_owned()
     }
 
-    /// A column's default, which no database takes as a parameter.
+    /// Formats a value as an SQL literal for a column's default, which no database takes as a
+    /// parameter.
     pub(super) fn literal(self, cell: &Cell<'_>) -> String {
         match (self, cell) {
             (_, Cell::Null) => "NULL".to_owned(),
@@ -249,6 +255,7 @@ impl Dialect {
     }
 }
 
+/// Returns PostgreSQL's `infinity` or `-infinity` as a date or timestamp parameter.
 fn infinity(is_future: bool) -> Cell<'static> {
     Cell::Text(if is_future { "infinity" } else { "-infinity" }.into())
 }

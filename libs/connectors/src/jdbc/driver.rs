@@ -14,10 +14,11 @@ pub(super) trait Driver: Send {
     /// Runs a statement that is kept prepared. The error may come only with the next `run`.
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()>;
 
-    /// The writes since the last call that were updates, and have found no row.
+    /// Returns the number of `UPDATE` statements since the last call that matched no row.
     fn take_missed_updates(&mut self) -> u64;
 
-    /// Gives each row to `each` as it arrives. After a break the connection is to be dropped.
+    /// Runs a query, and passes each row to `each` as it arrives. If `each` breaks early, the
+    /// connection must be dropped.
     fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()>;
 }
 
@@ -112,7 +113,8 @@ pub(super) struct TableColumn {
     pub(super) kind: Kind,
 }
 
-/// The types to which a value is not sent as it is, or that may round it.
+/// The category of a column's SQL type, where values need a conversion before they are written or
+/// may be rounded. All remaining types are `Other`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum Kind {
     /// An exact number with its number of decimals.
@@ -173,7 +175,8 @@ impl Kind {
 }
 
 impl dyn Driver + '_ {
-    /// The rows of a small result. Null is given as empty.
+    /// Runs a query with a small result, and returns its rows as `N` strings each. Null becomes an
+    /// empty string.
     pub(super) fn texts<const N: usize>(
         &mut self,
         sql: &str,

@@ -22,6 +22,7 @@ const BINARY_CHARACTER_SET: u16 = 63;
 const SESSION: &str = "SET NAMES utf8mb4, SESSION net_write_timeout = 3600, SESSION autocommit = 1, \
                        SESSION sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES')";
 
+/// A blocking connection to MySQL or MariaDB, built on `mysql_async`.
 pub(super) struct MySql {
     /// Taken when it is closed.
     connection: Option<Conn>,

@@ -179,14 +179,16 @@ struct Writer {
     context: Context,
 }
 
-/// A record as the parameters of its layout's statement.
+/// A sink record converted to SQL parameters, with the table, operation and columns of the
+/// statement that writes it.
 struct Row<'a> {
     record: &'a SinkRecord,
     layout: Rc<Layout>,
     cells: Vec<Cell<'a>>,
 }
 
-/// Records that cannot be written. They are reported after the commit, so none is reported twice.
+/// The records of a batch that cannot be written, with its rounded values and the updates that
+/// changed no row. They are reported after the commit, so none is reported twice.
 struct Refusals<'a> {
     records: Vec<(&'a SinkRecord, Error)>,
     are_tolerated: bool,
@@ -235,7 +237,8 @@ impl SinkTask for Writer {
 }
 
 impl Writer {
-    /// A failure drops the connection, which ends its transaction.
+    /// Writes a batch of records in one transaction, after any changes that their tables need, and
+    /// returns those that were refused. A failure drops the connection, which ends its transaction.
     fn write<'a>(&mut self, records: &'a [SinkRecord]) -> Result<Refusals<'a>> {
         let mut driver =
             self.driver.take().map_or_else(|| self.tables.database().connect(true, &self.context), Ok)?;
@@ -279,7 +282,8 @@ impl Writer {
         Ok(refusals)
     }
 
-    /// The writes may have waited for an `ALTER TABLE`, and then used the types from before it.
+    /// Commits the transaction, but fails on PostgreSQL if one of the rows' tables has changed. The
+    /// writes may have waited for an `ALTER TABLE`, and then used the types from before it.
     fn commit(&mut self, driver: &mut dyn Driver, rows: &[Row<'_>]) -> database::Result<()> {
         if self.tables.database().dialect == Dialect::Postgres
             && self.tables.has_changed(driver, rows.iter().map(|row| &row.layout))?
@@ -304,7 +308,8 @@ impl Writer {
         }
     }
 
-    /// Reads the tables anew, and finds the records that the database refuses.
+    /// Writes a batch again after a failure, with the tables' definitions reread, and isolates the
+    /// records that the database refuses. Rolls back if there are any and errors are not tolerated.
     fn write_carefully<'a>(
         &mut self,
         driver: &mut dyn Driver,
@@ -412,7 +417,8 @@ impl Writer {
         Ok((rows, refusals))
     }
 
-    /// Writes the rows in their order. Statements have a power of two of them, so few are prepared.
+    /// Writes the rows in order, several in one statement where possible. A statement's row count
+    /// is a power of two, so that few distinct statements are prepared.
     fn send(&self, driver: &mut dyn Driver, mut rows: &[Row<'_>]) -> database::Result<()> {
         while let Some(first) = rows.first() {
             let statement;
@@ -423,7 +429,8 @@ impl Writer {
         Ok(())
     }
 
-    /// How many rows fit into one statement with the first.
+    /// Returns how many leading `rows`, at least one, fit into one SQL statement for the table,
+    /// operation and columns of `first`.
     fn fitting(&self, first: &Row<'_>, rows: &[Row<'_>]) -> usize {
         let layout = &first.layout;
         let count_max = match layout.takes_many_rows() {

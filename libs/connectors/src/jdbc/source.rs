@@ -251,7 +251,8 @@ struct Poller {
     context: Context,
 }
 
-/// A running query, whose thread exits when `polls` is dropped.
+/// A source's SQL query that runs on its own thread and sends batches of records through a channel.
+/// The thread exits when that channel, `polls`, is dropped.
 struct Query {
     polls: Receiver<Vec<SourceRecord>>,
     thread: JoinHandle<(Reader, Result<Box<dyn Driver>>)>,

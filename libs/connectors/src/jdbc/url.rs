@@ -50,6 +50,7 @@ pub(super) struct ServerUrl {
     pub(super) parameters: Parameters,
 }
 
+/// A parsed `jdbc:sqlite:` URL: the database file's path and the parameters.
 #[derive(Clone)]
 pub(super) struct FileUrl {
     pub(super) path: String,
@@ -73,7 +74,8 @@ impl Parameters {
 }
 
 impl Url {
-    /// `properties` are the keys below `connection.`, which count as further parameters.
+    /// Parses a JDBC URL for PostgreSQL, MySQL, MariaDB or SQLite. `properties` holds the settings
+    /// below `connection.`, which count as further parameters.
     pub(super) fn parse(text: &str, properties: &Properties) -> Result<Self> {
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let mut parameters =
@@ -197,11 +199,13 @@ fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
+/// Builds a configuration error for `connection.url`.
 fn invalid(message: impl std::fmt::Display) -> Error {
     Error::setting(URL, message)
 }
 
-/// The server of a `postgres://` URL. As in `psql`, the environment has the defaults of the login.
+/// Parses a `postgres://` URL into connection settings. As in `psql`, environment variables such as
+/// `PGUSER` supply the defaults of the login.
 pub(crate) fn postgres_server(url: &str) -> Result<Server, String> {
     let rest = ["postgres://", "postgresql://"].into_iter().find_map(|scheme| url.strip_prefix(scheme));
     let rest = rest.ok_or("a database is named as postgres://USER@HOST:PORT/DATABASE")?;
@@ -229,7 +233,8 @@ pub(crate) fn postgres_server(url: &str) -> Result<Server, String> {
     Ok(server)
 }
 
-/// The PostgreSQL server in a sink's settings.
+/// Parses the `connection.*` settings of a JDBC sink into PostgreSQL connection settings. Fails for
+/// any other database.
 pub(crate) fn sink_server(config: &Properties) -> Result<Server, String> {
     let below =
         config.iter().filter_map(|(key, value)| Some((key.strip_prefix("connection.")?, value.as_str())));

@@ -63,7 +63,8 @@ pub(super) fn stays_behind(acl: &Acl) -> bool {
         || (acl.permission, acl.operation) == (Permission::Allow, Operation::Write)
 }
 
-/// Returns the key that records a copied ACL in the origins topic. It uses the protocol's codes.
+/// Builds the record key under which the target cluster's internal topic of origins notes that an
+/// ACL was copied from `source_alias`. It uses the protocol's numeric codes.
 pub(super) fn key(source_alias: &str, acl: &Acl) -> String {
     let codes = [acl.resource_type as i8, acl.pattern_type as i8, acl.operation as i8, acl.permission as i8];
     format!(

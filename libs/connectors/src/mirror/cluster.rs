@@ -21,6 +21,8 @@ pub(super) enum Side {
 }
 
 impl Side {
+    /// Returns the cluster that holds the offset syncs topic, as `offset-syncs.topic.location`
+    /// says.
     pub(super) fn of_offset_syncs(config: &Config) -> Self {
         if config.string("offset-syncs.topic.location") == "source" { Self::Source } else { Self::Target }
     }

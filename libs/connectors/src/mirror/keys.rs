@@ -85,7 +85,8 @@ pub(super) fn with_topics(definition: ConfigDef) -> ConfigDef {
         )
 }
 
-/// Adds the keys `NAME.enabled` and `NAME.interval.seconds` of a `Repeated`.
+/// Adds the keys `NAME.enabled` and `NAME.interval.seconds` of a periodic job, with their defaults.
+/// `work` describes the job in their documentation.
 pub(super) fn with_repeated(
     definition: ConfigDef,
     name: &str,

@@ -29,7 +29,7 @@ pub(super) struct Route<'a> {
     pub(super) is_routed: bool,
 }
 
-/// A route with the ids of its two topics.
+/// A replicated topic and its destination in the target cluster, with the topic id of each.
 struct TopicCopy<'a> {
     route: &'a Route<'a>,
     original_id: &'a str,
@@ -60,13 +60,14 @@ pub(super) struct Origins<'a> {
 }
 
 impl Origins<'_> {
-    /// Reads the keys in a cluster's origins topic.
+    /// Reads the keys of the internal topic in which a cluster records where its replicated topics
+    /// and ACLs came from.
     pub(super) fn read(&self, cluster: &Cluster) -> Result<BTreeSet<String>> {
         Ok(cluster.read_table(TOPIC, self.config)?.into_keys().collect())
     }
 
-    /// Adds or removes keys in the target's origins topic. A non-retriable error only causes a
-    /// warning.
+    /// Adds or removes keys in the internal topic in which the target records where its replicated
+    /// topics and ACLs came from. A non-retriable error only causes a warning.
     pub(super) fn write(&self, keys: &BTreeSet<String>, is_added: bool) -> Result<()> {
         if keys.is_empty() {
             return Ok(());
@@ -92,8 +93,8 @@ impl Origins<'_> {
         }
     }
 
-    /// Records the origins of these routes. Fails if one would form a cycle or clash with schema
-    /// ids.
+    /// Records in the target cluster which source topic each destination is replicated from. Fails
+    /// if one would form a replication cycle, or clash with the target's schema ids.
     pub(super) fn declare(&self, routes: &[Route<'_>]) -> Result<()> {
         if routes.is_empty() {
             return Ok(());
@@ -167,7 +168,8 @@ impl Origins<'_> {
         })
     }
 
-    /// Finds a topic that Java, an earlier release or `ottla migrate` has copied the other way.
+    /// Finds a topic among `copies` that was replicated from the target to the source without a
+    /// record of its origin: by Java's MirrorMaker, an earlier release or `ottla migrate`.
     fn undeclared_copy<'a, 'b>(
         &self,
         copies: &[&'a TopicCopy<'a>],

@@ -7,6 +7,8 @@ use super::origins;
 
 pub(super) const HEARTBEATS: &str = "heartbeats";
 
+/// MirrorMaker 2's default or identity replication policy, which names a flow's remote topics and
+/// internal topics.
 pub(super) struct Policy {
     pub(super) source: String,
     pub(super) target: String,

@@ -39,6 +39,8 @@ pub(super) fn checkpoint(
     [[string(group), partition(downstream)].concat(), value].map(Bytes::from)
 }
 
+/// Builds the offset sync record that maps the last source offset of `run` to its target offset. A
+/// header holds the first source offset of that range.
 pub(super) fn offset_sync(topic: &str, upstream: &TopicPartition, run: Run) -> ProducerRecord {
     let value = [run.last, run.last_downstream].map(i64::to_be_bytes).concat();
     let mut record = ProducerRecord::new(topic, value).with_key(partition(upstream)).with_partition(0);
@@ -46,6 +48,7 @@ pub(super) fn offset_sync(topic: &str, upstream: &TopicPartition, run: Run) -> P
     record
 }
 
+/// Adds a header with the ids of the source topic and the remote topic to an offset sync record.
 pub(super) fn with_topic_ids(mut sync: ProducerRecord, ids: &[String; 2]) -> ProducerRecord {
     sync.headers.push((IDS_HEADER.into(), Some(ids.join(":").into())));
     sync
@@ -63,8 +66,8 @@ pub(super) fn read_offset_sync(record: &ConsumerRecord) -> Option<(TopicPartitio
     read(record.key.as_ref()?, record.value.as_ref()?, first)
 }
 
-/// Decodes an offset sync from its key, value and run header; `None` if the key or value is
-/// malformed.
+/// Decodes an offset sync into its source partition and range of offsets. `first` is the optional
+/// header with the range's first source offset. Returns `None` if the key or value is malformed.
 fn read(key: &[u8], value: &[u8], first: Option<&[u8]>) -> Option<(TopicPartition, Run)> {
     let (length, key) = key.split_first_chunk()?;
     let (topic, partition) = key.split_at_checked(u16::from_be_bytes(*length).into())?;

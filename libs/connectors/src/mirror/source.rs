@@ -178,6 +178,8 @@ impl Partition {
         copied.map_or(Offset::Committed, |offset| Offset::At(offset.saturating_add(1)))
     }
 
+    /// Warns that the source or remote topic was deleted and recreated, so that it is replicated
+    /// again from its start.
     fn warn_of_new_topic(&self, context: &Context) {
         let topic = &self.upstream.topic;
         context.warn(
@@ -358,6 +360,8 @@ impl Drop for MirrorSourceTask {
     }
 }
 
+/// The producer of offset syncs, which map a replicated partition's source offsets to its target
+/// offsets.
 struct SyncWriter {
     producer: Producer,
     topic: String,
@@ -373,13 +377,15 @@ impl SyncWriter {
         Ok(Self { producer: side.producer(config)?, topic, lag_max, in_flight: VecDeque::new(), due_ms: 0 })
     }
 
+    /// Sends an offset sync for the partition's latest replicated record, unless the last sync is
+    /// within `lag_max` records of it.
     fn send_due(&mut self, partition: &mut Partition, lag_max: i64) {
         let run = partition.progress.due(lag_max);
         self.send(partition, run);
     }
 
-    /// Sends an offset sync for the run, if there is one. The sync is dropped if too many are in
-    /// flight.
+    /// Sends an offset sync for the range of replicated offsets in `run`, if there is one. The sync
+    /// is dropped if too many are in flight.
     fn send(&mut self, partition: &Partition, run: Option<Run>) {
         if let Some(run) = run.filter(|_| self.in_flight.len() < MAX_SYNCS_IN_FLIGHT) {
             let sync = records::offset_sync(&self.topic, &partition.upstream, run);

@@ -17,7 +17,8 @@ pub(super) struct Run {
     pub(super) last_downstream: i64,
 }
 
-/// A partition's current run and its last offset sync, as the source task tracks them.
+/// A partition's latest range of consecutively replicated offsets, and the range in its last offset
+/// sync.
 #[derive(Default)]
 pub(super) struct Progress {
     run: Option<Run>,
@@ -25,8 +26,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Notes a replicated record. If it starts a new run, returns the previous one if its sync is
-    /// due.
+    /// Records that the source offset `upstream` was written at the target offset `downstream`. If
+    /// that breaks the range of consecutive offsets, returns the previous range if its offset sync
+    /// is due.
     pub(super) fn copied(&mut self, upstream: i64, downstream: i64, lag_max: i64) -> Option<Run> {
         let first = self.run.filter(|run| (run.last + 1, run.last_downstream + 1) == (upstream, downstream));
         let ended = if first.is_none() { self.due(lag_max) } else { None };
@@ -49,7 +51,8 @@ impl Progress {
     }
 }
 
-/// A partition's runs in source offset order, with which the checkpoint task translates offsets.
+/// A partition's ranges of offsets that map one to one from source to target, in source order. The
+/// checkpoint task translates committed offsets with them.
 #[derive(Default)]
 pub(super) struct Runs(Vec<Run>);
 
@@ -69,7 +72,7 @@ impl Runs {
         self.0.push(run);
     }
 
-    /// Returns the target offset at which the latest run ends; `None` if there are no runs.
+    /// Returns the target offset of the latest offset sync, or `None` if there is none.
     pub(super) fn last_downstream(&self) -> Option<i64> {
         self.0.last().map(|run| run.last_downstream)
     }

@@ -77,6 +77,8 @@ impl Topics {
 }
 
 impl Flow {
+    /// Creates the offset syncs topic in the cluster that is to hold it, unless it exists or offset
+    /// syncs are disabled.
     fn create_offset_syncs(&self) -> Result<()> {
         if !self.config.boolean("emit.offset-syncs.enabled") {
             return Ok(());
@@ -136,7 +138,8 @@ impl Flow {
         Ok(copies)
     }
 
-    /// Lists the routes whose target topic name does not identify the source cluster.
+    /// Lists the source topics, each with its destination, whose name in the target does not
+    /// identify the source cluster, because it is unchanged or chosen by a transform.
     fn unmarked_copies<'a>(&self, topics: impl Iterator<Item = &'a String>) -> Vec<Route<'a>> {
         let (topics, remotes): (Vec<_>, Vec<_>) =
             topics.map(|topic| (topic, self.policy.remote(topic))).unzip();
@@ -153,6 +156,8 @@ impl Flow {
             .collect()
     }
 
+    /// Returns a handle to the records in both clusters that say where replicated topics and ACLs
+    /// came from.
     fn origins(&self) -> Origins<'_> {
         Origins { source: &self.source, target: &self.target, config: &self.config }
     }

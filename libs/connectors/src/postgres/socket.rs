@@ -154,7 +154,8 @@ impl Socket {
         Ok(())
     }
 
-    /// Asked after each silence. A task that is to stop still ends the calls that are answered.
+    /// Fails if the login's deadline has passed or the task is stopping. It is called only after
+    /// the server has been silent, so a stopping task still completes calls that are answered.
     fn may_wait(&self) -> Result<()> {
         self.check_deadline()?;
         if self.context.is_stopping() { Err(DatabaseError::stopped()) } else { Ok(()) }
@@ -171,7 +172,8 @@ impl Drop for Socket {
     }
 }
 
-/// rustls's own stream would first write what is pending, and so could not serve a blocked send.
+/// Reads and decrypts bytes into `piece` without writing to the socket. rustls's own stream would
+/// first write what is pending, and so could not be used while a send is blocked.
 fn read_encrypted(tls: &mut ClientConnection, tcp: &mut TcpStream, piece: &mut [u8]) -> io::Result<usize> {
     while tls.wants_read() {
         if tls.read_tls(tcp)? == 0 {

@@ -50,7 +50,8 @@ pub(crate) fn bytea(text: &str) -> Option<Vec<u8>> {
     hex::decode(text.strip_prefix("\\x")?).ok()
 }
 
-/// An amount of `money` as a plain decimal. Every locale prints exactly `digits` after its point.
+/// Converts the locale's text of a `money` amount to a decimal such as `-1234E-2`. Every locale
+/// prints exactly `digits` digits after its point.
 pub(crate) fn money(text: &str, digits: i32) -> String {
     let sign = text.contains(['-', '(', '−']).then_some('-');
     format!(
@@ -59,7 +60,8 @@ pub(crate) fn money(text: &str, digits: i32) -> String {
     )
 }
 
-/// The elements of an array. None if it has several dimensions, or does not begin at 1.
+/// Parses the text of a PostgreSQL array into its elements, which may be null. Returns `None` if it
+/// has several dimensions, or its indexes do not begin at 1.
 pub(crate) fn array(text: &str) -> Option<Vec<Option<Cow<'_, str>>>> {
     let mut rest = text.strip_prefix('{').filter(|rest| !rest.starts_with('{'))?;
     let mut elements = Vec::new();
@@ -84,7 +86,8 @@ pub(crate) fn hstore(mut rest: &str) -> Option<Vec<(Cow<'_, str>, Option<Cow<'_,
     Some(pairs)
 }
 
-/// Takes a word, `NULL`, or a text in double quotes.
+/// Consumes one element of an array or `hstore` from `rest`: a bare word, a string in double
+/// quotes, or `NULL`, which gives `Some(None)`. Returns `None` if a quote is not closed.
 fn element<'a>(rest: &mut &'a str) -> Option<Option<Cow<'a, str>>> {
     let Some(quoted) = rest.strip_prefix('"') else {
         let word;
@@ -103,7 +106,7 @@ fn element<'a>(rest: &mut &'a str) -> Option<Option<Cow<'a, str>>> {
     Some(Some(text.into()))
 }
 
-/// Each part has its own sign.
+/// A PostgreSQL `interval` as years, months, days and microseconds, each with its own sign.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Interval {
     pub(crate) years: i32,
@@ -112,7 +115,7 @@ pub(crate) struct Interval {
     pub(crate) micros: i64,
 }
 
-/// `1 year 2 mons -3 days +04:05:06.78`
+/// Parses the text of a PostgreSQL `interval`, such as `1 year 2 mons -3 days +04:05:06.78`.
 pub(crate) fn interval(text: &str) -> Option<Interval> {
     let (mut interval, mut words) = (Interval::default(), text.split(' '));
     while let Some(number) = words.next() {

@@ -83,6 +83,7 @@ pub(super) struct Format {
     gzip: Option<Compression>,
 }
 
+/// The file format of S3 objects, with its options: JSON lines, Parquet, raw bytes or Avro.
 enum Kind {
     Json(Mapping),
     Parquet(ParquetCodec),

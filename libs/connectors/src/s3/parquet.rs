@@ -22,6 +22,7 @@ const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
 /// The maximum decimal precision of Spark and most other readers. Wider decimals become strings.
 const DIGITS_MAX: u8 = 38;
 
+/// A Parquet file being written in memory from Connect values of one schema.
 pub(super) struct File {
     writer: ArrowWriter<Vec<u8>>,
     schema: Schema,
@@ -140,10 +141,12 @@ fn members(schema: &Schema, rows: &[&Value]) -> Result<(Vec<FieldRef>, Vec<Array
     schema.fields().iter().map(member).collect()
 }
 
+/// Returns an array's elements or a struct's field values, or an empty slice for any other value.
 fn items(value: &Value) -> &[Value] {
     if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
 }
 
+/// Returns a map's entries, or an empty slice for any other value.
 fn entries(value: &Value) -> &[(Value, Value)] {
     if let Value::Map(entries) = value { entries } else { &[] }
 }

@@ -57,6 +57,8 @@ pub(super) fn keys() -> [ConfigKey; 8] {
     ]
 }
 
+/// The rules that choose a record's folder in the bucket, by its Kafka partition, its fields or its
+/// time.
 pub(super) struct Partitioner {
     folders: Folders,
     clock: Clock,

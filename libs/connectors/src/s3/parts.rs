@@ -42,7 +42,8 @@ pub(super) enum Part {
 }
 
 impl Part {
-    /// Returns the part's format key, and the infix before the extension in its objects' names.
+    /// Returns the configuration key that selects this part's format, such as `keys.format.class`,
+    /// and the text before the extension in its objects' names, such as `.keys`.
     pub(super) fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::Value => ("format.class", ""),

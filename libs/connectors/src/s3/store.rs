@@ -234,7 +234,9 @@ impl Store {
         })
     }
 
-    /// Uploads `rest` and completes the object. Returns whether it got the name with the topic id.
+    /// Uploads the remaining bytes and completes the object. Returns whether it was stored under
+    /// the fallback name that includes the topic id, which avoids overwriting another topic's
+    /// object.
     pub(super) fn finish(&self, mut upload: Upload, rest: Vec<u8>) -> Result<bool> {
         let Some(mut parts) = upload.parts.take() else { return self.put(&upload, &rest.into()) };
         if !rest.is_empty() {

@@ -168,7 +168,8 @@ struct Object {
     parts: usize,
 }
 
-/// A record that its formats have encoded.
+/// A sink record that is encoded and ready to append, with its folder, its timestamp and whether
+/// the partition's open objects must be closed first.
 struct Prepared<'a> {
     /// The record's topic and folder.
     key: (String, String),

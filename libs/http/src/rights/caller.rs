@@ -156,6 +156,8 @@ impl Caller {
         }
     }
 
+    /// Writes a line with the caller's user and addresses to the audit log, unless the caller has
+    /// no credentials.
     fn write_audit(&self, outcome: &str, action: &str, reason: Option<&str>) {
         if self.credentials.is_none() {
             return;

@@ -80,7 +80,7 @@ impl Acls {
     }
 }
 
-/// Returns the operations that a user lacks at an address, though it may have them at another. If
+/// Returns, as a bit set, the operations that host-specific ACLs take from a user at `address`. If
 /// the user's name is unknown, any ACL may apply to it. If the address is unknown, any Deny may.
 fn lost(acls: &[&AclDescription], user: Option<&str>, address: Option<IpAddr>, verdict: i32) -> i32 {
     let (mut denied, mut allowed_here, mut allowed_elsewhere, mut allowed) = (0, 0, 0, 0);

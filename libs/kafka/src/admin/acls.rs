@@ -219,6 +219,7 @@ impl AclFilter {
         Self { resource_type: Some(resource_type), resource_name: Some(name.into()), ..self }
     }
 
+    /// Converts the filter to the protocol's form, in which unset fields match anything.
     fn encoded(&self) -> DeleteAclsFilter {
         DeleteAclsFilter {
             resource_type_filter: self.resource_type.map_or(ANY, |value| value as i8),

@@ -80,7 +80,8 @@ impl std::fmt::Debug for Delivery {
     }
 }
 
-/// The pages that still have pending records, by page number, each with its count of those.
+/// The outcomes that the futures of sent records wait for. Consecutive records share a page, which
+/// is kept by its number, with its count of pending records, until none is left.
 #[derive(Debug, Default)]
 pub(super) struct Deliveries(BTreeMap<u64, (Arc<Page>, u64)>);
 

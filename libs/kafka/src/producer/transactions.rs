@@ -100,7 +100,8 @@ impl Producer {
         .await
     }
 
-    /// Calls `step` whenever the status is ready or open, until it has an outcome.
+    /// Calls `step` whenever the transaction's status is ready or open, until it returns a result.
+    /// Fails after `max.block.ms`, or if the producer has failed.
     async fn when_settled(
         &self,
         step: impl Fn(&mut Sending, TransactionStatus) -> Option<Result<(), Error>>,
@@ -133,6 +134,7 @@ impl Sending {
     }
 }
 
+/// Builds the error for a call that needs an open transaction and finds none.
 fn not_open() -> Error {
     Error::Invalid("no transaction is open".into())
 }

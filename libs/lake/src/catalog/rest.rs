@@ -29,6 +29,8 @@ pub(crate) struct Rest {
     session: Mutex<Option<Session>>,
 }
 
+/// The way to authenticate to the REST catalog: not at all, by a bearer token or by OAuth client
+/// credentials.
 enum Login {
     None,
     Token(String),
@@ -45,7 +47,8 @@ struct Session {
 }
 
 impl Rest {
-    /// Calls nothing yet. The error names the file, line and key.
+    /// Creates a client of the catalog at `url` from the `catalog.` settings, without contacting
+    /// it. The error names the file, line and key.
     pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
         let own = keys.below("catalog.");
         let endpoint = Endpoint::external(url, &own).map_err(|why| key::CATALOG.blame(keys, why))?;

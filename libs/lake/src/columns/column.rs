@@ -19,6 +19,7 @@ use iceberg::spec::{ListType, MapType, NestedField, PrimitiveType, StructType, T
 
 use super::fields::Fields;
 
+/// A builder of one column's values in a batch, in Arrow's layout.
 #[derive(Debug)]
 pub(super) struct Column {
     /// The type of a nested column lags behind its members: see [`Column::current_field`].
@@ -27,7 +28,8 @@ pub(super) struct Column {
     pub(super) data: Data,
 }
 
-/// Values of varying length have the offset of each one's end, after a 0.
+/// The buffers of a column's values, by type. Values of varying length have their end offsets,
+/// after a leading 0.
 #[derive(Debug)]
 pub(super) enum Data {
     Boolean(Vec<bool>),
@@ -72,7 +74,8 @@ impl Column {
         Self { field: field.clone(), nulls: NullBufferBuilder::new(0), data }
     }
 
-    /// The field with all members that it has gained.
+    /// Returns the column's Iceberg field, including the nested fields added since the column was
+    /// created.
     pub(super) fn current_field(&self) -> NestedField {
         let shared = |column: &Self| Arc::new(column.current_field());
         let kind = match &self.data {
@@ -139,7 +142,8 @@ impl Column {
         self.nulls.append_non_null();
     }
 
-    /// Takes the values as an array of `rows`. `kind` is Arrow's for the current field.
+    /// Takes the values as an Arrow array, padded with nulls to length `rows`. `kind` is the Arrow
+    /// type of the column's current field.
     pub(super) fn finish(&mut self, rows: usize, kind: &DataType) -> Result<ArrayRef, ArrowError> {
         self.pad(rows);
         let nulls = self.nulls.finish();
@@ -172,13 +176,14 @@ impl Column {
     }
 }
 
-/// The end of the last value.
+/// Returns the last of the end offsets, or zero if there is none.
 #[inline]
 pub(super) fn end<T: Copy + Default>(ends: &[T]) -> T {
     ends.last().copied().unwrap_or_default()
 }
 
-/// The next batch is likely as large.
+/// Takes the values, leaving an empty vector with room for slightly more, since the next batch is
+/// likely as large.
 fn take<T>(values: &mut Vec<T>) -> Vec<T> {
     std::mem::replace(values, Vec::with_capacity(values.len() + values.len() / 8))
 }

@@ -38,7 +38,8 @@ pub(super) struct Fields {
     folded: Vec<String>,
 }
 
-/// The account of a table's fields.
+/// The state that governs how a table's schema grows: the field ids given out, the counts that
+/// limits apply to, and the columns that may not change.
 #[derive(Debug)]
 pub(super) struct Growth {
     last_id: i32,
@@ -74,7 +75,8 @@ impl Fields {
         self.columns.push(Column::new(field));
     }
 
-    /// Records mostly repeat their order of fields, so the `expected` column is looked at first.
+    /// Returns the index of the column with this name. Records mostly repeat their order of fields,
+    /// so the index `expected` is tried first.
     #[inline]
     pub(super) fn find(&self, name: &str, expected: usize) -> Option<usize> {
         match self.columns.get(expected) {
@@ -83,7 +85,8 @@ impl Fields {
         }
     }
 
-    /// The column for those values of a field that need another type than its first column has.
+    /// Finds or adds an extra column, named after the field and `kind`, for values that do not fit
+    /// the field's first column. Returns `None` if it cannot be added.
     #[cold]
     pub(super) fn further(
         &mut self,
@@ -125,7 +128,8 @@ pub(super) fn suffix(kind: &Type) -> String {
     }
 }
 
-/// Whether a column is the first or a further one of a field.
+/// Returns whether `column` holds values of `field`: it has the field's name, alone or with a type
+/// suffix.
 pub(crate) fn is_column_of(column: &str, field: &str) -> bool {
     const TYPES: &str =
         "boolean int long float double decimal date timestamp timestamptz string binary struct list map";
@@ -139,13 +143,14 @@ pub(super) fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
 }
 
-/// Iceberg joins the names of nested fields with dots, so `a.b` cannot stand beside `a`.
+/// Returns whether two column names are equal, or one looks nested in the other. Iceberg joins the
+/// names of nested fields with dots, so `a.b` cannot stand beside `a`.
 fn clash(one: &str, other: &str) -> bool {
     let is_inside = |outer, inner: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('.'));
     one == other || is_inside(one, other) || is_inside(other, one)
 }
 
-/// A field and all that are nested in it.
+/// Counts a field and all fields nested in it.
 pub(super) fn count(field: &NestedField) -> usize {
     1 + match &*field.field_type {
         Type::Struct(members) => members.fields().iter().map(|member| count(member)).sum(),
@@ -155,7 +160,8 @@ pub(super) fn count(field: &NestedField) -> usize {
     }
 }
 
-/// A struct with its first member; it gains the others as a table does.
+/// Builds a struct type with one optional field. Further fields are added later, as a table's
+/// columns are.
 pub(super) fn struct_of(name: &str, kind: Type) -> Type {
     Type::Struct(StructType::new(vec![NestedField::optional(0, name, kind).into()]))
 }
@@ -165,6 +171,7 @@ pub(super) fn list_of(element: Type) -> Type {
 }
 
 impl Growth {
+    /// Starts tracking a schema that has `count` fields and has used ids up to `last_id`.
     pub(super) fn new(last_id: i32, count: usize) -> Self {
         Self {
             last_id,
@@ -204,12 +211,13 @@ impl Growth {
         }
     }
 
-    /// Whether a column may still get any other type.
+    /// Returns whether the column is in no data file yet, so that its type may still change freely.
     pub(super) fn is_unwritten(&self, column: &Column) -> bool {
         column.field.id > self.written_id
     }
 
-    /// Whether the batch has room for another element of a list or a map.
+    /// Reserves room in the batch for another element of a list or a map, and returns whether there
+    /// was any. Only structs are limited.
     #[inline]
     pub(super) fn admits(&mut self, element: &Column) -> bool {
         if !element.field.field_type.is_struct() {
@@ -220,14 +228,15 @@ impl Growth {
         has_room
     }
 
-    /// Whether the schema has changed during the batch.
+    /// Marks all columns as written, and returns whether the schema has changed during the batch.
     pub(super) fn end_batch(&mut self) -> bool {
         (self.written_id, self.structs) = (self.last_id, 0);
         std::mem::take(&mut self.has_changed)
     }
 }
 
-/// Adds a member to the text of an object in `_rest`.
+/// Appends a member to the JSON object of values that fit no column, starting the object if it is
+/// `None`.
 #[cold]
 pub(super) fn add_to_rest(object: &mut Option<String>, name: &str, json: &str) {
     let object = match object {

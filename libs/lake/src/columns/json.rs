@@ -33,7 +33,8 @@ impl<'a> Object<'a> {
         self.0
     }
 
-    /// The error is a sentence.
+    /// Checks that the bytes are one well-formed JSON object in UTF-8. The error is a message for
+    /// the user.
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, String> {
         let mut reader = Reader::new(bytes);
         let checked =
@@ -105,8 +106,9 @@ impl Fields {
         self.columns.len() >= MEMBERS_MAX || growth.count >= NESTED_FIELDS_MAX
     }
 
-    /// Finds a further column for the JSON that one has left. A value of another kind is in the
-    /// rest too, since it is likely a producer's mistake.
+    /// Stores JSON that column `index` could not hold in an extra column of a fitting type, and
+    /// returns the JSON for the overflow column `_rest`. A value of another kind goes there too,
+    /// since it is likely a producer's mistake.
     #[cold]
     fn read_further(
         &mut self,
@@ -223,7 +225,8 @@ impl Column {
         Ok(rest)
     }
 
-    /// In the rest of a list, the elements that were placed are null.
+    /// Reads a JSON array's elements into this column, and appends the list's end to `ends`.
+    /// Returns any that do not fit as a JSON array, with null for those that were stored.
     fn read_list(
         &mut self,
         ends: &mut Vec<i32>,
@@ -292,8 +295,8 @@ fn double(text: &str) -> Option<f64> {
     is_exact.then_some(value)
 }
 
-/// Reads a value, and gives the smallest type that holds a part of it. Null, `[]` and `{}` have
-/// none.
+/// Consumes a JSON value and infers a column type, the smallest that holds a part of it. Null, `[]`
+/// and `{}` have none.
 #[cold]
 fn infer(reader: &mut Reader<'_>, depth: usize) -> Result<Option<Type>, JsonError> {
     let mut kind = None;

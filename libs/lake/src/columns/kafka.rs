@@ -36,12 +36,13 @@ pub(super) fn field() -> NestedField {
     NestedField::required(0, KAFKA, kafka)
 }
 
-/// Whether a table's column has the members that [`push`] fills.
+/// Returns whether a table's `_kafka` column has exactly the metadata fields that the lake writes.
 pub(super) fn is_whole(column: &Column) -> bool {
     type_text(&column.field.field_type) == type_text(&field().field_type)
 }
 
-/// Returns the record's bytes.
+/// Appends a record's partition, offset, timestamp, key and headers, with the topic id `id`, to the
+/// `_kafka` column. Returns the record's size in bytes.
 pub(super) fn push(column: &mut Column, id: &str, record: &ConsumerRecord) -> usize {
     let Data::Struct(members) = &mut column.data else { return 0 };
     let [topic_id, partition, offset, timestamp, key, headers, tombstone] = &mut *members.columns else {

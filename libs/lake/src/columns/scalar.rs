@@ -31,7 +31,8 @@ impl Column {
         Some(ns % 1_000 == 0)
     }
 
-    /// Appends a value, with the results of [`Column::push_exact`].
+    /// Appends a scalar, converted to the column's type. Returns `None` if it does not fit,
+    /// `Some(false)` if nanoseconds were cut, and else `Some(true)`.
     pub(super) fn push_scalar(&mut self, value: &Value) -> Option<bool> {
         let whole =
             || if let Value::Decimal(number) = value { decimal::to_i64(number) } else { value.as_i64() };

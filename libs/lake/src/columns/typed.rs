@@ -18,7 +18,7 @@ const AVRO_UNION: &str = "io.confluent.connect.avro.Union";
 /// `None` if a column cannot take a value; else the JSON of the parts that found no place.
 type Placed = Option<Option<String>>;
 
-/// The way down a schema.
+/// The nesting depth and the options in force while a record's schema is mapped to columns.
 #[derive(Clone, Copy)]
 struct Level {
     depth: usize,
@@ -74,7 +74,8 @@ impl Fields {
         }
     }
 
-    /// Returns the JSON of the values that found no place.
+    /// Writes a record's typed value into a row, and returns the JSON of any values that fit no
+    /// column.
     pub(super) fn set_record(
         &mut self,
         row: usize,
@@ -126,7 +127,8 @@ impl Fields {
         rest
     }
 
-    /// Tries the type of the schema, then that of the number itself, and then text.
+    /// Stores a value that does not fit its field's first column in an extra column. It tries the
+    /// schema's type, then a decimal of the number's own scale, and then text.
     #[cold]
     fn set_further(
         &mut self,
@@ -187,7 +189,8 @@ impl Column {
         }
     }
 
-    /// Iceberg lets old files be read in these wider types.
+    /// Promotes the column to `wanted` if Iceberg lets old files be read in that type, as from
+    /// `int` to `long`. Returns whether it did.
     fn widen(&mut self, wanted: PrimitiveType) -> bool {
         let data = match (&mut self.data, self.field.field_type.as_primitive_type(), &wanted) {
             (Data::Int(values), _, PrimitiveType::Long) => {
@@ -220,7 +223,9 @@ impl Column {
         }
     }
 
-    /// A list or a map of structs, of which a part does not fit, goes to the rest as a whole, too.
+    /// Writes a typed value into `row`. Returns `None` if it does not fit, or else the JSON of any
+    /// part left for the overflow column `_rest`. A list or a map of structs that fits only in part
+    /// goes there as a whole, too.
     fn set(
         &mut self,
         row: usize,
@@ -284,7 +289,8 @@ impl Column {
     }
 }
 
-/// The type for a new column. A struct has only its first member: the others are declared then.
+/// Maps a schema to the Iceberg type of a new column, if it has one. A struct gets only its first
+/// member; the others are declared afterwards.
 fn translate(schema: &Schema, level: Level) -> Option<Type> {
     let inner =
         |schema: Option<&Schema>| translate(schema?, level.below()).filter(|_| level.depth < DEPTH_MAX);
@@ -347,7 +353,8 @@ fn primitive(schema: &Schema, level: Level) -> Option<PrimitiveType> {
     })
 }
 
-/// The widest decimal that has the scale of a number.
+/// Returns the decimal type of maximum precision with the number's scale; `None` if the number has
+/// too many digits.
 pub(super) fn decimal_for(number: &ottla_schema::BigDecimal) -> Option<Type> {
     let scale = number.fractional_digit_count();
     let fits = (number.digits() as i64 - scale.min(0)).max(scale) <= PRECISION_MAX.into();
@@ -371,7 +378,8 @@ pub(super) fn holds(own: &Type, declared: &Type) -> bool {
     }
 }
 
-/// A few bytes of a record can stand for many, as the number of an enum does for its name.
+/// Estimates the bytes that a decoded value takes in columns. That can far exceed its encoded size,
+/// as an enum's number stands for its name.
 pub(crate) fn size_in_columns(value: &Value) -> usize {
     size_of::<i64>()
         + match value {

@@ -22,6 +22,8 @@ pub(crate) struct Captured {
     pub(crate) rest: Option<Json>,
 }
 
+/// The type of an `ottla capture` event: a row change, a step of a full copy of the table, or a
+/// notice about the table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// All rows of the table follow.
@@ -39,7 +41,8 @@ pub(crate) enum Kind {
 }
 
 impl Captured {
-    /// Takes the row out of an event. `None` leaves any other value as it is.
+    /// Extracts an `ottla capture` event from a decoded value, moving its row out. Returns `None`
+    /// for any other value, and leaves that unchanged.
     pub(super) fn take(decoded: &mut Decoded<'_>) -> Option<Self> {
         let (Some(schema), Value::Struct(values)) = (&decoded.schema, &mut decoded.value) else {
             return None;

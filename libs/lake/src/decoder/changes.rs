@@ -20,7 +20,8 @@ pub(super) enum Change {
     Truncate,
 }
 
-/// Leaves the new row in place of an event, with null for the values that it lacks.
+/// Classifies a value as a Debezium upsert, delete or truncate; a plain row is an upsert. An upsert
+/// event in `row` is replaced by its new row, with null for the values that it lacks.
 pub(super) fn open(row: &mut Row<'_>) -> Result<Change, Refusal> {
     let json = match row {
         Row::Decoded(decoded) if decoded.schema.is_some() && !decoded.has_unread => {

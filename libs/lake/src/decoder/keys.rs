@@ -25,6 +25,7 @@ pub(super) struct Keys {
     pub(super) has_changed: bool,
 }
 
+/// A decoded record key: a value with a schema, a JSON object or plain bytes.
 pub(super) enum Key<'a> {
     Typed(Schema, Value, Origin<'a>),
     Json(Object<'a>),
@@ -32,6 +33,8 @@ pub(super) enum Key<'a> {
 }
 
 impl Keys {
+    /// Creates a key decoder with the known field names. The second reader accepts only schemas of
+    /// the topic's own subject.
     pub(super) fn new(readers: [Reader; 2], names: Names) -> Self {
         Self {
             readers,
@@ -41,7 +44,8 @@ impl Keys {
         }
     }
 
-    /// Reads a key under its own names, for a table whose rows are replaced when those change.
+    /// Decodes a key without matching its field names to earlier schemas, for a table whose rows
+    /// are replaced when those names change.
     pub(super) fn read_as_named<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Result<Key<'a>, Refusal> {
         Ok(match self.readers[0].read(bytes, headers).transpose()? {
             Some(Decoded { schema: Some(schema), value, origin, .. }) => Key::Typed(schema, value, origin),
@@ -110,7 +114,8 @@ impl Key<'_> {
         }
     }
 
-    /// Debezium names it in a header when an update changes the primary key.
+    /// Returns the canonical bytes of the row's previous key, from the header `__debezium.oldkey`
+    /// that Debezium adds when an update changes the primary key.
     pub(super) fn former_id(&self, headers: &Headers) -> Option<Vec<u8>> {
         let bytes = headers.iter().find(|(name, _)| name == "__debezium.oldkey")?.1.as_deref()?;
         let decoded = Envelopes::default().read(bytes).map(|it| it.to_json());
@@ -132,8 +137,9 @@ impl Key<'_> {
     }
 }
 
-/// Removes the differences that a later schema may cause: the order of fields, absent fields, and a
-/// number's scale. With `has_zeros`, an absent field is read as zero.
+/// Normalises a key's JSON against differences that a later schema may cause: the order of fields,
+/// absent fields, and a number's scale. With `has_zeros`, a field with a zero value counts as
+/// absent.
 fn canonical(json: Json, has_zeros: bool) -> Json {
     let is_absent = |json: &Json| {
         json.is_null() || has_zeros && ["0", "\"\"", "false", "[]"].contains(&&*json.to_string())
@@ -160,7 +166,8 @@ fn canonical(json: Json, has_zeros: bool) -> Json {
     }
 }
 
-/// The first byte tells the kind of id, and is its version.
+/// Builds a key's id from the tag `kind`, which is also its version, and `bytes`. Above
+/// `ID_BYTES_MAX` they are replaced by their SHA-256, with the tag in upper case.
 fn bounded(kind: u8, bytes: &[u8]) -> Vec<u8> {
     match bytes.len() > ID_BYTES_MAX {
         true => [&[kind.to_ascii_uppercase()], digest(&SHA256, bytes).as_ref()].concat(),

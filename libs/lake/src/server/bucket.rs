@@ -21,7 +21,7 @@ pub(super) const PREFIX: &str = "/lake/";
 const SKEW_S_MAX: i64 = 15 * 60;
 const CHUNK_BYTES: u64 = 256 << 10;
 
-/// A status, S3's code and a sentence.
+/// An S3 error response: the HTTP status, S3's error code and a message.
 #[derive(Debug, PartialEq, Eq)]
 struct Refusal(StatusCode, &'static str, &'static str);
 
@@ -72,7 +72,8 @@ async fn serve(
     response.body(Body::from_stream(chunks)).map_err(|_| NO_SUCH_KEY)
 }
 
-/// The file that a request names, if its key opens that.
+/// Verifies a request's S3 signature, and returns the path of the requested file if the access key
+/// grants it.
 fn authorize(
     keys: &keys::ReaderKeys,
     (method, uri, headers): (&Method, &Uri, &HeaderMap),
@@ -105,7 +106,8 @@ fn authorize(
     }
 }
 
-/// As in S3, a header that is not one range is ignored.
+/// Parses an HTTP `Range` header; `None` unless it is a single byte range. As in S3, any other is
+/// ignored.
 fn range_of(header: &str) -> Option<GetRange> {
     Some(match header.strip_prefix("bytes=")?.split_once('-')? {
         ("", count) => GetRange::Suffix(count.parse().ok()?),

@@ -55,13 +55,14 @@ async fn remove(
     }
 }
 
-/// Checks the caller's permission. A topic's ACL cannot grant it, since a capture adds topics that
-/// do not exist yet.
+/// Requires Alter on the cluster. A topic's ACL cannot suffice, since a capture adds topics that do
+/// not exist yet.
 async fn authorize(caller: &Caller) -> Result<(), Refusal> {
     if caller.is_administrator().await? { Ok(()) } else { Err(Refusal::Lacks("Alter on the cluster".into())) }
 }
 
-/// A failure cuts the response short, which a client of HTTP notices.
+/// Handles `GET /tables/{topic}/rows`, which streams a captured table's current rows as JSON lines.
+/// A failure cuts the response short, which an HTTP client notices.
 async fn rows(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

@@ -72,7 +72,8 @@ impl FromRequestParts<Arc<Service>> for Reader {
     }
 }
 
-/// OAuth's client credentials are a Kafka user's name and password.
+/// Handles `POST /iceberg/v1/oauth/tokens`, which issues a catalog token. OAuth's client
+/// credentials are a Kafka user's name and password.
 async fn token(
     State(service): State<Arc<Service>>,
     Extension(login): Extension<Login>,
@@ -216,7 +217,8 @@ async fn read_only(_: Reader, method: Method) -> Failure {
 }
 
 impl Service {
-    /// The two for topics, and two for each capture.
+    /// Lists the catalog's namespaces: one of records and one of errors for ordinary topics, and
+    /// such a pair for each captured database.
     async fn namespaces(&self) -> Result<BTreeSet<String>, Error> {
         self.lake.state.catch_up().await?;
         let tables = self.lake.state.read();

@@ -31,7 +31,8 @@ impl ReaderKeys {
         })
     }
 
-    /// Seals a login, so that the brokers can judge it again at each use.
+    /// Encrypts an `Authorization` header into an expiring catalog token, so that the brokers can
+    /// check the login again at each use.
     pub(super) fn token(&self, authorization: &str, now_s: i64) -> Result<String, Unspecified> {
         let nonce: [u8; NONCE_LEN] = generate(&SystemRandom::new())?.expose();
         let mut sealed = format!("{} {authorization}", now_s + LIFETIME_S).into_bytes();
@@ -43,7 +44,8 @@ impl ReaderKeys {
         Ok(format!("{TOKEN_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat())))
     }
 
-    /// The login in a token of this process that has not expired.
+    /// Decrypts the `Authorization` header in a catalog token; `None` if the token has expired or
+    /// is not from this process.
     pub(super) fn login(&self, token: &str, now_s: i64) -> Option<String> {
         let mut bytes = BASE64_URL_SAFE_NO_PAD.decode(token.strip_prefix(TOKEN_PREFIX)?).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
@@ -67,7 +69,8 @@ impl ReaderKeys {
     }
 }
 
-/// The end of an access key, and its table as `NAMESPACE.FOLDER`.
+/// Splits an S3 access key id into its expiry, in Unix seconds, and its table as
+/// `NAMESPACE.FOLDER`.
 pub(super) fn grant(key: &str) -> Option<(i64, &str)> {
     let (expiry, table) = key.split_once('.')?;
     Some((expiry.parse().ok()?, table))

@@ -40,7 +40,7 @@ impl<'a> Signature<'a> {
         Some(Offset::UTC.to_timestamp(time).ok()?.as_second())
     }
 
-    /// Whether the sender has had the secret, and the request is as it was signed.
+    /// Verifies that the request was signed with `secret` and has not been altered.
     pub(super) fn is_by(&self, secret: &str, method: &Method, uri: &Uri) -> bool {
         let first = hmac::Key::new(hmac::HMAC_SHA256, format!("AWS4{secret}").as_bytes());
         let derive =
@@ -79,7 +79,8 @@ impl<'a> Signature<'a> {
         Some([ALGORITHM, &self.header(DATE)?, self.scope, &hash].join("\n"))
     }
 
-    /// All values of a header, with single spaces.
+    /// Returns a header's values in the canonical form for signing: joined by commas, with
+    /// whitespace collapsed.
     fn header(&self, name: &str) -> Option<String> {
         let words =
             |value: &HeaderValue| Some(value.to_str().ok()?.split_whitespace().collect::<Vec<_>>().join(" "));
@@ -88,7 +89,8 @@ impl<'a> Signature<'a> {
     }
 }
 
-/// The lines are a path, the header `Authorization` and the header `x-amz-date`.
+/// Fuzzes the parsing and checking of signatures. The input's lines are a path and the headers
+/// `Authorization`, `x-amz-date`, `Host` and `x-amz-content-sha256`.
 pub(crate) fn fuzz(bytes: &[u8]) {
     let mut lines = bytes.split(|byte| *byte == b'\n');
     let uri = lines.next().and_then(|line| Uri::try_from(line).ok()).unwrap_or_default();

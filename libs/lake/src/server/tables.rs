@@ -122,7 +122,8 @@ async fn remove(
     Ok(reply(StatusCode::OK, &json!({"message": message})))
 }
 
-/// A change needs Read and `operation` on the table's topic, or else Alter on the cluster.
+/// Checks that the caller may change the topic's table: that needs Read and `operation` on the
+/// topic, or else Alter on the cluster.
 async fn authorize(caller: &Caller, topic: &str, operation: Operation) -> Result<(), Refusal> {
     if !caller.is_administrator().await? {
         caller.need_on_topic(Operation::Read, topic).await?;
@@ -193,7 +194,7 @@ impl Service {
     }
 }
 
-/// The offsets of a topic that its table does not have yet.
+/// Counts the offsets of a topic, over all partitions, that its table does not have yet.
 pub(super) fn lag(status: &Status, topic: &Extent) -> i64 {
     distance(if status.topic_id == topic.id { &status.offsets } else { &[] }, topic)
 }

@@ -48,7 +48,8 @@ fn column_type(text: &str) -> Option<Type> {
     }))
 }
 
-/// Columns with their transforms.
+/// Parses the `partition.by` setting into column names with their Iceberg transforms; `None` if it
+/// is malformed.
 pub(crate) fn partitions(text: &str) -> Option<Vec<(String, Transform)>> {
     let field = |text: &str| {
         let call = text.strip_suffix(')').and_then(|it| it.split_once('('));

@@ -35,6 +35,7 @@ const STATISTICS_MAX: usize = 20_000;
 /// A longer least or greatest value is left out of the manifest.
 const BOUND_BYTES_MAX: usize = 64;
 
+/// The Parquet files being written for a table's next commit, with at most one open per partition.
 #[derive(Default)]
 pub(crate) struct DataFiles {
     /// The schema of the open files.
@@ -86,7 +87,8 @@ impl DataFiles {
         Ok(written)
     }
 
-    /// The size of a file of this commit, which is closed for that.
+    /// Returns the size in bytes of a file of the next commit, closing it first if it is open;
+    /// `None` for any other file.
     pub(super) async fn size(&mut self, table: &Table, url: &str) -> Result<Option<u64>> {
         let index = self.open.iter().position(|(_, file)| file.current_file_path() == url);
         if let Some(index) = index {
@@ -96,7 +98,8 @@ impl DataFiles {
         Ok(self.closed.iter().find(|file| file.file_path() == url).map(DataFile::file_size_in_bytes))
     }
 
-    /// Gives the file, and the position of the first row in it.
+    /// Appends rows to a partition's open file, opening one if needed. Returns the file's URL and
+    /// the position of the first new row in it.
     async fn write_partition(
         &mut self,
         table: &Table,
@@ -127,7 +130,7 @@ impl DataFiles {
         Ok(place)
     }
 
-    /// The files, and the last schema that was written in.
+    /// Closes and takes all files, and returns them with the schema that was last written.
     pub(super) async fn finish(&mut self, table: &Table) -> Result<(Option<SchemaRef>, Vec<DataFile>)> {
         self.close_all(table).await?;
         let Self { schema, closed, .. } = std::mem::take(self);
@@ -178,7 +181,8 @@ pub(super) fn properties(schema: &Schema) -> WriterProperties {
     properties.build()
 }
 
-/// Gives small pages to the columns with large values, which an update may lack.
+/// Returns Parquet writer settings with small pages for columns of large values, which are read
+/// back singly when an update omits them.
 fn for_lookups(schema: &Schema, first_rows: &RecordBatch) -> WriterProperties {
     let (mut properties, mut widest) = (properties(schema).into_builder(), 0);
     for (field, column) in first_rows.schema_ref().fields().iter().zip(first_rows.columns()) {

@@ -14,9 +14,9 @@ const SNAPSHOTS_MAX: usize = 1_000;
 const SWEEP_INTERVAL_MS_MAX: i64 = 3_600_000;
 
 impl Table {
-    /// By Iceberg's "Snapshot Retention Policy", where the table's owner has set one. Otherwise a
-    /// snapshot is kept for the retention after the next one has replaced it, since a reader may
-    /// have begun with it just before.
+    /// Returns the ids of the snapshots to expire, by Iceberg's "Snapshot Retention Policy" where
+    /// the table's owner has set one. Otherwise a snapshot is kept for the retention after the next
+    /// one has replaced it, since a reader may have begun with it just before.
     pub(super) fn expired_snapshots(&self) -> Vec<i64> {
         let mut snapshots: Vec<_> = self.metadata().snapshots().filter(|_| self.may_collect()).collect();
         snapshots.sort_by_key(|snapshot| snapshot.sequence_number());
@@ -116,6 +116,7 @@ impl Table {
         Ok(named)
     }
 
+    /// Returns how long replaced snapshots and unreferenced files are kept, in milliseconds.
     fn retention_ms(&self) -> i64 {
         self.home.retention.as_millis().try_into().unwrap_or(i64::MAX)
     }

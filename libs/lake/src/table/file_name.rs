@@ -30,7 +30,8 @@ impl FileName {
         Self { sequence: table.next_sequence_number(), id: table.uuid().as_u128() << RANDOM_BITS | random }
     }
 
-    /// The files of metadata have numbers of their own, since readers by path take the highest.
+    /// Makes a name for the metadata file of `table`, numbered one above the previous one. These
+    /// files have their own numbering, since readers by path take the highest.
     pub(crate) fn of_metadata(table: &TableMetadata) -> Self {
         let last = table.metadata_log().last().and_then(|it| Self::of(&it.metadata_file, table));
         Self { sequence: last.map_or(0, |name| name.sequence + 1), ..Self::new(table) }

@@ -95,7 +95,8 @@ impl Latest {
         }
     }
 
-    /// Takes the index that the last writer has kept, or builds it from the table.
+    /// Restores the index from keys to rows that the previous writer saved, or rebuilds it from the
+    /// table's data files.
     pub(crate) async fn load(table: &Table) -> Result<Self> {
         let mut latest = Self::new(table);
         if let Some(Checkpoint { numbers, last_number, .. }) =
@@ -111,7 +112,8 @@ impl Latest {
         Ok(latest)
     }
 
-    /// Keeps the index for the next writer. All rows have to be committed.
+    /// Saves the index from keys to rows for the table's next writer. All rows have to be
+    /// committed.
     pub(crate) fn close(self, table: &Table) -> Result {
         let Some(snapshot_id) = table.metadata().current_snapshot_id() else { return Ok(()) };
         let checkpoint = Checkpoint { snapshot_id, numbers: self.numbers, last_number: self.last_number };
@@ -160,7 +162,8 @@ impl Latest {
         Ok(())
     }
 
-    /// A file that has at least so many rows, and its number.
+    /// Finds or registers the data file at `url`, and extends its bitmap of live rows to at least
+    /// `rows`. Returns its number and its state.
     fn file(&mut self, url: &str, rows: usize) -> (u32, &mut File) {
         let number = *self.numbers.entry(url.to_owned()).or_insert(self.last_number + 1);
         self.last_number = self.last_number.max(number);
@@ -189,7 +192,8 @@ impl Latest {
         self.rows = self.files.values().map(|file| (file.is_live.len() - file.deleted) as u64).sum();
     }
 
-    /// Points the keys of a batch to its rows.
+    /// Records in the key index the file and position to which each live row of the batch was
+    /// written.
     pub(super) fn index(&mut self, batch: &RecordBatch, written: &[Written]) -> Result {
         let Some(ids) = batch.column_by_name(ID).and_then(|it| it.as_binary_opt::<i64>()) else {
             return Ok(());
@@ -240,8 +244,8 @@ impl Latest {
             .for_each(|file| (0..file.is_live.len()).for_each(|position| file.delete(position)));
     }
 
-    /// Writes the last row of each key in a batch. Counts the updates whose unchanged values the
-    /// table does not have.
+    /// Applies the queued updates, writing only the last row of each key in the batch. Returns how
+    /// many partial updates omit values that the table cannot supply.
     pub(crate) async fn write(
         &mut self,
         table: &Table,

@@ -24,7 +24,8 @@ pub(super) async fn of_snapshot(warehouse: &Warehouse, snapshot: &Snapshot) -> R
     Ok(list.consume_entries().into_iter().collect())
 }
 
-/// The files that a manifest adds or keeps, with the numbers that they inherit from it.
+/// Reads a manifest's added and existing entries, filling in the snapshot id and sequence numbers
+/// that they inherit from it.
 pub(super) async fn live_entries(
     warehouse: &Warehouse,
     manifest: &ManifestFile,
@@ -44,7 +45,8 @@ pub(super) fn live_files(manifest: &ManifestFile) -> usize {
     [manifest.added_files_count, manifest.existing_files_count].into_iter().flatten().sum::<u32>() as usize
 }
 
-/// Writes a change, and returns all manifests of the table after it.
+/// Writes the manifests for a new snapshot's added and removed files, and returns all manifests of
+/// that snapshot.
 pub(super) async fn write(
     table: &Table,
     (snapshot_id, schema): (i64, &SchemaRef),
@@ -90,7 +92,8 @@ pub(super) async fn write(
     Ok([output.written, kept].concat())
 }
 
-/// Gives the list's URL, and its manifests with the sequence number that new ones have got.
+/// Writes a snapshot's manifest list. Returns its URL, and the manifests with the sequence number
+/// assigned to the new ones.
 pub(super) async fn write_list(
     table: &Table,
     snapshot_id: i64,
@@ -107,7 +110,7 @@ pub(super) async fn write_list(
     Ok((url, manifests))
 }
 
-/// New manifests, of which each has at most `entries_max`.
+/// A writer of a snapshot's new manifests, each with at most `entries_max` entries.
 struct Output<'a> {
     table: &'a Table,
     snapshot_id: i64,
@@ -119,7 +122,8 @@ struct Output<'a> {
 }
 
 impl Output<'_> {
-    /// The writer for one more entry.
+    /// Returns the manifest writer that takes this file's entry, starting a new manifest if the
+    /// open one is full.
     async fn next(&mut self, spec: i32, file: &DataFile) -> Result<&mut ManifestWriter> {
         let key = (spec, file.content_type() == DataContentType::Data);
         if let Entry::Occupied(open) = self.open.entry(key)

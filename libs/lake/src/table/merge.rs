@@ -41,21 +41,24 @@ struct Candidate {
 }
 
 impl Table {
-    /// Whether a file has rows that are to expire now.
+    /// Returns whether a file whose oldest row has this timestamp is far enough past the row
+    /// retention to be rewritten now.
     pub(super) fn has_expired(&self, oldest_us: i64) -> bool {
         self.row_retention_ms.is_some_and(|ms| {
             oldest_us / 1_000 < now_ms().saturating_sub(ms).saturating_sub(ms / REWRITES_MAX)
         })
     }
 
-    /// A bound of a file's timestamps, in microseconds.
+    /// Returns the record timestamp in a data file's lower or upper bounds, in microseconds, or
+    /// `i64::MAX` if it is missing.
     pub(super) fn time_bound(&self, bounds: &HashMap<i32, Datum>) -> i64 {
         let bound =
             self.metadata().current_schema().field_id_by_name(TIMESTAMP).and_then(|id| bounds.get(&id));
         if let Some(PrimitiveLiteral::Long(us)) = bound.map(Datum::literal) { *us } else { i64::MAX }
     }
 
-    /// Whether there was anything to do.
+    /// Runs one bounded round of compaction, which merges small files and drops deleted or expired
+    /// rows. Returns whether there was anything to do.
     pub(super) async fn merge(&mut self, mut latest: Option<&mut Latest>) -> Result<bool> {
         let cutoff_us =
             self.row_retention_ms.map_or(i64::MIN, |ms| now_ms().saturating_sub(ms).saturating_mul(1_000));
@@ -127,7 +130,8 @@ impl Table {
         Ok(partitions.into_values().collect())
     }
 
-    /// Whether a row has expired.
+    /// Copies a file's live rows to `merged`, except those older than `cutoff_us`. Returns whether
+    /// any row was dropped as expired.
     async fn copy(
         &self,
         file: &Candidate,

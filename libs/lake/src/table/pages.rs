@@ -15,6 +15,7 @@ use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataR
 /// The requests to the store that are under way at one time.
 const READS_MAX: usize = 16;
 
+/// A Parquet file reader that fetches single pages without the bytes between them.
 pub(super) struct PageReader {
     pub(super) file: Box<dyn FileRead>,
     pub(super) size: u64,

@@ -21,7 +21,8 @@ const APPLIED: &str = "ottla-partitions-v1";
 const DAY_US: i64 = 86_400_000_000;
 
 impl Table {
-    /// Replaces the lake's own partition fields for later files.
+    /// Changes the partition spec for future files to the `wanted` columns and transforms, keeping
+    /// fields that other engines have added.
     pub(crate) async fn partition_by(&mut self, wanted: &[(String, Transform)]) -> Result {
         let text = Vec::from_iter(wanted.iter().map(|(column, it)| format!("{it}({column})"))).join(", ");
         let table = self.metadata();
@@ -65,7 +66,7 @@ impl Table {
             .ok_or_else(|| Error::Table(format!("the table has no partition spec {id}")))
     }
 
-    /// The rows of each partition.
+    /// Groups the indexes of a batch's rows by their Iceberg partition.
     pub(super) fn split(&self, batch: &RecordBatch) -> Result<Vec<(Struct, Vec<u32>)>> {
         let fields = self.metadata().default_partition_spec().fields().iter();
         let arrays = fields.map(|field| transformed(field, batch)).collect::<Result<Vec<_>>>()?;

@@ -20,7 +20,8 @@ const BATCH_ROWS_MAX: u64 = 8_192;
 const BATCH_BYTES: u64 = 2 << 20;
 
 impl Table {
-    /// Reads the outermost columns that `schema` has.
+    /// Prepares a reader of the Parquet file at `url`, limited to the top-level columns in
+    /// `schema`.
     pub(super) async fn reader(
         &self,
         url: &str,
@@ -90,8 +91,8 @@ pub(super) fn conformed(batch: RecordBatch, schema: &SchemaRef) -> Result<Record
     )?)
 }
 
-/// Columns of an older schema in the current one: they are matched by their ids, and new ones are
-/// null.
+/// Converts the columns of an older schema to `fields`. They are matched by field id, and new ones
+/// are null.
 fn conform_members(old: &StructArray, fields: &Fields) -> Result<Vec<ArrayRef>, ArrowError> {
     let by_id: HashMap<_, _> = old.fields().iter().map(|field| id(field)).zip(old.columns()).collect();
     let member = |field: &Field| match by_id.get(&id(field)) {

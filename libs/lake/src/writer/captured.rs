@@ -12,7 +12,8 @@ use crate::decoder::{Captured, Kind, Refusal};
 use crate::table::Update;
 
 impl TopicTables {
-    /// Returns whether it has set the columns of a row.
+    /// Applies an `ottla capture` event to the table's pending rows. Returns whether it has set the
+    /// columns of a new row.
     pub(super) fn add_captured(&mut self, event: Captured, record: &ConsumerRecord) -> Result<bool, Refusal> {
         let Pending { columns, latest: Some(latest), .. } = &mut self.records else { return Ok(false) };
         let Captured { kind, sequence, lsn, schema, row, rest } = event;

@@ -34,7 +34,8 @@ const RUNS_MAX: usize = 10_000;
 
 type Properties = HashMap<String, String>;
 
-/// How far the table of records has come.
+/// The topic id, next offsets and counters that a topic's table stores in its properties, from
+/// which its writer resumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) topic_id: String,
@@ -56,7 +57,8 @@ pub(crate) struct Progress {
     pub(super) lsn: u64,
 }
 
-/// The records in the table of errors that the table of records may not have passed yet.
+/// The offset ranges of records already in the errors table. That commits before the main table, so
+/// a restarted writer may read them again and must skip them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rejected {
     /// The offset after each run, by its partition and first offset.
@@ -121,8 +123,8 @@ impl Progress {
             .collect()
     }
 
-    /// Goes on with a topic whose partitions begin at these offsets. Returns the offsets that are
-    /// lost. A new topic of the same name is read from its beginning.
+    /// Moves the next offsets up to the partitions' log start offsets `starts`, and returns how
+    /// many unread offsets were lost. A new topic of the same name is read from its beginning.
     pub(super) fn resume(&mut self, topic_id: &str, starts: &[i64]) -> u64 {
         if self.topic_id != topic_id {
             self.former_topic_id = std::mem::replace(&mut self.topic_id, topic_id.to_owned());
@@ -170,7 +172,8 @@ impl Rejected {
         }
     }
 
-    /// Forgets the runs that the table of records has committed offsets after.
+    /// Drops the ranges of rejected offsets that end at or before the main table's committed
+    /// `offsets`, which are by partition.
     pub(super) fn forget_before(&mut self, offsets: &[i64]) {
         self.runs
             .retain(|(partition, _), end| offsets.get(*partition as usize).is_none_or(|next| *end > *next));

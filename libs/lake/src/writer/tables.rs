@@ -115,7 +115,8 @@ impl TopicTables {
         })
     }
 
-    /// Goes on with a topic whose partitions begin at these offsets.
+    /// Adjusts the stored progress to the topic's current id and log start offsets, noting lost
+    /// records or a recreated topic. Fails if the id is that of the deleted topic of this name.
     pub(crate) fn resume(&mut self, topic_id: &str, starts: &[i64], retention: Retention) -> Result {
         // Reading it again would double its rows.
         if topic_id == self.progress.former_topic_id {
@@ -147,7 +148,8 @@ impl TopicTables {
         Ok(())
     }
 
-    /// Whether it matters when the table has caught up.
+    /// Returns whether compaction may remove tombstones that the table needs, so that the time when
+    /// it last caught up has to be tracked.
     pub(crate) fn needs_tombstones(&self) -> bool {
         self.retention.tombstone_ms.is_some()
     }
@@ -157,8 +159,8 @@ impl TopicTables {
         (self.caught_up_ms, self.slack_ms) = (time_ms, SLACK_MS);
     }
 
-    /// Goes on to an offset. Compaction may have taken a tombstone from among those that are
-    /// passed.
+    /// Advances a partition's next offset to `offset`. Marks the table as possibly stale if
+    /// compaction may have removed a tombstone among the skipped offsets.
     pub(crate) fn pass_to(&mut self, partition: usize, offset: i64) {
         if offset > self.progress.offsets[partition] {
             self.progress.offsets[partition] = offset;
@@ -169,7 +171,8 @@ impl TopicTables {
         }
     }
 
-    /// The inner error says why a record cannot be taken. Those before it can still be committed.
+    /// Decodes records into rows, and writes full batches to data files. The inner error says why a
+    /// record cannot be taken; those before it can still be committed.
     pub(crate) async fn write(&mut self, mut records: &[ConsumerRecord]) -> Result<Result> {
         while !records.is_empty() {
             let taken = match self.decoder.may_block() {
@@ -189,7 +192,8 @@ impl TopicTables {
         Ok(Ok(()))
     }
 
-    /// Takes records until a batch is full, and counts them.
+    /// Decodes records into the pending batches of rows and of errors until one is full. Returns
+    /// how many records it consumed.
     fn take(&mut self, records: &[ConsumerRecord]) -> Result<usize> {
         self.decoder.choose_mode(records)?;
         for (index, record) in records.iter().enumerate() {
@@ -269,7 +273,8 @@ impl TopicTables {
         self.progress != self.committed
     }
 
-    /// Whether a commit would show readers a part of a new copy, in place of the whole old one.
+    /// Returns whether to put off the commit because a captured table is being copied anew, and
+    /// readers would see a part of it in place of the whole old one.
     pub(crate) fn must_wait(&self) -> bool {
         self.is_replacing && !self.is_full()
     }
@@ -341,7 +346,8 @@ impl TopicTables {
             .await
     }
 
-    /// Merges and expires. All rows have to be committed.
+    /// Compacts files and expires snapshots in the records table and the errors table. All rows
+    /// have to be committed.
     pub(crate) async fn maintain(&mut self) -> Result {
         self.records.table.maintain(self.records.latest.as_mut()).await?;
         self.errors.table.maintain(None).await
@@ -414,7 +420,8 @@ impl Pending {
         self.columns.is_full() || self.latest.as_ref().is_some_and(Latest::is_full)
     }
 
-    /// Counts as [`Latest::write`] does.
+    /// Writes the buffered rows to data files, without committing. Returns how many partial updates
+    /// omit values that the table cannot supply.
     async fn flush(&mut self) -> Result<u64> {
         let batch = self.columns.take_batch()?;
         match &mut self.latest {
@@ -424,7 +431,8 @@ impl Pending {
     }
 }
 
-/// An alias may name a column that no known schema has made.
+/// Adds all field names nested in `kind` to `names`, since a schema's alias may refer to a column
+/// that no known schema has made.
 fn add_names(names: &mut Names, kind: &Type) {
     match kind {
         Type::Struct(members) => {

@@ -34,6 +34,7 @@ pub struct Proxies {
     pub(super) includes_local: bool,
 }
 
+/// The connector that opens the HTTP client's TCP and TLS connections, directly or through a proxy.
 #[derive(Clone, Debug)]
 pub(super) struct Dialer {
     pub tls: Option<Connector>,
@@ -43,13 +44,15 @@ pub(super) struct Dialer {
     pub connect_timeout: Option<Duration>,
 }
 
+/// An open connection of the HTTP client, to a server or to a proxy.
 pub(super) struct Stream {
     socket: TokioIo<Box<dyn Socket>>,
     /// Whether the requests go to a forwarding proxy, and so have to name their whole URL.
     is_forwarded: bool,
 }
 
-/// Whether a connection has carried a response.
+/// A shared flag that is set once a pooled connection has carried a response. A safe request that
+/// fails on such a connection is retried.
 #[derive(Clone, Default)]
 pub(super) struct Used(Arc<AtomicBool>);
 

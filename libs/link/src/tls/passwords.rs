@@ -25,11 +25,13 @@ pub enum Failure {
     Unsupported(String),
 }
 
-/// The rounds of hashing that a file may still ask for.
+/// The key derivation iterations still allowed for one key store, which bounds the work of opening
+/// it.
 #[derive(Debug)]
 pub struct Budget(pub Cell<u32>);
 
-/// A password to try.
+/// A candidate password for a key store or private key, with the limit on key derivation
+/// iterations.
 #[derive(Clone, Copy)]
 pub struct Password<'a> {
     /// PKCS #12 has two ways to write no password: `None` is the one without a closing zero.
@@ -48,7 +50,7 @@ enum Cipher {
     Rc4(usize),
 }
 
-/// The uses of a derivation in PKCS #12.
+/// The output that a PKCS #12 key derivation is for: a cipher key, an IV or a MAC key.
 #[derive(Clone, Copy)]
 enum Purpose {
     Key = 1,
@@ -317,6 +319,7 @@ fn rc4(key: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
+/// Fails as unsupported, since this build lacks the feature `rare-ciphers` that RC4 needs.
 #[cfg(not(feature = "rare-ciphers"))]
 fn rc4(_key: &[u8], _bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
     Err(Failure::Unsupported(format!("RC4 {}", super::NEEDS_RARE_CIPHERS)))

@@ -80,7 +80,8 @@ impl Anchors {
 }
 
 impl<'a> Search<'a> {
-    /// Whether a path, which begins with the leaf, can be continued to a valid one.
+    /// Searches depth-first for issuers that lead from `path`, which begins with the leaf, to a
+    /// trust anchor. Returns whether it found a valid chain.
     fn extend(&mut self, path: &mut Vec<&'a Certificate>) -> bool {
         let (Some(&last), anchors, sent) = (path.last(), self.anchors, self.sent) else { return false };
         for anchor in anchors.certificates.iter().filter(|anchor| anchor.subject == last.issuer) {
@@ -102,8 +103,8 @@ impl<'a> Search<'a> {
         false
     }
 
-    /// Keeps the first error, unless that only says that an issuer had the right name but another
-    /// key.
+    /// Records why a candidate chain failed. The first error is kept, unless it only says that an
+    /// issuer had the right name but another key.
     fn note(&mut self, refusal: Refusal) {
         let is_namesake = |refusal: &Refusal| refusal.error == CertificateError::UnknownIssuer;
         if self.refusal.as_ref().is_none_or(|first| is_namesake(first) && !is_namesake(&refusal)) {

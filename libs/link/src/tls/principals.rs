@@ -4,7 +4,7 @@ use ottla_pattern::{JavaPattern, TooManySteps};
 
 use crate::process::warn_once;
 
-/// The rules in their order.
+/// The `ssl.principal.mapping.rules`, tried in order to map a certificate's subject to a user name.
 #[derive(Debug)]
 pub struct Rules(Vec<Rule>);
 

@@ -23,6 +23,7 @@ pub struct PrivateKey {
     public: Vec<u8>,
 }
 
+/// The signing key inside a private key, by algorithm and implementing library.
 enum Secret {
     Rsa(RsaKeyPair),
     /// An RSA key that ring refuses. It signs only with 2048, 3072 or 4096 bits, and with no small
@@ -36,7 +37,8 @@ enum Secret {
     Ed448(ed448_goldilocks::SigningKey),
 }
 
-/// A private key with the public key of its certificate, whose type decides on the schemes.
+/// A private key with its certificate's public key, whose type decides which TLS signature schemes
+/// it can use.
 #[derive(Debug)]
 pub struct KeyPair(pub Arc<PrivateKey>, pub PublicKey);
 
@@ -44,7 +46,8 @@ pub struct KeyPair(pub Arc<PrivateKey>, pub PublicKey);
 struct SchemeSigner(Arc<PrivateKey>, SignatureScheme, Algorithm);
 
 impl PrivateKey {
-    /// Reads PKCS #8, PKCS #1 or SEC 1. The error continues "the key is".
+    /// Parses a private key in PKCS #8, PKCS #1 or SEC 1. The error is a phrase that completes the
+    /// message "the key is".
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let mut fields = Der(bytes).take(SEQUENCE).ok_or(MALFORMED)?;
         fields.take(INTEGER).ok_or(MALFORMED)?;

@@ -157,6 +157,8 @@ fn read(keys: &Keys, key: &str, password: Option<&str>) -> Result<Option<Found>,
     }
 }
 
+/// Parses the bytes of a key store or trust store; it never returns `Ok(None)`. `place` names the
+/// store's origin in error messages.
 fn parse(file: &[u8], password: Option<&str>, place: String) -> Result<Option<Found>, String> {
     let budget = Budget::default();
     match Store::parse(file, password, &budget) {

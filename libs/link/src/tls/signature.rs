@@ -39,7 +39,7 @@ const SCHEMES: [(u16, KeyType, Algorithm); 14] = [
     (0x0601, KeyType::Rsa, Algorithm::Pkcs1(Hash::Sha512)),
 ];
 
-/// A key that is strong enough, of a type that Ottla has.
+/// A certificate's public key, checked to be of a supported type and strong enough.
 #[derive(Clone, Debug)]
 pub struct PublicKey {
     pub key_type: KeyType,
@@ -102,6 +102,8 @@ impl PublicKey {
             }
     }
 
+    /// Returns whether the signature algorithm suits this key's type, and the hash that an RSA-PSS
+    /// key may be bound to.
     fn permits(&self, algorithm: Algorithm) -> bool {
         match (self.key_type, algorithm) {
             (KeyType::RsaPss, Algorithm::Pss(hash, _)) => self.only_hash.is_none_or(|only| only == hash),
@@ -244,7 +246,8 @@ impl Algorithm {
         })
     }
 
-    /// Refuses hashes with known collisions.
+    /// Returns the algorithm unchanged, or an error if it uses MD5 or SHA-1, which have known
+    /// collisions.
     pub fn sound(self) -> Result<Self, String> {
         let (Self::Pkcs1(hash) | Self::Pss(hash, _) | Self::Ecdsa(hash)) = self else { return Ok(self) };
         match hash {
@@ -261,7 +264,7 @@ pub fn offered_schemes() -> Vec<SignatureScheme> {
     SCHEMES.into_iter().filter(|(_, key_type, _)| is_built(*key_type)).map(|(code, ..)| code.into()).collect()
 }
 
-/// Looks up a scheme's row in [`SCHEMES`].
+/// Returns a TLS signature scheme's code, key type and algorithm; `None` if the scheme is unknown.
 pub fn scheme_parts(scheme: SignatureScheme) -> Option<(u16, KeyType, Algorithm)> {
     SCHEMES.into_iter().find(|(code, ..)| *code == u16::from(scheme))
 }
@@ -272,6 +275,7 @@ pub fn rsa_numbers(key: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((numbers.magnitude()?, numbers.magnitude()?))
 }
 
+/// Fails unless the size of an RSA modulus is within `RSA_BITS`.
 pub fn check_modulus(modulus: &[u8]) -> Result<(), String> {
     match modulus.len() * 8 {
         bits if RSA_BITS.contains(&bits) => Ok(()),

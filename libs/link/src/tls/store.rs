@@ -15,6 +15,7 @@ const WRONG_PASSWORD: &str = "the store's password is wrong, or the file was cha
 pub const MALFORMED_CERTIFICATE: &str = "a malformed certificate";
 const CONVERSION: &str = "keytool -importkeystore -srckeystore OLD -srcstoretype TYPE -destkeystore new.p12";
 
+/// The private keys and certificates read from a key store or trust store of any format.
 #[derive(Default)]
 pub struct Store {
     pub keys: Vec<KeyEntry>,

@@ -38,6 +38,8 @@ pub struct Trust {
 }
 
 impl Trust {
+    /// Creates a verifier for a trust store. With `is_strict`, a server's certificate has to name
+    /// its host, or a client has to present a certificate.
     pub fn new(anchors: Anchors, is_strict: bool) -> Self {
         let names = anchors.certificates.iter().map(|trusted| match trusted.is_authority() {
             true => &trusted.subject.der,

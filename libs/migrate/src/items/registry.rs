@@ -136,7 +136,8 @@ fn or_empty<T: Default>(outcome: registry::Result<T>) -> registry::Result<T> {
     })
 }
 
-/// Strips a schema version's JSON down to the fields in `MEMBERS`.
+/// Strips a schema version's JSON down to the fields that are copied between registries, which
+/// `MEMBERS` lists.
 fn common_members(mut version: Object) -> Value {
     version.retain(|name, _| MEMBERS.contains(&&**name));
     version.into()

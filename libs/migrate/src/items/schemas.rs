@@ -19,7 +19,7 @@ use crate::produce::append;
 
 const URL: &str = "schema.registry.url";
 
-/// The value of an item that is a version of a subject.
+/// A version of a subject, as parsed from the value of a `_schemas` record.
 #[derive(Deserialize)]
 pub(super) struct Version {
     pub(super) subject: String,
@@ -114,7 +114,8 @@ fn conflicts(migration: &Migration, originals: &Items, copies: &Items) -> Vec<St
     copies.iter().filter_map(conflict).collect()
 }
 
-/// Tells whether the target has a registry's URL, and no topic that this user can read.
+/// Tells whether schemas must be copied through the target registry's REST API: its URL is set, and
+/// its schemas topic is missing or unreadable.
 async fn is_written_by_rest(target: &Cluster) -> bool {
     let partition = TopicPartition::new(target.schemas_topic(), 0);
     let is_denied = |error: ottla_kafka::Error| error.code() == Some(ErrorCode::TopicAuthorizationFailed);

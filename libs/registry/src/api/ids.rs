@@ -12,7 +12,8 @@ use crate::subject::{self, DEFAULT_CONTEXT};
 
 type Use<'a> = (&'a str, &'a Version);
 
-/// Returns the versions that have the id or the GUID of a request.
+/// Returns the subjects and versions that use the schema whose id or GUID the request looks up;
+/// none for other requests.
 pub(super) fn uses<'a>(store: &'a Store, request: &Request) -> Vec<Use<'a>> {
     match &request.route {
         Route::Id { id, subject, .. } => store.uses(context_of_id(store, *id, subject), *id).collect(),

@@ -268,6 +268,8 @@ impl<'a> Call<'a> {
         })
     }
 
+    /// Fails unless the subject's mode allows the registration: it must not be read only, and an id
+    /// must be given in the mode `IMPORT` and only there.
     fn check_mode(self, subject: &str, mode: Mode, submitted: &Submitted) -> Result<(), Error> {
         self.refuse_read_only(subject)?;
         let fault = match (mode == Mode::Import, submitted.id()) {

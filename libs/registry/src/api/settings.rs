@@ -133,10 +133,12 @@ fn has_default(scope: &str) -> bool {
     scope.is_empty() || scope == GLOBAL_SCOPE
 }
 
+/// Builds the error for a subject that has no compatibility or mode setting of its own.
 fn not_set(code: Code, subject: &str, setting: &str) -> Error {
     Error::new(code, format!("Subject '{subject}' does not have subject-level {setting} configured"))
 }
 
+/// Validates a compatibility level and returns its canonical name. A null is passed through.
 fn checked_level(level: &Value) -> Result<Value, Error> {
     match level.as_str().map(str::parse::<Compatibility>) {
         Some(Ok(level)) => Ok(level.name().into()),
@@ -149,6 +151,7 @@ fn checked_level(level: &Value) -> Result<Value, Error> {
     }
 }
 
+/// Validates a configuration's compatibility policy, alias and rule sets.
 fn check(config: &Config) -> Result<(), Error> {
     if config.policy().is_none() {
         let message = "Invalid compatibility policy. Valid values are STRICT and LENIENT";

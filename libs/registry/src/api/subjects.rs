@@ -60,6 +60,7 @@ impl<'a> Call<'a> {
         answer(&self.show(subject, version)?)
     }
 
+    /// Responds with only the schema text of a subject's version.
     pub(super) fn get_text(self, subject: &str, version: VersionId) -> Result<Answer, Error> {
         let (subject, version) = self.find_version(subject, version, self.request.flag("deleted"))?;
         text(self.show(subject, version)?.schema)

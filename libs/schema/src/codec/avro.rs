@@ -76,7 +76,8 @@ fn is_null(avro: &AvroSchema, id: NodeId) -> bool {
     matches!(avro[id].kind, Kind::Null)
 }
 
-/// Whether a union stands for its one member that is not null.
+/// Returns whether a union has exactly one member besides an optional null, and so translates to
+/// that member's type.
 fn is_plain_union(avro: &AvroSchema, members: &[NodeId]) -> bool {
     members.len() <= 2 && members.iter().filter(|member| !is_null(avro, **member)).count() == 1
 }

@@ -87,7 +87,8 @@ pub(super) fn no_place(record: &str, field: &str) -> DataError {
     DataError::new(format_args!("{record} has no such field")).within(field)
 }
 
-/// Unwraps the schema of an array's elements or a map's values. Only parsed headers lack one.
+/// Unwraps the schema of an array's elements or a map's values, or fails. Only schemas inferred
+/// from header text lack one.
 pub(super) fn inner(schema: Option<&Schema>) -> Result<&Schema, DataError> {
     schema.ok_or_else(|| DataError::new("an array or a map does not say what it holds"))
 }

@@ -12,6 +12,7 @@ use crate::json::Mapping;
 const NAMESPACE: &str = "io.confluent.connect.json";
 const ENUM: &str = "io.confluent.connect.json.Enum";
 
+/// Returns the mapping between values and JSON that JSON Schema records use under these options.
 pub(super) fn mapping(options: Options) -> Mapping {
     Mapping::of_json_schema()
         .numeric_decimals(options.numeric_decimals)

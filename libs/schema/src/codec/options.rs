@@ -3,7 +3,8 @@
 use crate::Format;
 use crate::Format::{Avro, Json, Protobuf};
 
-/// One of the [`Options`] as a key of a configuration.
+/// The definition of a boolean converter setting: its key, its formats, its help text and its field
+/// in [`Options`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Flag {
@@ -79,7 +80,8 @@ options! {
 }
 
 impl Options {
-    /// Turns on exact reading, as [`crate::topic`] describes it.
+    /// Turns on lossless reading, which keeps data that Confluent's converters round or reject,
+    /// such as sub-millisecond times and recursive types. See [`crate::topic`].
     #[doc(hidden)]
     #[must_use]
     pub fn exact(self) -> Self {

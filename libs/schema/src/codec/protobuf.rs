@@ -100,8 +100,8 @@ fn parse(message: &MessageDescriptor, payload: &[u8]) -> Result<DynamicMessage, 
     DynamicMessage::decode(message.clone(), payload).map_err(invalid)
 }
 
-/// Counts a payload's values before the library decodes it, since the library takes no limit. It
-/// stops where the library would.
+/// Adds the number of values in a payload to `values` before `prost_reflect` decodes it, since that
+/// takes no limit. Returns `None` at malformed bytes, where decoding would stop too.
 fn count_values(
     message: &MessageDescriptor,
     mut rest: &[u8],

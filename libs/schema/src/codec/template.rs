@@ -38,6 +38,7 @@ impl Template {
         self.values_left == 0 || depth > DEPTH_MAX
     }
 
+    /// Builds a sample JSON value of the Avro type `id`.
     fn avro(&mut self, avro: &AvroSchema, id: NodeId, depth: usize) -> Json {
         let node = &avro[id];
         match (&node.kind, meaning_of(node)) {
@@ -75,6 +76,7 @@ impl Template {
         }
     }
 
+    /// Builds a sample JSON value of a Protobuf message, with the first member of each `oneof`.
     fn message(&mut self, message: &MessageDescriptor, depth: usize) -> Json {
         match message.full_name().strip_prefix("google.protobuf.") {
             Some("Timestamp") => return INSTANT.into(),
@@ -100,6 +102,7 @@ impl Template {
         }))
     }
 
+    /// Builds a sample value for `node` of a JSON Schema, preferring a stated constant or default.
     fn json(&mut self, schema: &JsonSchema, node: &Json, depth: usize) -> Json {
         if self.is_spent(depth) {
             return Json::Null;

@@ -66,8 +66,9 @@ impl Decoder {
         Self { lenient: true, ..self }
     }
 
-    /// Treats the schema as inferred from other records; see [`Decoder::decode_doubting`]. With
-    /// `needs_all`, unknown members of the outermost object count too.
+    /// Marks the schema as inferred from other records, so that [`Decoder::decode_doubting`]
+    /// reports data that it does not cover. With `needs_all`, unknown members of the outermost
+    /// object count too.
     #[doc(hidden)]
     pub fn guessed(mut self, needs_all: bool) -> Self {
         self.root.guess();
@@ -118,7 +119,8 @@ impl Node {
         node
     }
 
-    /// Marks this type and all types inside it as guessed, not declared.
+    /// Marks this type and all types inside it as inferred from data, so that decoding reports
+    /// unknown members and cuts off no fraction.
     fn guess(&mut self) {
         let twin = |field: &crate::Field| {
             self.schema.field(&Some(field.name().to_uppercase()).filter(|it| it != field.name())?)
@@ -256,7 +258,7 @@ impl Reading<'_, '_> {
     }
 }
 
-/// A set that allocates only for positions from 128.
+/// A set of field indexes, kept as a bit mask that needs no allocation for indexes below 128.
 #[derive(Default)]
 struct Positions(u128, std::collections::BTreeSet<usize>);
 
@@ -270,6 +272,8 @@ impl Positions {
     }
 }
 
+/// Converts a JSON number's text to a value of `schema`. With `cut_fraction`, an integer type
+/// truncates a fraction instead of failing.
 #[inline]
 fn number(schema: &Schema, text: &str, cut_fraction: bool) -> Result<Value, DataError> {
     let value = match schema.kind() {

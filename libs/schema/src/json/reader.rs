@@ -49,7 +49,7 @@ pub enum Token {
     Object,
 }
 
-/// The text is not JSON, or is beyond a bound.
+/// The error, with line and column, for text that is not JSON or exceeds a limit on depth or size.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {message}")]
 #[non_exhaustive]
@@ -235,6 +235,8 @@ impl<'a> Reader<'a> {
         if count == 0 { Err(self.expected("a digit")) } else { Ok(()) }
     }
 
+    /// Reads a quoted string and decodes its escapes, without checking for UTF-8. `what` names the
+    /// expected item if no string follows.
     #[inline]
     fn string_bytes(&mut self, what: &str) -> Result<Cow<'a, [u8]>, JsonError> {
         self.punctuation(b'"', what)?;

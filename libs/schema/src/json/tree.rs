@@ -255,7 +255,8 @@ impl<T: Into<Json>> From<Option<T>> for Json {
     }
 }
 
-/// Wraps a float's text. JSON has no NaN and no infinity, so Jackson writes those as strings.
+/// Converts a float's text to a JSON number, or to a string unless it is `finite`. JSON has no NaN
+/// and no infinity, so Jackson writes those as strings.
 fn float(text: String, finite: bool) -> Json {
     if finite { Json::Number(Number(text.into())) } else { Json::String(text) }
 }

@@ -21,7 +21,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Creates a writer that writes as Jackson does to a `String`.
+    /// Creates a writer that leaves all non-ASCII characters unescaped, as Jackson does when it
+    /// writes to a `String`.
     pub fn text() -> Self {
         let out = String::with_capacity(128);
         Self { out, comma: false, after_key: false, escape_surrogates: false, indented: false, depth: 0 }

@@ -31,7 +31,7 @@ pub struct AvroSchema {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(u32);
 
-/// One type.
+/// One type within an Avro schema, with its logical type and custom attributes.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Node {

@@ -27,6 +27,8 @@ pub struct JsonSchema {
     validator: OnceLock<Result<Validator, SchemaError>>,
 }
 
+/// Parses and checks a JSON Schema with its named references, and returns it with its canonical
+/// text.
 pub(super) fn parse(
     text: &str,
     references: &[(String, ParsedSchema)],

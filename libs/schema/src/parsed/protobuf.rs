@@ -42,6 +42,8 @@ pub(super) struct ProtobufSchema {
     pub(super) with_own_options: Option<String>,
 }
 
+/// Parses and links a `.proto` text or a base64 descriptor with its named references, and returns
+/// it with its canonical text.
 pub(super) fn parse(
     text: &str,
     references: &[(String, ParsedSchema)],

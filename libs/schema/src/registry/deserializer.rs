@@ -8,7 +8,8 @@ use crate::codec::Codec;
 use crate::wire::{self, SchemaId};
 use crate::{DataError, Format, SchemaAndValue};
 
-/// Reads records of all three formats, and keeps the codecs of their schemas.
+/// A deserialiser of Avro, Protobuf and JSON Schema records, which fetches their schemas from a
+/// registry and caches them.
 #[derive(Debug)]
 pub struct Deserializer {
     registry: Arc<dyn Registry>,
@@ -20,7 +21,7 @@ pub struct Deserializer {
     known: Mutex<Cache<(String, SchemaId, Vec<u32>), Known>>,
 }
 
-/// A record whose schema has been found.
+/// A record split into its schema id and payload, with that schema's codec, ready to be decoded.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Opened<'a> {
@@ -48,7 +49,8 @@ impl Deserializer {
         Self { registry, settings, reader: None, is_restricted: false, known }
     }
 
-    /// Reads every record as one of this schema; see [`Codec::decode_from`].
+    /// Sets the reader schema, to which every record is converted from its writer's schema; see
+    /// [`Codec::decode_from`].
     #[must_use]
     pub fn with_reader(self, reader: Codec) -> Self {
         Self { reader: Some(Arc::new(reader)), ..self }
@@ -67,7 +69,8 @@ impl Deserializer {
         Ok(self.open(topic, bytes, header)?.read()?)
     }
 
-    /// Finds the schema of a record.
+    /// Parses a record's schema id, from `header` if given, and fetches that schema unless it is
+    /// cached. The payload is not decoded yet.
     pub fn open<'a>(&self, topic: &str, bytes: &'a [u8], header: Option<&[u8]>) -> Result<Opened<'a>> {
         let (id, mut rest) = wire::split(header.unwrap_or(bytes))?;
         let mut known = self.known(topic, id, Vec::new())?;
@@ -82,7 +85,8 @@ impl Deserializer {
         Ok(Opened { id, codec: known.codec, payload, reader: known.reader })
     }
 
-    /// Whether [`Deserializer::open`] has the record's schema already, or needs none.
+    /// Returns whether [`Deserializer::open`] can proceed without fetching the record's schema: it
+    /// is cached, or the record names none.
     #[cfg(feature = "native")]
     pub(super) fn is_ready(&self, topic: &str, bytes: &[u8], header: Option<&[u8]>) -> bool {
         let Ok((id, _)) = wire::split(header.unwrap_or(bytes)) else { return true };

@@ -90,7 +90,8 @@ impl HttpRegistry {
         }
     }
 
-    /// Returns a client whose deserializers all behave as with `only_of_topics(true)`.
+    /// Returns a client whose deserialisers refuse a record unless its schema is registered under
+    /// its topic's subject.
     #[doc(hidden)]
     #[must_use]
     pub fn only_of_subjects(&self) -> Self {
@@ -117,7 +118,8 @@ impl HttpRegistry {
         self.request(&method, path, body.as_ref())
     }
 
-    /// Calls any route.
+    /// Sends a request to any path of the registry's REST API, with an optional JSON body, and
+    /// parses the JSON response.
     #[doc(hidden)]
     pub fn request<T: DeserializeOwned>(
         &self,
@@ -227,6 +229,7 @@ impl Answer {
     }
 }
 
+/// Percent-encodes a text, such as a subject, for use in a URL.
 fn escaped(text: &str) -> impl std::fmt::Display {
     utf8_percent_encode(text, ESCAPED)
 }

@@ -8,7 +8,8 @@ use crate::codec::Codec;
 use crate::wire::{self, SchemaId};
 use crate::{DataError, Format, JsonPolicy, Schema, Value};
 
-/// Writes values of any schemas to any topics. It keeps a [`Writer`] for each pair of those.
+/// A serialiser of Connect values into records with registered schemas. It caches a [`Writer`] for
+/// each pair of topic and schema.
 #[derive(Debug)]
 pub struct Serializer {
     registry: Arc<dyn Registry>,
@@ -17,7 +18,8 @@ pub struct Serializer {
     writers: Mutex<Cache<(String, Option<Schema>), Arc<Writer>>>,
 }
 
-/// Writes the records of one schema, whose id is known. It asks no registry.
+/// An encoder of records in one schema whose id is already known, so that it never calls the
+/// registry.
 #[derive(Clone, Debug)]
 pub struct Writer {
     id: SchemaId,
@@ -40,7 +42,8 @@ impl Serializer {
         Ok(self.writer(topic, schema)?.write(schema, value)?)
     }
 
-    /// Returns the writer that [`Serializer::serialize`] uses.
+    /// Returns the cached writer for this topic and schema, registering or looking up the schema on
+    /// first use.
     pub fn writer(&self, topic: &str, schema: Option<&Schema>) -> Result<Arc<Writer>> {
         let key = (topic.to_owned(), schema.cloned());
         if let Some(writer) = locked(&self.writers).get(&key) {
@@ -81,8 +84,9 @@ impl Writer {
         Self::for_codec(registry, topic, &codec.parsed().into(), codec.clone(), settings)
     }
 
-    /// Creates a writer for a codec of `definition`, which may be that of any of its Protobuf
-    /// messages.
+    /// Creates a writer that encodes with `codec`, registering or looking up `definition`, unless
+    /// `settings` select an existing schema. In Protobuf the codec may be for any message of
+    /// `definition`.
     pub fn for_codec(
         registry: &dyn Registry,
         topic: &str,

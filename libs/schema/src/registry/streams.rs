@@ -35,9 +35,13 @@ pub fn produced<K: Serde, V: Serde>(
 /// The format of a topic's keys or values: [`Plain`], or a [`SchemaSerde<T>`] for a `Json<T>`,
 /// and for an `Option` of that where there are tombstones.
 pub trait Encoding<T>: Shared {
+    /// Decodes a record's key or value. `bytes` is `None` for a null, and `header` is the value of
+    /// its schema id header, if any.
     #[doc(hidden)]
     fn read(&self, topic: &str, bytes: Option<&[u8]>, header: Option<&[u8]>) -> Result<T>;
 
+    /// Creates the serialiser of a topic's keys or values, registering the schema if this encoding
+    /// has one.
     #[doc(hidden)]
     fn writer(&self, topic: &str, is_key: bool) -> Result<Write<T>>;
 }

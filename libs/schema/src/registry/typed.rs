@@ -37,6 +37,7 @@ use crate::{DataError, Format, Schema, Value, java};
 #[derive(Debug)]
 pub struct SchemaSerde<T>(Arc<Shared>, PhantomData<fn(T) -> T>);
 
+/// The schema, settings, cached writers and deserialiser that the clones of a `SchemaSerde` share.
 #[derive(Debug)]
 struct Shared {
     registry: Arc<dyn Registry>,

@@ -10,7 +10,7 @@ use super::{DAY_MS, Item, MONTHS, TimeError, TimePattern, WEEKDAYS, Zone, is_num
 /// 80 years before today, but the result of a query must not depend on the day it runs.
 const OLD_CENTURY_START: i64 = 1950;
 
-/// The fields that a text had. Those that it lacked are taken from 1970-01-01T00:00.
+/// The date, time and zone fields parsed from a text. Missing ones are taken from 1970-01-01T00:00.
 #[derive(Clone, Debug, Default)]
 pub struct Parsed {
     year: Option<i64>,
@@ -42,17 +42,18 @@ impl TimePattern {
 }
 
 impl Parsed {
-    /// Whether there was any part of a date.
+    /// Returns whether the text had a year, a month or a day.
     pub fn has_date_fields(&self) -> bool {
         self.year.or(self.month).or(self.day).or(self.day_of_year).is_some()
     }
 
-    /// Whether the fields name a day.
+    /// Returns whether the text had a complete date: a year with a month and day, or with a day of
+    /// the year.
     pub fn has_date(&self) -> bool {
         self.year.and(self.day_of_year.or(self.month.and(self.day))).is_some()
     }
 
-    /// Whether there was an hour.
+    /// Returns whether the text had a time of day, which needs at least an hour.
     pub fn has_time(&self) -> bool {
         self.hour.is_some()
     }
@@ -90,8 +91,8 @@ impl Parsed {
         first.at(0, 0, 0, 0).checked_add(SignedDuration::from_millis(ms)).ok()
     }
 
-    /// Parses the items, and returns the remaining text. The error is the text from the item that
-    /// does not fit.
+    /// Matches a pattern's fields and literals against `text`, stores the values, and returns the
+    /// remaining text. The error is the text from the first mismatch on.
     fn items<'a>(&mut self, items: &[Item], mut text: &'a str) -> Result<&'a str, &'a str> {
         for (index, item) in items.iter().enumerate() {
             if self.is_lenient && matches!(item, Item::Field { .. }) {

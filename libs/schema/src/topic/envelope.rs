@@ -9,7 +9,8 @@ use crate::{Schema, Value};
 
 const SCHEMAS_MAX: usize = 32;
 
-/// A reader of envelopes, which caches their recent schemas by text.
+/// A reader of `JsonConverter` records with `schema` and `payload`, which caches recent schemas by
+/// their text.
 #[derive(Debug, Default)]
 pub struct Envelopes(Mutex<Vec<(Vec<u8>, Schema)>>);
 
@@ -68,7 +69,8 @@ impl Envelopes {
     }
 }
 
-/// Whether a row of SQL with these last two columns is an envelope around a struct.
+/// Returns whether a SQL row's last two columns, given by name and value, are the `SCHEMA` and
+/// `PAYLOAD` of a `JsonConverter` envelope around a struct.
 pub fn is_envelope_row(names: [&str; 2], [schema, payload]: [&Json; 2]) -> bool {
     names == ["SCHEMA", "PAYLOAD"]
         && schema["TYPE"].as_str() == Some("struct")

@@ -57,6 +57,8 @@ pub enum Exact {
 }
 
 impl Meaning {
+    /// Returns the logical type that a schema states by its name or a parameter; `None` for plain
+    /// types and Connect's fixed-scale decimal.
     #[inline]
     pub fn of(schema: &Schema) -> Option<Self> {
         match schema.logical() {
@@ -68,6 +70,8 @@ impl Meaning {
         }
     }
 
+    /// Looks up a logical type by its name, such as `io.debezium.time.MicroTime` or `time-micros`,
+    /// if it fits the schema's physical type.
     fn named(name: &str, schema: &Schema) -> Option<Self> {
         use Type::{Bytes, Int32, Int64, String, Struct};
         let (local, zoned) = (
@@ -204,7 +208,8 @@ pub fn is_unsigned(schema: &Schema) -> bool {
     matches!(schema.parameter("io.confluent.connect.protobuf.Type"), Some("uint64" | "fixed64"))
 }
 
-/// Returns the schema with only Connect's own logical types.
+/// Returns a copy of the schema in which logical types other than Connect's own, such as Debezium's
+/// times, are turned off at any depth.
 pub fn without_meanings(schema: &Schema) -> Schema {
     match Meaning::of(schema) {
         Some(_) if !matches!(schema.name(), Some(JSON_TEXT | ONE_OF)) => {
@@ -214,7 +219,8 @@ pub fn without_meanings(schema: &Schema) -> Schema {
     }
 }
 
-/// Whether JSON alone misstates a value of this schema.
+/// Returns whether the schema contains bytes or a logical type, such as a date, whose JSON cannot
+/// be interpreted without it.
 pub fn needs_schema(schema: &Schema) -> bool {
     let mut inner = schema.fields().iter().map(|field| field.schema()).chain(schema.value_schema());
     schema.kind() == Type::Bytes

@@ -12,7 +12,8 @@ pub(crate) const UNION: &str = "io.confluent.connect.protobuf.Union.";
 /// The most field names that are remembered. Further fields are matched by their own names.
 const SPELLINGS_MAX: usize = 4_000;
 
-/// The fields that a struct has had. Each keeps its first name.
+/// The fields that a struct has had in all schema versions, matched by name, Avro alias or Protobuf
+/// number. Each keeps its first name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Names(Vec<Known>);
 
@@ -51,7 +52,8 @@ impl Names {
         &mut self.0[index].inside
     }
 
-    /// Gives each field its latest name.
+    /// Replaces each field's stable name, at any depth, with the name that it had most recently,
+    /// numbered if that clashes.
     pub fn take_latest(&mut self) {
         for mut known in std::mem::take(&mut self.0).into_iter().rev() {
             known.name = self.unused(known.spellings.last().map_or(&known.name, |(name, _)| name));
@@ -61,12 +63,14 @@ impl Names {
         self.0.reverse();
     }
 
-    /// Whether an aligned version has every known field.
+    /// Returns whether `aligned`, a schema whose fields already have their stable names, has every
+    /// top-level field seen in any version.
     pub fn are_in(&self, aligned: &Schema) -> bool {
         self.0.iter().all(|known| aligned.field(&known.name).is_some())
     }
 
-    /// Counts the remembered spellings of all fields, including nested ones.
+    /// Counts the pairs of name and Protobuf number remembered for all fields across schema
+    /// versions, including nested fields.
     fn size(&self) -> usize {
         self.0.iter().map(|known| known.spellings.len() + known.inside.size()).sum()
     }
@@ -78,7 +82,8 @@ impl Names {
         names.find(|name| self.0.iter().all(|known| known.name != *name)).unwrap_or_default()
     }
 
-    /// Renames a schema's fields to their stable names, remembering at most `room` new spellings.
+    /// Renames a schema's fields to the names that they had in earlier versions. `room` limits how
+    /// many new pairs of name and Protobuf number are remembered.
     fn align_within(&mut self, schema: &Schema, room: &mut usize) -> Schema {
         if schema.kind().is_primitive() || schema.fields().len() > SPELLINGS_MAX {
             return schema.clone();
@@ -117,7 +122,8 @@ impl Names {
         })
     }
 
-    /// Matches each field of a version to the index of a known field, if there is one.
+    /// Returns, for each field of a schema version, the index of the same field among those seen
+    /// before, matched by name, Protobuf number or Avro alias.
     fn places(&self, fields: &[Field], spellings: &[Spelling]) -> Vec<Option<usize>> {
         // Connect and ksqlDB number fields by position, so the fields after a dropped one move up.
         let has_moved = |spelling: &Spelling| {
@@ -164,7 +170,8 @@ impl Known {
             .any(|(own, number)| number.is_none() && stem(own).is_some() && stem(own) == stem(name))
     }
 
-    /// Returns whether the spelling has the field's latest Protobuf number, in the same message.
+    /// Returns whether the given Protobuf message name and field number are the ones that this
+    /// field had last.
     fn has_number(&self, (_, number): &Spelling) -> bool {
         number.is_some() && self.spellings.last().is_some_and(|(_, own)| own == number)
     }

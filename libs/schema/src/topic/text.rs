@@ -26,6 +26,8 @@ fn unquoted(json: String) -> String {
     }
 }
 
+/// Writes a value as JSON for display, with logical types such as dates and decimals in readable
+/// form.
 fn write(out: &mut Writer, schema: Option<&Schema>, value: &Value) {
     if let Some(schema) = schema
         && let Some(meaning) = Meaning::of(schema).filter(|it| *it != Meaning::Json)

@@ -30,6 +30,8 @@ struct Command {
     properties: Option<BTreeMap<String, Json>>,
 }
 
+/// Runs the command `ksql-print-statements`, which prints the statements in ksqlDB's command topic
+/// as a script.
 pub(crate) fn ksql_print_statements(arguments: &[String]) -> Result<(), String> {
     let Options { brokers } = super::options("ksql-print-statements", arguments);
     crate::run(async {

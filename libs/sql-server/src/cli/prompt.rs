@@ -38,6 +38,7 @@ struct Words {
     names: BTreeSet<String>,
 }
 
+/// Runs the interactive SQL prompt, with history and completion, until the user exits.
 pub(super) async fn run(shell: &mut Shell) -> Result<(), Stop> {
     let failed = |error: ReadlineError| Stop::Failed(format!("the terminal: {error}"));
     let config = Config::builder().completion_type(CompletionType::List).max_history_size(HISTORY_MAX);

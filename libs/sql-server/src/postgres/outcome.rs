@@ -115,7 +115,8 @@ impl Outcome {
         Ok(())
     }
 
-    /// Sends all rows as the data of `COPY`, and gives its tag.
+    /// Sends all rows as the data of `COPY TO STDOUT`, and returns a result with only the command
+    /// tag.
     pub(super) async fn copy(mut self, wire: &mut Wire, format: &CopyFormat) -> Result<Self, Failure> {
         wire.send(Backend::CopyOutResponse(CopyOutResponse::new(
             format.is_binary.into(),

@@ -35,7 +35,7 @@ const SERIAL_BYTES: usize = 2 << 20;
 /// The bytes that a record counts towards `SERIAL_BYTES` besides its value.
 const RECORD_BYTES: usize = 64;
 
-/// A query, through all its runs.
+/// The state of a bounded query that outlives its restarts with wider columns.
 struct Task {
     context: Context,
     output: Output,
@@ -43,7 +43,8 @@ struct Task {
     began: Instant,
 }
 
-/// One pass over the records.
+/// One attempt of a bounded query to read its inputs, which may end in a restart with wider
+/// columns.
 struct Run<'a> {
     task: &'a Task,
     inputs: &'a Inputs,
@@ -61,7 +62,8 @@ struct Run<'a> {
     progress_told: Instant,
 }
 
-/// Starts a bounded query. A column that the samples lack is searched for in all records.
+/// Starts a bounded query. A column that is missing from the records sampled for schema inference
+/// is searched for in all records.
 pub(super) async fn start(
     context: &Context,
     executor: &Executor<'_, Context>,

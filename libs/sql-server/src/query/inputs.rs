@@ -41,6 +41,8 @@ pub(super) enum Feed {
 }
 
 impl Inputs {
+    /// Opens the data source of each of the query's relations, and notes the topics whose columns
+    /// were inferred from only some of their records.
     pub(super) async fn open(context: &Context, query: Bounded) -> Result<Self> {
         let mut inputs = Self { query, relations: Vec::new(), guesses: Vec::new() };
         for (position, relation) in inputs.query.relations.iter().enumerate() {
@@ -126,7 +128,8 @@ impl Inputs {
         Self { query, relations: vec![self.relations[position].clone()], guesses: Vec::new() }
     }
 
-    /// Takes the columns that a run has found, and names those that have changed.
+    /// Replaces the inferred columns of each input in `found` with the wider ones that a scan has
+    /// found. Returns the quoted names of the changed columns, at most `NAMED_MAX` for each input.
     pub(super) fn widen(
         &mut self,
         context: &Context,
@@ -146,7 +149,8 @@ impl Inputs {
         changed
     }
 
-    /// Makes the stores readable again.
+    /// Reopens the inputs that come from a table's state stores, which can be read only once, so
+    /// that the query can restart.
     pub(super) async fn rewind(&mut self, context: &Context) -> Result {
         for (position, relation) in self.query.relations.iter().enumerate() {
             if matches!(self.relations[position].1, Feed::Stores(_)) {
@@ -157,8 +161,9 @@ impl Inputs {
     }
 }
 
-/// Tells whether a table is read from the stores of its query. Windows that these may have dropped
-/// come from its topic, unless retention has emptied that, as it does soon for old timestamps.
+/// Tells whether to read a table from the state stores of `keeper`, the query that maintains it.
+/// Windows that the stores may have dropped come from the table's topic, unless retention has
+/// emptied that, as it does soon for old timestamps.
 async fn prefers_stores(context: &Context, keeper: &PersistentQuery, lookup: &Query) -> Result<bool> {
     if keeper.has_rows_for(lookup, now_ms()) {
         return Ok(true);

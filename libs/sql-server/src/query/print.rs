@@ -45,6 +45,8 @@ pub(super) async fn start(context: &Context, topic: String, options: Options, te
     spawn_endless(context, (new_id("print"), text, vec![topic]), Kind::Print, Vec::new(), work)
 }
 
+/// Decodes the merged records and sends them to `output` as the lines of `PRINT`, until its limit
+/// is reached. `passed_over` counts the offsets before the start, for a hint while no record comes.
 async fn run(
     mut merge: Merge,
     mut readers: [Reader; 2],
@@ -84,8 +86,8 @@ async fn run(
     Ok(())
 }
 
-/// Decodes bytes by their schema id. Once the registry has been unavailable, it is not called
-/// again.
+/// Decodes bytes by their schema id or their embedded Connect schema, and returns the format's name
+/// and the JSON. Once the registry has been unavailable, it is not called again.
 fn registered(reader: &mut Reader, bytes: &[u8], headers: &Headers) -> Option<(&'static str, String)> {
     match block_in_place(|| reader.read(bytes, headers))? {
         Ok(decoded) if matches!(decoded.origin, Origin::Envelope(_)) => {

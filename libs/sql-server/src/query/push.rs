@@ -87,7 +87,8 @@ pub(super) async fn start(
     spawn_endless(context, (id, text, topics), Kind::Push, columns, |output| push.run(output))
 }
 
-/// Returns the gate of a query that joins events with tables that other queries write.
+/// Starts a gate that holds back the query's stream records until the joined tables have caught up.
+/// Returns `None` if no other query writes those tables.
 fn gate(context: &Context, query: &PushQuery) -> Option<Gate> {
     let clock = query.clock();
     let mut tables = clock.read_ahead().to_vec();
@@ -121,7 +122,8 @@ impl Push {
         output.send(Item::LimitReached).await
     }
 
-    /// Feeds records for one turn, or until one waits for the registry, and sends their rows.
+    /// Feeds records to the query for one time slice, or until a batch is full or a record waits
+    /// for the schema registry, and sends the resulting rows.
     async fn feed(&mut self, records: &mut impl Iterator<Item = Placed>, output: &Output) -> Result {
         let fed = block_in_place(|| {
             failpoint("select", "push");

@@ -252,7 +252,8 @@ pub(super) async fn close(context: Context, body: Bytes) -> Result<Response> {
     }
 }
 
-/// Streams this server's share of a table to the server that received the client's query.
+/// Streams the part of a table that this server's state stores hold to the server that received the
+/// client's query.
 pub(super) async fn share(context: Context, body: Bytes) -> Result<Response> {
     let Asked { id, revision, select } = parse(&body)?;
     let keeper = context.catalog.query(&id).filter(|keeper| keeper.revision == revision);

@@ -26,7 +26,8 @@ const PAUSED: &str = "A query that writes a joined table is paused, so events ma
 const FORBIDDEN: &str = "Waiting for the query that writes a joined table needs Describe on its group \
                          and topics, so events may miss their rows.";
 
-/// The offsets up to which events may be joined. Dropping it ends its rounds.
+/// A barrier that holds back a push query's stream records until the tables that they join have
+/// caught up. Dropping it stops its background task.
 #[derive(Debug)]
 pub(crate) struct Gate {
     rounds: mpsc::Receiver<Round>,
@@ -38,7 +39,8 @@ pub(crate) struct Gate {
     _task: JoinSet<()>,
 }
 
-/// The offsets of the streams and tables that one round of waiting has noted.
+/// The offsets of a join's streams, and those up to which its tables must be read before these
+/// stream records may be joined.
 #[derive(Debug)]
 struct Round {
     streams: Spans,
@@ -50,7 +52,8 @@ struct Round {
 }
 
 impl Gate {
-    /// Starts the rounds over these topics, which the caller may describe.
+    /// Starts the task that repeatedly notes the streams' end offsets and waits for the queries
+    /// that write the tables. The caller must be allowed to describe these topics.
     pub(crate) fn start(context: Context, streams: Vec<String>, tables: Vec<String>) -> Self {
         let (sender, rounds) = mpsc::channel(1);
         let mut task = JoinSet::new();
@@ -74,7 +77,8 @@ impl Gate {
         Self { rounds, current: None, open_until: BTreeMap::new(), notice: None, _task: task }
     }
 
-    /// Opens for a round's events if the consumer has read its tables.
+    /// Releases the next range of stream records once the consumer has read the joined tables far
+    /// enough, or after `WAIT_MAX`. Adds a notice if the tables may lack rows.
     pub(super) fn advance(&mut self, consumer: &mut Consumer, notices: &mut BTreeSet<String>) {
         let Some(round) = self.current.take().or_else(|| self.rounds.try_recv().ok()) else { return };
         let is_read = round.tables.iter().flatten().all(|(partition, span)| {

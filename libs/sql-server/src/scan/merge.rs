@@ -47,8 +47,8 @@ pub(crate) struct Merge {
     notices: BTreeSet<String>,
 }
 
-/// A record with its own time, and the time at which it is merged. That is earlier if the record
-/// comes from a fast clock.
+/// A record with its own time, and the time by which it is ordered among other partitions' records.
+/// The latter is earlier if the record's clock ran ahead.
 #[derive(Debug)]
 pub(crate) struct Placed {
     pub record: ConsumerRecord,
@@ -77,7 +77,8 @@ struct Queue {
 }
 
 impl Merge {
-    /// Begins at the starts of the spans, and goes by the records' own timestamps.
+    /// Starts consuming each partition from the start of its span, merging the records by their
+    /// Kafka timestamps.
     pub(crate) fn start(config: &Config, spans: Spans) -> Result<Self> {
         let mut consumer = Consumer::new(config)?;
         consumer.take_gaps();
@@ -94,7 +95,8 @@ impl Merge {
         })
     }
 
-    /// Goes by a query's `ROWTIME` instead.
+    /// Merges by the query's `ROWTIME`, which `clock` extracts, instead of by Kafka timestamps. A
+    /// partition whose time has not risen for `idle_ms` counts as idle.
     pub(crate) fn by(mut self, clock: Arc<Clock>, idle_ms: Option<u64>) -> Self {
         self.queues.iter_mut().for_each(|it| it.is_table = clock.is_table(&it.partition.topic));
         Self { clock: Some(clock), idle: Duration::from_millis(idle_ms.unwrap_or(IDLE_MS)), ..self }

@@ -31,7 +31,7 @@ pub(crate) struct ParallelScan {
     _tasks: JoinSet<()>,
 }
 
-/// The task of some partitions.
+/// One task of a parallel scan, which fetches and decodes the records of some of the partitions.
 struct Task {
     scan: Scan,
     worker: Worker,
@@ -63,7 +63,7 @@ impl ParallelScan {
         Ok(Self { batches, left, _tasks: tasks })
     }
 
-    /// Returns the offsets that are still to be read.
+    /// Returns the number of offsets that are still to be read.
     pub(crate) fn left(&self) -> u64 {
         self.left
     }

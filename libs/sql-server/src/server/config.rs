@@ -92,8 +92,8 @@ impl ServerConfig {
         })
     }
 
-    /// Returns the address for the other servers, given that of the first listener; and its
-    /// `host:port`.
+    /// Returns the endpoint at which other servers reach this one, and its `host:port`. Unless
+    /// configured, it is derived from `listener`, the first listener's URL.
     pub(super) fn advertised(&self, listener: &str) -> Result<(Endpoint, String), String> {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let own =

@@ -23,7 +23,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
-/// Keeps the copy of a paused query's offsets equal to its group's, until the future is dropped.
+/// Periodically copies a paused query's committed offsets to its offsets topic, so that they
+/// outlive the group's, until the future is dropped.
 pub(super) async fn keep_saved(server: Arc<Server>, query: PersistentQuery) {
     let mut saved = Offsets::new();
     loop {
@@ -59,7 +60,8 @@ async fn save(server: &Server, query: &PersistentQuery, saved: &mut Offsets) -> 
     Ok(())
 }
 
-/// Fails for a query whose offsets have expired without a copy, since it would repeat its rows.
+/// Fails if a query's committed offsets have expired and its offsets topic has no copy, since the
+/// query would repeat its rows.
 pub(super) async fn check(server: &Server, query: &PersistentQuery) -> Result {
     let group = query.application_id(&server.config.service_id);
     let mut missing = missing_in_group(server, query, &group).await?;
@@ -92,7 +94,8 @@ pub(super) async fn check(server: &Server, query: &PersistentQuery) -> Result {
     )))
 }
 
-/// Returns the keys of the partitions that have records, and lack an offset that they once had.
+/// Finds the query's non-empty input partitions whose committed offset `group` has lost, and
+/// returns their keys in the query's offsets topic.
 async fn missing_in_group(server: &Server, query: &PersistentQuery, group: &str) -> Result<BTreeSet<String>> {
     let mut missing = BTreeSet::new();
     for (topic, count) in query.topics_with_unsaved_offsets() {

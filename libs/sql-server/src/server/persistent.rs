@@ -91,7 +91,8 @@ impl Persistent {
         Ok(Self { slots: Mutex::default(), pool, base, directory, is_stopping: watch::Sender::new(false) })
     }
 
-    /// Ends after [`Self::stop`], when all queries have committed and left their groups.
+    /// Keeps the catalogue's persistent queries running on this server. Returns after
+    /// [`Self::stop`], when all queries have committed and left their groups.
     pub(super) async fn run(server: Arc<Server>) {
         let (this, mut versions, mut watchers) =
             (&server.persistent, server.commands.versions(), JoinSet::new());
@@ -115,7 +116,8 @@ impl Persistent {
         self.is_stopping.send_replace(true);
     }
 
-    /// Waits until the queries here are those of the catalogue.
+    /// Waits up to `SETTLE_PATIENCE` until this server has started and stopped its queries to match
+    /// the current catalogue.
     pub(crate) async fn settle(&self, server: &Server) {
         let (started, end) = (Instant::now(), server.commands.read().end);
         let is_settled = || {
@@ -351,7 +353,8 @@ fn upstream_of(server: &Server, query: &PersistentQuery) -> Vec<Stage> {
     catalog.upstream_of(query, &server.config.service_id)
 }
 
-/// Streams refuses topics whose partitions no longer fit, and only a new query is planned for them.
+/// Formats a Streams error, adding advice to recreate the query if its topics' partitions no longer
+/// fit, since only a new query is planned for them.
 fn with_advice(error: &ottla_streams::Error) -> String {
     match error.to_string() {
         sentence if error.kind() == ErrorKind::Topology && sentence.contains("partition") => format!(

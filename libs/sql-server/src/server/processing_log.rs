@@ -79,7 +79,8 @@ impl ProcessingLog {
         self.write(query, &json!({"type": 2, "productionError": {"errorMessage": self.shared(sentence)}}));
     }
 
-    /// Prepares a message for the log, whose readers may lack Read on the record's topic.
+    /// Prepares an error message for the processing log, whose readers may lack Read on the
+    /// record's topic: hides its values unless the log includes rows, and truncates it.
     fn shared(&self, sentence: &str) -> String {
         format!(
             "{:.QUOTED_BYTES_MAX$}",
@@ -131,7 +132,8 @@ impl ProcessingLog {
     }
 }
 
-/// Returns an error with its place and its types, but without the texts and numbers that it quotes.
+/// Redacts the quoted texts and numbers in an error message, keeping the record's position and the
+/// type names.
 pub(crate) fn without_values(sentence: &str) -> String {
     const QUOTES: [char; 3] = ['"', '\'', '`'];
     let is_opening = |(at, _): &(usize, &str)| !sentence[..*at].ends_with(char::is_alphanumeric);
@@ -154,7 +156,8 @@ pub(crate) fn without_values(sentence: &str) -> String {
     shown.collect::<Vec<_>>().join(" ")
 }
 
-/// Creates the topic and the stream if the file says so, and starts the writer.
+/// Creates the processing log's topic and stream if the configuration asks for them, and starts the
+/// task that produces `entries` to that topic.
 pub(super) async fn start(server: &Arc<Server>, mut entries: mpsc::Receiver<String>) -> Result {
     let config = &server.config.log;
     if config.creates_topic == Some(true) || config.stream.is_some() {

@@ -37,7 +37,7 @@ pub(crate) enum Part {
     End,
 }
 
-/// The body of a request.
+/// The body of a request for the rows of a table that another server's state stores hold.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Asked {
     pub(crate) id: String,
@@ -46,7 +46,7 @@ pub(crate) struct Asked {
     pub(crate) select: String,
 }
 
-/// A line of the response.
+/// One JSON line of the response in which a server sends its part of a table to another server.
 #[derive(Debug, Deserialize, Serialize)]
 enum Line {
     Share(Share),
@@ -55,13 +55,14 @@ enum Line {
     End,
 }
 
-/// The shares that are left to be read.
+/// A reader of a table's rows from the state stores of all servers, with one channel for each
+/// server that is still to be read.
 #[derive(Debug)]
 pub(crate) struct Shares(Vec<Receiver<Result<Part>>>);
 
 impl Shares {
-    /// Requests every server's share. Returns `None` while a partition is on no server that
-    /// responds.
+    /// Requests from each server its partitions of the table that the query `keeper` maintains.
+    /// Returns `None` while a partition is on no server that responds.
     pub(crate) async fn open(access: &Access, keeper: &PersistentQuery, query: &Query) -> Option<Self> {
         let server = &access.server;
         let mut all = Vec::from_iter(begin(local(server, keeper, query)).await);
@@ -74,7 +75,7 @@ impl Shares {
         is_whole(&all).then(|| Self(all.into_iter().map(|(_, parts)| parts).collect()))
     }
 
-    /// Returns the next records, or `None` after the last share.
+    /// Returns the table's next records, or `None` once every server's partitions have been read.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>> {
         while let Some(parts) = self.0.last_mut() {
             match timeout(PATIENCE.1, parts.recv()).await.ok().flatten() {
@@ -180,6 +181,8 @@ fn parts_of(lines: &[impl AsRef<[u8]>], topic: &str) -> Option<Vec<Part>> {
 }
 
 impl Part {
+    /// Encodes the message as newline-delimited JSON for another server, with keys and values in
+    /// base64.
     pub(crate) fn into_lines(self) -> String {
         let encoded = |bytes: Option<ottla_kafka::Bytes>| bytes.map(|bytes| BASE64_STANDARD.encode(bytes));
         let lines = match self {

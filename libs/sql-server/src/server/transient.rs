@@ -35,7 +35,7 @@ pub(crate) struct Transient {
     started: AtomicU64,
 }
 
-/// A bounded query's place, until it is dropped.
+/// A slot that counts against the server's limit on concurrent bounded queries, released on drop.
 pub(crate) struct Place {
     bounded: watch::Sender<Vec<User>>,
     user: User,
@@ -113,12 +113,13 @@ impl Transient {
         pushes.extract_if(.., is_it).count() > 0
     }
 
-    /// Ids and statements.
+    /// Returns the id and the statement text of each running push query.
     pub(crate) fn list(&self) -> Vec<(String, String)> {
         self.pushes().iter().map(|(id, push)| (id.clone(), push.text.clone())).collect()
     }
 
-    /// Returns the push and the bounded queries that run, and all that were started.
+    /// Returns the numbers of running push queries, of running bounded queries, and of both kinds
+    /// started so far.
     pub(super) fn counts(&self) -> (u64, u64, u64) {
         let bounded = self.bounded.borrow().len();
         (self.pushes().len() as u64, bounded as u64, self.started.load(Ordering::Relaxed))

@@ -25,6 +25,8 @@ const ROW_BYTES: usize = 200;
 /// A table that is not looked up for this long is dropped at the next lookup of any table.
 const IDLE_MAX: Duration = Duration::from_secs(600);
 
+/// An in-memory cache of windowed tables' rows by key, so that a lookup need not scan the table's
+/// topic.
 pub(crate) struct WindowCache {
     /// The tables by their topic ids, each with the time of its last successful lookup.
     tables: Mutex<BTreeMap<u128, (Instant, Arc<tokio::sync::Mutex<Table>>)>>,
@@ -115,7 +117,8 @@ impl Table {
         Ok(true)
     }
 
-    /// Takes a record. Returns `None` if there is no memory for it.
+    /// Caches a record as the latest row of its key, or removes the row for a tombstone. Returns
+    /// `None` if there is no memory for it.
     fn apply(&mut self, record: &ConsumerRecord, memory: &Arc<Semaphore>) -> Option<()> {
         // A slice would keep its whole fetch in memory.
         let key = Bytes::copy_from_slice(record.key.as_deref().unwrap_or_default());

@@ -77,7 +77,8 @@ pub(crate) async fn write(
     Ok(change.entity(server.commands.read().end - 1))
 }
 
-/// Decides a statement. An error reveals no stream or query that is hidden from the caller.
+/// Validates a statement and works out its change to the catalogue, without applying it. An error
+/// reveals no stream or query that is hidden from the caller.
 async fn decide(
     context: &Context,
     session: &Session,

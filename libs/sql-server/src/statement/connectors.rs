@@ -94,6 +94,7 @@ pub(super) async fn describe(context: &Context, name: &str) -> Result<Json> {
     }))
 }
 
+/// Sends a `GET` request to Kafka Connect, and treats a 404 as a wrong `ksql.connect.url`.
 async fn get(context: &Context, path: &str) -> Result<Json> {
     let found = call(context, Method::GET, path, &Json::Null).await?;
     found.ok_or_else(|| Code::Server.because("ksql.connect.url is not the address of Kafka Connect."))
@@ -115,6 +116,7 @@ async fn call(context: &Context, method: Method, path: &str, body: &Json) -> Res
     Err(code.because(format!("Kafka Connect says: {}", text(body.get("message").unwrap_or(&body)))))
 }
 
+/// Returns the percent-encoded path of a connector in Connect's REST API.
 fn path(name: &str) -> String {
     format!("/connectors/{}", percent_encoding::utf8_percent_encode(name, percent_encoding::NON_ALPHANUMERIC))
 }

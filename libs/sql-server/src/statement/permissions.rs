@@ -9,8 +9,8 @@ use ottla_sql::command::Effect;
 use crate::context::Context;
 use crate::error::Result;
 
-/// Topics are created and subjects are changed as the caller, so the brokers and the registry judge
-/// those.
+/// Checks that the caller has the permissions to change the catalogue to `after`. Topics are
+/// created and subjects are changed as the caller, so the brokers and the registry authorise those.
 pub(super) async fn check(context: &Context, after: &Catalog, effects: &[Effect]) -> Result {
     let before = &*context.catalog;
     if before.types() != after.types() {

@@ -9,6 +9,8 @@ use crate::format::{Objects, RawRecord, ReadError, Reading, Registry, RowReader}
 use crate::syntax::{Expr, ExprKind};
 use crate::{Result, Value};
 
+/// A decoder of one input's records into rows. It keeps no state between records, so any thread can
+/// use it.
 #[derive(Debug)]
 pub(super) struct Decoder {
     rows: RowReader,
@@ -42,8 +44,8 @@ impl Decoder {
         Ok(Self { rows, objects: Objects::default(), topic: source.topic.clone(), meaning, early_filters })
     }
 
-    /// Checks whether the early filters reject a record. `context` must be a scratch context: an
-    /// error in it is cleared, and the record is then read normally.
+    /// Checks whether the filters that need no decoded value reject a record. `context` must be a
+    /// scratch context: an error in it is cleared, and the record is then read normally.
     pub(super) fn skips(&self, record: &RawRecord<'_>, context: &mut Context) -> bool {
         if self.early_filters.is_empty() {
             return false;
@@ -63,7 +65,8 @@ impl Decoder {
         Ok(reading)
     }
 
-    /// Tells whether a record that has been read stands for a row.
+    /// Tells whether a decoded record yields a row. A tombstone does so only in an undeclared
+    /// topic.
     pub(super) fn has_row(&self, reading: &Reading) -> bool {
         !reading.is_tombstone || self.meaning == Meaning::Record
     }

@@ -38,7 +38,8 @@ impl<'a> Step<'a> {
 }
 
 impl Plan {
-    /// Describes a plan that has not been fed yet, with the records that it need not read.
+    /// Returns the lines of `EXPLAIN`: the operators, and the bounds of each scan. It must be
+    /// called before any record is fed.
     pub(crate) fn explain(&self) -> Vec<String> {
         let mut writer =
             Writer { plan: self, are_written: vec![false; self.stages.len()], lines: Vec::new() };

@@ -7,7 +7,8 @@ use crate::catalog::{PSEUDO_COLUMNS, Role, Source};
 use crate::format::Registry;
 use crate::syntax::{Query, SourceKind};
 
-/// A topic, a stream, a table, or rows that the caller has.
+/// One relation that a bounded query reads: a topic, a stream, a table, or rows that the caller
+/// supplies.
 #[derive(Clone, Debug)]
 pub struct Input {
     pub(super) origin: Origin,
@@ -62,6 +63,8 @@ impl Input {
         Input { records: Some(records), ..self }
     }
 
+    /// Prepares the input for one `SELECT` block by adding those of the columns `ROWVAL`,
+    /// `ROWBYTES` and `ROWHEADERS` for which `names` is true.
     pub(super) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Input {
         if let Origin::Records(source, ..) = &mut self.origin {
             *source = source.clone().for_block(query, names);

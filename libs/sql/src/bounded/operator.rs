@@ -53,6 +53,7 @@ pub(super) type Tree = Box<dyn Operator>;
 
 /// Clones an operator behind a trait object.
 pub(super) trait Fork {
+    /// Clones this operator and its inputs into a new box.
     fn fork(&self) -> Tree;
 }
 
@@ -193,7 +194,8 @@ impl Operator for Project {
     }
 }
 
-/// Appends the values of the table functions in a select list.
+/// The operator that expands each input row into rows with the values of the select list's table
+/// functions appended.
 #[derive(Clone, Debug)]
 pub(super) struct Explode {
     pub input: Tree,
@@ -222,7 +224,7 @@ impl Operator for Explode {
     }
 }
 
-/// `OFFSET` and `LIMIT`. It also cuts off the columns that only `ORDER BY` has needed.
+/// The operator for `OFFSET` and `LIMIT`. It also drops the columns that only `ORDER BY` needed.
 #[derive(Clone, Debug)]
 pub(super) struct Limit {
     pub input: Tree,

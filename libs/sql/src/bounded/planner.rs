@@ -53,14 +53,15 @@ struct Planner<'a> {
     copied_nodes: usize,
 }
 
-/// Operators, with the scans that feed them in their order.
+/// A tree of operators, with the input scans that feed it, in the order in which they must be read.
 #[derive(Clone)]
 pub(super) struct Flow {
     pub tree: Tree,
     scans: Vec<Scan>,
 }
 
-/// A planned block. If it is correlated, it has no scans and can be run repeatedly.
+/// The operators and result columns of a planned query block. If the block is correlated, it has no
+/// scans and can be run repeatedly.
 #[derive(Clone)]
 pub(super) struct Planned {
     pub flow: Flow,
@@ -75,7 +76,8 @@ pub(super) struct Planned {
     rows: u64,
 }
 
-/// The values of a block that have no type, with their columns. One may be a parameter.
+/// A query block's result expressions that have no type yet, such as a bare NULL or a parameter,
+/// each with its column index.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Untyped(Vec<(usize, Expression)>);
 
@@ -178,7 +180,8 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Plans a query block with the demand that the previous pass found for it.
+    /// Plans a query block with the columns and filters that the previous planning pass pushed down
+    /// into it.
     fn block(&mut self, block: usize) -> Result<Planned> {
         self.block_for(block, self.demands.get(&block).cloned().unwrap_or_default())
     }
@@ -395,7 +398,7 @@ impl Untyped {
         Self(columns.iter().cloned().enumerate().filter(|(_, value)| value.ty().is_none()).collect())
     }
 
-    /// Gives each parameter the type that its column has got.
+    /// Infers the type of each untyped query parameter from its result column's entry in `types`.
     pub(super) fn expect(&self, types: &[Option<Type>]) {
         for (column, value) in &self.0 {
             types[*column].iter().for_each(|ty| value.expect(ty));

@@ -16,6 +16,7 @@ use crate::format::{Objects, Observed, RawRecord, Reading};
 use crate::syntax::Expr;
 use crate::{Error, Result, Value};
 
+/// The state that turns one input's records into the rows that pass its filters.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
     /// The record decoder, or `None` for an input that is given as rows.
@@ -83,7 +84,8 @@ impl Reader {
         }
     }
 
-    /// Checks whether a worker can decide alone which records are rows of the query.
+    /// Checks whether a worker thread can tell from a record alone if it yields a row: all filters
+    /// depend only on the row, and the records are not table updates.
     pub(super) fn is_plain(&self) -> bool {
         self.plain_filters == self.filters.len()
             && self.decoder.as_ref().is_some_and(|decoder| decoder.meaning != Meaning::Update)
@@ -168,7 +170,7 @@ impl Reader {
         Some(row)
     }
 
-    /// Returns its line in `EXPLAIN`, and the lines below that.
+    /// Returns the heading and the detail lines that `EXPLAIN` shows for this input's scan.
     pub(super) fn describe(&self) -> (String, Vec<String>) {
         let heading = match self.decoder.as_deref() {
             Some(Decoder { topic, meaning: Meaning::Update, .. }) => {

@@ -50,7 +50,8 @@ impl Scan {
     }
 }
 
-/// Returns the least and the greatest value of a column, from 0, for which all conditions can hold.
+/// Returns the inclusive range of an integer column's values for which all conditions can hold,
+/// within `0..=i64::MAX`.
 pub(super) fn range(conditions: &[Expr], column: usize, scope: &Scope, now_ms: i64) -> (i64, i64) {
     let bounds =
         conditions.iter().flat_map(Expr::conjuncts).filter_map(|it| bounds(it, column, scope, now_ms));

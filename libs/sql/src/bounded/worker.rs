@@ -17,7 +17,8 @@ use crate::expression::{Context, Expression};
 use crate::format::{RawRecord, Reading};
 use crate::{Result, Value};
 
-/// Reads records of one scan. Each thread has its own clone.
+/// A decoder and filter for the records of one scan, which runs in parallel with the plan. Each
+/// thread has its own clone.
 #[derive(Clone, Debug)]
 pub struct Worker {
     decoder: Arc<Decoder>,
@@ -72,8 +73,9 @@ impl Plan {
         })
     }
 
-    /// Takes the next part of a batch of the current scan, as [`Plan::push`] takes a record. It
-    /// returns false if the batch is empty. The batches of one partition come in their order.
+    /// Feeds the next item of a worker's batch to the current scan, as [`Plan::push`] feeds a
+    /// record. Returns false if the batch is empty. The batches of one partition must arrive in
+    /// order.
     #[doc(hidden)]
     pub fn push_next(&mut self, batch: &mut Batch) -> Result<bool> {
         self.report.records += std::mem::take(&mut batch.records);
@@ -97,7 +99,8 @@ impl Plan {
 }
 
 impl Worker {
-    /// Reads records. Once the query is cancelled it stops, and the plan then fails.
+    /// Decodes and filters records into a batch for the plan. Once the query is cancelled it stops,
+    /// and the plan then fails.
     pub fn read(&mut self, records: &[ConsumerRecord]) -> Batch {
         let (mut batch, mut keyed) = (Batch::default(), KeyedRows::default());
         let end_keyed = |keyed: &mut KeyedRows, batch: &mut Batch| {

@@ -128,8 +128,8 @@ impl PersistentQuery {
         !is_final && Lookup::of(&self.sink, query).first_start() > live_from
     }
 
-    /// Returns the sources' topics whose offsets may be in the group alone, where they can expire.
-    /// Each comes with the partition count that it had at the statement.
+    /// Returns the source topics whose committed offsets may exist only in the consumer group,
+    /// where they can expire. Each comes with its partition count from when the query was created.
     #[doc(hidden)]
     pub fn topics_with_unsaved_offsets(&self) -> Vec<(&str, i32)> {
         let is_from_start = self.settings.get("auto.offset.reset") == Some("earliest");
@@ -142,7 +142,8 @@ impl PersistentQuery {
         sources.map(|(source, count)| (&*source.topic, count)).collect()
     }
 
-    /// Tells whether its table has only the windows that have closed.
+    /// Tells whether the query aggregates with `EMIT FINAL`, so that its table has only closed
+    /// windows.
     #[doc(hidden)]
     pub fn emits_final(&self) -> bool {
         self.window().is_some_and(|(_, is_final)| is_final)
@@ -221,6 +222,7 @@ impl PersistentQuery {
 }
 
 impl Explanation {
+    /// Builds the result of `EXPLAIN` from a query's plan and its job's topology.
     pub(crate) fn of(plan: &Plan, sink: Option<String>, job: &Job) -> Self {
         Self {
             kind: plan.kind,

@@ -99,7 +99,8 @@ const IGNORED: &str = "acks buffer.memory buffered.records.per.partition enable.
 pub struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    /// Returns the keys that [`Self::set`] accepts, except those that only tune one query.
+    /// Returns the property keys that sessions inherit from the server. [`Self::set`] also accepts
+    /// others, which only tune one query.
     pub fn keys() -> impl Iterator<Item = &'static str> {
         KNOWN.iter().map(|(key, _)| *key)
     }
@@ -160,6 +161,8 @@ impl Settings {
         self.get(key)?.parse().ok()
     }
 
+    /// Returns whether `ottla.sql.join.copartitioned` asserts that all sides of a join use the same
+    /// partitioner.
     pub(crate) fn is_copartitioned(&self) -> bool {
         self.flag(COPARTITIONED) == Some(true)
     }
@@ -197,7 +200,8 @@ impl Settings {
         self.get(&key).and_then(|name| Format::named(name).ok()).or(is_key.then_some(Format::Kafka))
     }
 
-    /// Puts the properties of Streams on top of `config`.
+    /// Applies SQL's defaults for Streams to `config`, and then those of these settings that are
+    /// Streams or client properties.
     pub(crate) fn configure(&self, config: StreamsConfig) -> StreamsConfig {
         let rule = |key| if self.flag(key) == Some(true) { "fail" } else { "continue" };
         let interval_ms = if self.is_exactly_once() { 100 } else { AT_LEAST_ONCE_INTERVAL_MS };
@@ -237,6 +241,8 @@ fn values_of(key: &str) -> Option<Values> {
     }
 }
 
+/// Tells whether a property is accepted but has no effect, with or without a `consumer.` or
+/// `producer.` prefix.
 fn is_ignored(key: &str) -> bool {
     has(IGNORED, without_client(key))
 }

@@ -202,8 +202,8 @@ impl Source {
         self.columns.iter().map(column).collect()
     }
 
-    /// Converts an undeclared topic to the form that a persistent query stores, under the query's
-    /// `name` for it.
+    /// Converts the inferred source of an undeclared topic for saving with a persistent query:
+    /// renames it to `name`, and replaces the inference state with its result.
     pub(crate) fn into_stored(self, name: &str) -> Self {
         Self {
             name: name.to_owned(),

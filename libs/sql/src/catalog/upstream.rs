@@ -65,8 +65,9 @@ impl Catalog {
                 .any(|writer| disorders(writer) || self.writers_before(writer).into_iter().any(disorders))
     }
 
-    /// Tells whether a query must write every change of its table, because another query joins
-    /// events with the rows of their times. A cache size that the user has set still counts.
+    /// Tells whether a query must emit every update of its table uncached, because a downstream
+    /// query joins each event with the table's row as of the event's time. Returns false if the
+    /// user has set a cache size.
     #[doc(hidden)]
     pub fn needs_every_change(&self, query: &PersistentQuery) -> bool {
         let cache_keys = ["cache.max.bytes.buffering", "statestore.cache.max.bytes"];
@@ -104,7 +105,8 @@ impl Catalog {
 }
 
 impl PersistentQuery {
-    /// Returns the most tasks with which the query writes each partition in the order of time.
+    /// Returns the largest number of tasks with which the query still writes each sink partition in
+    /// time order, or `None` if it guarantees no order.
     fn ordered_tasks_max(&self) -> Option<usize> {
         let planned = self.partitions.iter().max().map(|count| *count as usize);
         match self.sink_order {

@@ -456,8 +456,8 @@ impl Decider<'_> {
     }
 }
 
-/// Checks whether the format KAFKA can hold these keys. A sink inherits it from an undeclared topic
-/// only then, since no statement chose it.
+/// Checks whether the key format `KAFKA` can encode these key columns. A sink inherits that format
+/// from an undeclared topic only then, since no statement chose it.
 fn kafka_holds(keys: &[Column]) -> bool {
     keys.len() <= 1
         && keys.iter().all(|it| {

@@ -16,7 +16,8 @@ pub(super) struct Decider<'a> {
 }
 
 impl Catalog {
-    /// Checks a statement that would change the catalogue. This may ask the registry.
+    /// Validates a statement that would change the catalogue, and returns its command and effects
+    /// without applying them. This may call the schema registry.
     pub fn decide(&self, statement: &Statement, text: &str, request: &Request<'_>) -> Result<Decision> {
         let decider = Decider { catalog: self, text, request };
         match statement {

@@ -30,6 +30,7 @@ pub(super) const COMMON: &[&str] = &[
 /// The properties allowed only in a `CREATE` without a query, since a query determines them.
 pub(super) const WITHOUT_QUERY: &[&str] = &["WINDOW_TYPE", "WINDOW_SIZE"];
 
+/// The properties in a statement's `WITH` clause.
 #[derive(Clone, Copy)]
 pub(super) struct Properties<'a>(pub &'a [Property]);
 

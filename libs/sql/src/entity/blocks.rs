@@ -112,6 +112,7 @@ pub fn blocks(entity: &Json) -> Vec<Block> {
     }
 }
 
+/// Builds the table that `SHOW TOPICS` prints, with consumer and group counts if `is_extended`.
 fn topics(entity: &Json, is_extended: bool) -> Block {
     let names = ["Kafka Topic", "Partitions", "Partition Replicas", "Consumers", "ConsumerGroups"];
     let names = &names[..if is_extended { 5 } else { 3 }];
@@ -266,6 +267,7 @@ fn section(heading: &str, body: &str) -> Option<Block> {
     (!body.is_empty()).then(|| Block::Text(format!("\n{heading}\n{}\n{body}", "-".repeat(heading.len()))))
 }
 
+/// Lays out a message as a one-column table, with a row for each line.
 fn message(message: String) -> Vec<Block> {
     vec![table(&["Message"], message.lines().map(|line| vec![Cell::Text(line.to_owned())]))]
 }

@@ -13,8 +13,9 @@ use crate::{Error, Result, entity};
 
 const OFFSET_RESET: &str = "auto.offset.reset";
 
-/// A statement that is not refused. Its host creates the topics, commits the offsets of
-/// [`Self::pinned`], writes the command, waits for the queries to follow it, and then deletes.
+/// A validated change of the catalogue that is yet to be applied. The host creates its topics,
+/// commits the offsets of [`Self::pinned`], writes the command, waits for the queries to follow it,
+/// and then deletes any topics and subjects.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub decision: Decision,
@@ -54,8 +55,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(all)
     }
 
-    /// Decides a statement for which [`Parsed::is_change`] holds, given the result of
-    /// [`Self::undeclared`].
+    /// Validates a statement that changes the catalogue (see [`Parsed::is_change`]), and returns
+    /// the change without applying it. `undeclared` is the result of [`Self::undeclared`].
     pub async fn decide(&self, parsed: &Parsed, undeclared: &[Found]) -> Result<Change, H::Error> {
         let (before, statement) =
             (self.host.catalog(), parsed.statement().expect("a bounded query is no change"));
@@ -109,7 +110,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(change)
     }
 
-    /// Looks up the topics that a statement names.
+    /// Fetches the metadata of the topics that a statement names, then calls `plan` with a request
+    /// that holds it and a copy of `known` that includes the `undeclared` topics.
     pub(super) async fn with_request<T>(
         &self,
         known: &Catalog,
@@ -142,9 +144,9 @@ impl<H: Host> Executor<'_, H> {
 }
 
 impl Change {
-    /// Returns a new query with `latest`, and the topics at whose present ends it begins. It would
-    /// otherwise miss the records that come before its group has formed, or before its first
-    /// commit.
+    /// Returns the new query, if it starts from `latest`, with the stream topics whose current end
+    /// offsets must be committed for it. It would otherwise miss the records that arrive before its
+    /// group has formed, or before its first commit.
     pub fn pinned(&self) -> Option<(&PersistentQuery, Vec<String>)> {
         let query = self.started.as_ref().filter(|it| it.settings.get(OFFSET_RESET) != Some("earliest"))?;
         let topics: Vec<_> = query

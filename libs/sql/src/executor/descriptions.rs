@@ -112,6 +112,8 @@ impl<H: Host> Executor<'_, H> {
     }
 }
 
+/// Wraps a query's description in the `queryDescription` response entity, with `kind` as its query
+/// type.
 fn query_description(mut description: Json, kind: &str) -> Json {
     description["queryType"] = kind.into();
     json!({"@type": "queryDescription", "queryDescription": description})

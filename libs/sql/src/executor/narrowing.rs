@@ -16,7 +16,8 @@ const OPTIONS: Options = Options { memory_bytes_max: 16 << 20, now_ms: 0, seed: 
 /// The references to a table from the system tables that are always empty.
 const EMPTY_REFERENCES: [&str; 4] = ["conrelid", "confrelid", "indrelid", "prrelid"];
 
-/// Returns the tables whose columns the query's next relation has to list.
+/// Filters `tables` to those that can pass the query's conditions on the system view that is
+/// resolved next, since listing a topic's columns costs a sample of its records.
 pub(super) fn needed<'a, 't>(query: &Bounded, tables: &'a [Table<'t>]) -> Vec<&'a Table<'t>> {
     let mut needed = Vec::from_iter(tables);
     for block in &query.select.blocks {
@@ -77,7 +78,8 @@ pub(super) fn needed<'a, 't>(query: &Bounded, tables: &'a [Table<'t>]) -> Vec<&'
     needed
 }
 
-/// Returns the other side of `attrelid = …`.
+/// Returns the expression that `condition` equates with the column `attrelid` of `relation`, or
+/// `None` if it is no such equality.
 fn partner<'a>(condition: &'a Expr, relation: &Relation) -> Option<&'a Expr> {
     let ExprKind::Compare { operator: Comparison::Equal, left, right } = &condition.kind else { return None };
     [(left, right), (right, left)]
@@ -91,8 +93,9 @@ fn is_column(expr: &Expr, relation: &Relation, name: &str) -> bool {
     expr.is_named(name) && source.as_ref().is_none_or(|it| it == relation.qualifier())
 }
 
-/// Tells whether a condition holds for a row of NULLs, and then for each table. `None` if it needs
-/// more than the columns with these names for a table's id, name and schema.
+/// Evaluates a condition on a system view for a row of NULLs, and then for each table. `names` are
+/// the view's columns for a table's id, name and schema. Returns `None` if the condition needs more
+/// than those.
 fn try_on(
     query: &Bounded,
     relation: &Relation,

@@ -13,8 +13,8 @@ use crate::syntax::{Expr, Query, Select, Statement, Values};
 const PLANS_MAX: usize = 8;
 
 impl<H: Host> Executor<'_, H> {
-    /// Completes the types that a client has declared. Nothing needs a type of a parameter that is
-    /// left without one. A statement that is wrong is refused when it runs, and not here.
+    /// Infers the types of the `$n` parameters that the client has not declared, leaving `None`
+    /// where nothing requires a type. An invalid statement is refused when it runs, not here.
     pub async fn parameter_types(&self, statement: &Body, declared: Vec<Option<Type>>) -> Vec<Option<Type>> {
         let parameters = Parameters::new(declared);
         match statement {
@@ -60,7 +60,8 @@ impl<H: Host> Executor<'_, H> {
     }
 }
 
-/// Returns a bounded query whose expressions have the types of those of a push query.
+/// Rewrites a push query as a bounded one without its streaming clauses, so that the types of its
+/// parameters can be inferred.
 fn as_bounded(query: &Query) -> Select {
     let mut query = Query { emit: None, window: None, partition_by: Vec::new(), ..query.clone() };
     query.joins.iter_mut().for_each(|join| join.within = None);

@@ -54,7 +54,8 @@ impl Session {
         Ok(Parsed { body: body.map_err(|error| (error, text.clone()))?, text, line })
     }
 
-    /// Carries out a statement that concerns only the session, and gives its entities.
+    /// Executes a statement that concerns only the session, such as `SET` or `DEFINE`, and returns
+    /// its response entities. Returns `None` for any other statement.
     pub fn apply(&mut self, parsed: &Parsed) -> Result<Option<Vec<Json>>> {
         match parsed.statement() {
             Some(Statement::Set { key, value }) => self.settings.set(key, value)?,

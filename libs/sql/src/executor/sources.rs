@@ -159,8 +159,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(Found { source, sampled: Some(samples.len() as u64), notice, keeper: None })
     }
 
-    /// Bytes can look like the id of a schema by chance, so a topic can be read without the
-    /// registry.
+    /// Infers a topic's columns from sample records, and returns them with any notice for the user.
+    /// It also works without the schema registry, since bytes can look like a schema id by chance.
     fn infer_from(&self, topic: &str, samples: &[ConsumerRecord]) -> Result<(Source, Option<String>)> {
         let has_logical_types = self.settings.flag("ottla.sql.logical.types") != Some(false);
         let types_times = self.settings.flag("ottla.sql.infer.times") == Some(true);
@@ -203,8 +203,8 @@ impl Bounded {
             .collect()
     }
 
-    /// Returns a query in ksqlDB's language whose conditions narrow the rows that the stores of a
-    /// table have to give.
+    /// Returns the query, in ksqlDB's dialect, whose conditions restrict which rows are fetched
+    /// from the state stores of `table`.
     pub fn lookup(&self, table: &Source) -> Query {
         use ExprKind::{Between, Cast, Column, Compare, In, Literal, Or};
         let only = self.select.as_query().filter(|query| query.joins.is_empty());
@@ -248,8 +248,9 @@ impl Bounded {
             .collect()
     }
 
-    /// Fails if a run has lost values and that counts as an error. It does in PostgreSQL's dialect,
-    /// whose drivers show no notices.
+    /// Fails in PostgreSQL's dialect, whose drivers show no notices, if values became NULL because
+    /// they did not fit their columns. `ksql.fail.on.deserialization.error` turns this off, or
+    /// extends it to unreadable records.
     pub fn check(&self, plan: &Plan) -> Result<()> {
         let report = plan.report();
         let has_lost = self

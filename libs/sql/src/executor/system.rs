@@ -26,7 +26,7 @@ pub(super) struct View {
     columns: &'static str,
 }
 
-/// A stream, a table or a topic, by the name that the dialect has for it.
+/// A stream, table or topic as the system views list it, under its name in the session's dialect.
 pub(super) struct Table<'a> {
     pub name: String,
     source: Option<&'a Source>,
@@ -117,7 +117,8 @@ impl<H: Host> Executor<'_, H> {
     }
 }
 
-/// Tells whether a query needs the list of tables.
+/// Tells whether a query needs the list of all tables, because it reads a system view or uses
+/// `regclass`.
 pub(super) fn is_asked(select: &Select) -> bool {
     let names_table = |expr: &Expr| match &expr.kind {
         ExprKind::Cast { to, .. } => to.is(Label::Class),

@@ -76,8 +76,9 @@ fn merge_fields(
     Some(Type::Struct(fields))
 }
 
-/// Converts values to their common type. The first decides, and later literals adapt to it: a
-/// string is read as a number, and a number is written as a string.
+/// Converts expressions to their common type, which it also returns. The first sets the type, and
+/// later literals adapt to it: a string is parsed as a number, and a number is formatted as a
+/// string.
 pub(super) fn unify(nodes: Vec<Node>) -> Result<(Vec<Node>, Option<Type>)> {
     let mut common: Option<Type> = None;
     for node in &nodes {

@@ -40,7 +40,7 @@ impl<'a> Compiler<'a> {
         Ok(Expression::new(root, compiler.columns, expr))
     }
 
-    /// Fails in a running query if the node's type cannot be written to state stores and topics.
+    /// Fails in a streaming query if the node's type cannot be written to state stores and topics.
     pub(crate) fn check_storable(&self, node: &Node) -> Result<()> {
         match &node.ty {
             Some(ty) if !self.is_standard() && *ty != ty.unlabelled() => Err(Error::invalid(format!(
@@ -50,7 +50,8 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// Adapts `ty` to the kind of query: in a running one, times have no zone and JSON is a string.
+    /// Returns `ty` unchanged for a bounded query, and its base type for a streaming query, in
+    /// which times have no zone and JSON is a string.
     pub(crate) fn own_type(&self, ty: &Type) -> Type {
         if self.is_standard() { ty } else { ty.base() }.clone()
     }
@@ -163,6 +164,8 @@ impl<'a> Compiler<'a> {
         Node::new(operation, ty)
     }
 
+    /// Compiles the placeholder `$number` while parameter types are being inferred. Otherwise
+    /// fails, since the parameter has no value.
     fn parameter(&self, number: usize, expr: &Expr) -> Result<Node> {
         self.scope.parameters.as_ref().and_then(|all| all.node(number)).map_or_else(|| misplaced(expr), Ok)
     }

@@ -99,7 +99,8 @@ impl Node {
         self.ty.as_ref().map_or("NULL".to_owned(), |ty| format!("{ty:#}"))
     }
 
-    /// Returns whether the node's type has the given label.
+    /// Returns whether the node's type is the special type that `label` names, such as JSON or an
+    /// interval.
     pub(crate) fn is(&self, label: Label) -> bool {
         self.ty.as_ref().is_some_and(|ty| ty.is(label))
     }
@@ -108,7 +109,8 @@ impl Node {
         if let Operation::Constant(value) = &self.operation { Some(value) } else { None }
     }
 
-    /// Tells whether it is NULL for all rows.
+    /// Tells whether the node is a constant NULL or an unbound parameter, possibly cast, and so is
+    /// NULL for all rows.
     pub(crate) fn is_null(&self) -> bool {
         match &self.operation {
             Operation::Cast(value, _) | Operation::Convert(value) => value.is_null(),
@@ -274,8 +276,8 @@ fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Cont
     }))
 }
 
-/// Finds a key by its exact name. A name in upper case, as an unquoted one is, also finds a key in
-/// another case.
+/// Evaluates `map->name`, preferring the key with exactly that name. A name in upper case, as an
+/// unquoted one is, also matches a key in another case.
 fn entry<'a>(map: &'a Node, name: &str, frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
     Ok(part(map.evaluate(frame, context)?, |map| {
         let Value::Map(entries) = map else { return None };

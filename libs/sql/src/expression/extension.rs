@@ -10,12 +10,15 @@ use crate::syntax::Expr;
 use crate::syntax::extension::Extension;
 use crate::{Error, Result, Type, Value};
 
-/// A subquery is a function of the values that it reads from its enclosing queries.
+/// A subquery in an expression, evaluated as a function of the values that it reads from its
+/// enclosing queries.
 pub(crate) trait Subquery: Debug + Send + Sync + RefUnwindSafe {
-    /// Converts the arguments, and gives the type of the result.
+    /// Type-checks the subquery's use, converting `arguments` in place where needed, and returns
+    /// the type of its result.
     fn bind(&self, arguments: &mut Vec<Node>) -> Result<Type>;
 
-    /// Returns the implied time type of the result: see `times.rs`.
+    /// Returns the time type that the result represents although its SQL type differs, as with a
+    /// string that holds timestamps: see `times.rs`.
     fn times(&self) -> Option<&Type>;
 
     fn evaluate(&self, arguments: Vec<Value>, context: &mut Context) -> Result<Value>;

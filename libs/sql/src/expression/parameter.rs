@@ -51,7 +51,8 @@ impl Node {
         self.ty.is_none() && matches!(self.operation, Operation::Parameter(..))
     }
 
-    /// Gives a parameter this type, unless it has one. Any other node stays as it is.
+    /// Infers `ty` as the type of a `$n` parameter that has none yet. Does nothing for any other
+    /// node.
     pub(crate) fn expect(&self, ty: &Type) {
         if let Operation::Parameter(parameters, position) = &self.operation {
             let is_decimal = matches!(ty, Type::Decimal { .. });

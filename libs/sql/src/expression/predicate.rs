@@ -45,7 +45,7 @@ pub(crate) struct Test {
     order: Order,
 }
 
-/// The way in which the two sides are compared.
+/// The method by which a comparison orders its two operands, chosen from their types.
 #[derive(Debug)]
 enum Order {
     Plain,
@@ -66,6 +66,7 @@ enum Order {
 }
 
 impl Compiler<'_> {
+    /// Wraps a predicate in a boolean node that follows the query's rules for NULL.
     fn predicate(&self, predicate: Predicate) -> Result<Node> {
         Ok(Node::new(Operation::Predicate(Box::new(predicate), self.is_standard()), Type::Boolean))
     }
@@ -94,6 +95,7 @@ impl Compiler<'_> {
         self.condition(value, "NOT").and_then(|node| self.predicate(Predicate::Not(node)))
     }
 
+    /// Compiles `value IS NULL`.
     pub(super) fn is_null(&mut self, value: &Expr) -> Result<Node> {
         self.node(value).and_then(|node| self.predicate(Predicate::IsNull(node)))
     }

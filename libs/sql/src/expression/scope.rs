@@ -93,18 +93,20 @@ impl Scope {
         }
     }
 
-    /// Returns a context with the dialect and the zone of its expressions.
+    /// Creates an evaluation context with this scope's dialect and time zone.
     pub(crate) fn context(&self, now_ms: i64, seed: u64) -> Context {
         Context { is_postgres: self.rules.is_postgres, zone: self.zone.clone(), ..Context::new(now_ms, seed) }
     }
 
-    /// Adds a column with its implied time type: see `times.rs`.
+    /// Adds a column, with the time type that its values represent if, say, it is a string that
+    /// holds timestamps: see `times.rs`.
     pub(crate) fn push_with_times(&mut self, column: Column, times: Option<&Type>) {
         let position = self.push(column);
         self.times.extend(times.map(|times| (position, times.clone())));
     }
 
-    /// Returns the implied time type of the column at `position`, if it has one.
+    /// Returns the time type that the column at `position` represents although its SQL type
+    /// differs, as with a string that holds timestamps.
     pub(crate) fn times(&self, position: usize) -> Option<&Type> {
         self.times.get(&position)
     }

@@ -16,7 +16,8 @@ use crate::values::{self, DAY_MS, SessionZone, WrittenTime, postgres};
 use crate::{Error, Label, Result, Type, Value};
 
 impl Operation {
-    /// Derives the implied time type of a result of type `ty` from the operands.
+    /// Derives from the operands the time type that a result of type `ty` represents, as when it is
+    /// a string that holds timestamps. Returns `None` if it represents none.
     pub(super) fn times(&self, ty: &Type) -> Option<Box<Type>> {
         let times = match self {
             Self::Field(base, index) => match base.times.as_deref()? {
@@ -39,7 +40,8 @@ impl Operation {
 }
 
 impl Node {
-    /// Returns the implied time type of an array's elements or a map's values, if they have one.
+    /// Returns the time type that an array's elements or a map's values represent, as when they are
+    /// strings that hold timestamps.
     pub(crate) fn times_of_elements(&self) -> Option<&Type> {
         let (Type::Array(inner) | Type::Map(_, inner)) = self.times.as_deref()? else { return None };
         Some(inner)
@@ -86,8 +88,9 @@ pub(crate) fn holding_times(common: Type, times: [Option<&Type>; 2]) -> Type {
 }
 
 impl Compiler<'_> {
-    /// Adapts the other results of a choice such as `COALESCE` to a string that holds times. A date
-    /// is widened, and a literal without a zone is read in the session's.
+    /// Converts the alternatives of an expression such as `COALESCE` to match one that is a string
+    /// holding times. A date is widened, and a literal without a zone is read in the session's
+    /// zone.
     pub(crate) fn align_times(&self, nodes: Vec<&mut Node>) -> Result<()> {
         let times = nodes.iter().find_map(|node| node.text_times()).filter(|_| self.is_standard());
         let Some(times) = times.cloned() else { return Ok(()) };

@@ -8,7 +8,8 @@ use ottla_schema::{DataError, Field, Logical, Schema, Type as Kind, java};
 use crate::expression::{coerce, fit_decimal};
 use crate::{Type, Value, values};
 
-/// How well a record has fitted its columns.
+/// The state of converting one record to its columns' types: whether mismatches are tolerated, and
+/// how many occurred.
 #[derive(Debug, Default)]
 pub(super) struct Fit {
     /// Whether a value that does not fit becomes NULL and is counted in `unfit`, instead of

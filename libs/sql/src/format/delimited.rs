@@ -14,7 +14,7 @@ const QUOTE: char = '"';
 /// Spreadsheets write this character at the start of a CSV file.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Returns the fields of a text that has one row, and perhaps empty lines around it.
+/// Splits one CSV row into its unquoted fields, ignoring empty lines around it.
 pub(super) fn fields(text: &str, delimiter: char) -> Result<Vec<Cow<'_, str>>, DataError> {
     let is_end = |c| c == delimiter || c == '\r' || c == '\n';
     let (mut rest, mut fields) = (text.trim_start_matches([BYTE_ORDER_MARK, '\r', '\n']), Vec::new());

@@ -35,7 +35,8 @@ pub(crate) struct Observed {
     pub(crate) expanded: Vec<Column>,
 }
 
-/// The part of [`Observed`] that is needed to decode further records into the inferred columns.
+/// The choices of schema inference, on logical types and Connect's envelopes, that are needed to
+/// decode further records into the inferred columns.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Guess {
     has_logical_types: bool,
@@ -138,11 +139,14 @@ impl Observed {
         self.value.json.mixed()
     }
 
+    /// Returns the inferred type of the key or the value, with its field names spelt as in the
+    /// records.
     pub(crate) fn written(&self, is_key: bool) -> Option<&Type> {
         if is_key { &self.key } else { &self.value }.written.as_ref()
     }
 
-    /// Returns the implied time type of the key or the value, if it has one.
+    /// Returns the inferred type of the key or the value, with time types in place of the strings
+    /// that mostly held times.
     pub(super) fn times(&self, is_key: bool) -> Option<&Type> {
         if is_key { &self.key } else { &self.value }.times.as_ref()
     }
@@ -235,7 +239,8 @@ impl Part {
         self.envelope.is_some()
     }
 
-    /// Checks whether all time columns were inferred from JSON strings.
+    /// Checks whether time columns must be parsed from JSON strings: `ottla.sql.infer.times` is on,
+    /// and no record has had a schema.
     pub(super) fn has_typed_texts(&self) -> bool {
         self.types_times && self.is_plain_json()
     }
@@ -347,7 +352,8 @@ impl Part {
         }
     }
 
-    /// Returns one type for all versions and the plain JSON, given the types of their strings.
+    /// Merges the types of all observed schema versions and of the schemaless JSON into one.
+    /// `of_schemas` and `of_json` choose the type of each string field in them.
     fn ty(&self, of_schemas: fn(&StringStats) -> Type, of_json: fn(&StringStats) -> Type) -> Option<Type> {
         let versions = self
             .versions

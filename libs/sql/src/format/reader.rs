@@ -424,7 +424,8 @@ impl RowTime {
         Err(Error::invalid(message))
     }
 
-    /// Converts the column's value to epoch milliseconds, or returns the reason why it cannot.
+    /// Converts a value of the source's `TIMESTAMP` column to epoch milliseconds, or returns the
+    /// reason why it cannot.
     pub(crate) fn of(&self, value: &Value) -> Result<i64, String> {
         let time = match (value, &self.pattern) {
             (Value::Int64(ms) | Value::Timestamp(ms), _) => Ok(*ms),

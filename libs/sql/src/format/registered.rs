@@ -141,6 +141,8 @@ pub(crate) fn kind(format: Format) -> ottla_schema::Format {
     }
 }
 
+/// Returns the schema codec's options for an encoding: decimals as numbers, and how Protobuf
+/// represents nullable fields.
 pub(crate) fn options(encoding: &Encoding) -> Options {
     let mut options = Options::default();
     options.numeric_decimals = true;

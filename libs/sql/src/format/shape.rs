@@ -124,7 +124,8 @@ impl Shape {
         fields.get(name).or_else(|| in_any_case().map(|(_, shape)| shape))
     }
 
-    /// Follows the arrows and subscripts of `path`, whose innermost operand has this shape.
+    /// Returns the shape of the nested value that `path` selects by `->` and array subscripts,
+    /// taking `self` as the shape of the path's root.
     pub(super) fn at(&self, path: &Expr) -> Option<&Shape> {
         match &path.kind {
             ExprKind::Field { base, name } => self.at(base)?.field(&name.text),

@@ -18,6 +18,8 @@ use crate::{Result, Type, Value};
 /// The maximum number of cached conversions, one per schema. Beyond it they are recomputed.
 const CONVERSIONS_MAX: usize = 64;
 
+/// A decoder of keys or values, in JSON or a format with a schema, into the columns that a query
+/// uses.
 #[derive(Debug)]
 pub(super) struct StructuredReader {
     schemas: Schemas,

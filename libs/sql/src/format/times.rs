@@ -47,15 +47,17 @@ impl StringStats {
         }
     }
 
-    /// Returns the type that `ottla.sql.infer.times` gives, which has to hold every value.
+    /// Returns the column type to infer under `ottla.sql.infer.times`: `DATE` or `TIMESTAMP` if
+    /// that holds every string seen exactly, and otherwise `STRING`.
     pub(super) fn column_type(&self) -> Type {
         if self.others > 0 || self.needs_text { Type::String } else { self.times().base().clone() }
     }
 }
 
 impl Source {
-    /// Returns the implied time type of the field at `position`: see `expression/times.rs`. `ty` is
-    /// the field's type, with its names in any case.
+    /// Returns the type of the field at `position` with time types where its values represent
+    /// times, or `None` if it has no times: see `expression/times.rs`. `ty` is the field's type,
+    /// with its names in any case.
     pub(crate) fn times(&self, position: usize, ty: &Type) -> Option<Type> {
         let Some(column) = self.columns.get(position) else {
             let is_time = !matches!(position - self.columns.len(), 1 | 2);

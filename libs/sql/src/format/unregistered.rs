@@ -9,15 +9,21 @@ use super::{Encoding, Format};
 use crate::catalog::Source;
 use crate::{Error, Result, Type, Value};
 
-/// A schema registry. This build has no use for one.
+/// An empty stand-in for the schema registry's client, in a build without the feature `formats`.
 pub trait Registry: std::fmt::Debug + Send + Sync {}
 
+/// An uninhabited stand-in for the reader of formats with schemas, in a build without the feature
+/// `formats`.
 #[derive(Debug)]
 pub(super) enum SchemaReader {}
 
+/// An uninhabited stand-in for the writer of formats with schemas, in a build without the feature
+/// `formats`.
 #[derive(Clone, Debug)]
 pub(super) enum SchemaWriter {}
 
+/// An uninhabited stand-in for a schema that is to be registered, in a build without the feature
+/// `formats`.
 #[derive(Clone, Debug)]
 pub(crate) struct Registration {
     pub is_key: bool,
@@ -25,6 +31,7 @@ pub(crate) struct Registration {
 }
 
 impl SchemaReader {
+    /// Fails, since this build has no formats with schemas.
     pub(super) fn new(source: &Source, is_key: bool, _: Option<Arc<dyn Registry>>) -> Result<Self> {
         Err(absent(source.part(is_key).0.format))
     }
@@ -34,11 +41,13 @@ impl SchemaReader {
     }
 }
 
+/// Creates a reader of keys or values that uses no schema registry, since this build has none.
 pub(super) fn reader(_: &str, _: bool, _: &Encoding, _: Option<Arc<dyn Registry>>) -> topic::Reader {
     topic::Reader::default()
 }
 
 impl SchemaWriter {
+    /// Fails, since this build has no formats with schemas.
     pub(super) fn new(encoding: &Encoding, _: &[(String, Type)]) -> Result<Self> {
         Err(absent(encoding.format))
     }
@@ -54,6 +63,7 @@ impl Registration {
     }
 }
 
+/// Fails, since this build cannot derive columns from a registered schema.
 pub(crate) fn columns(
     source: &mut Source,
     is_key: bool,
@@ -62,6 +72,8 @@ pub(crate) fn columns(
     Err(absent(source.part(is_key).0.format))
 }
 
+/// Fails if the key's or value's format needs a schema, which this build does not support.
+/// Otherwise returns `None`, as there is nothing to register.
 pub(crate) fn prepare(
     source: &mut Source,
     is_key: bool,
@@ -72,6 +84,7 @@ pub(crate) fn prepare(
     if format.is_registered() || format.is_protobuf() { Err(absent(format)) } else { Ok(None) }
 }
 
+/// Does nothing, since this build has no schemas to choose or register for inserts.
 pub(crate) fn prepare_inserts(_: &mut Source, _: Option<&dyn Registry>) -> Result<()> {
     Ok(())
 }

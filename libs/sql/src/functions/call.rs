@@ -94,7 +94,8 @@ fn node(
 }
 
 impl BoundCall {
-    /// Returns the implied time type of a result of type `ty`: see `expression/times.rs`.
+    /// Returns the time type that the call's result of type `ty` represents, as when `COALESCE`
+    /// passes on a string that holds timestamps: see `expression/times.rs`.
     pub(crate) fn times(&self, ty: &Type) -> Option<&Type> {
         match self.name {
             "COALESCE" | "IFNULL" | "NULLIF" | "GREATEST" | "LEAST" | "AS_VALUE" => {

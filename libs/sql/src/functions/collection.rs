@@ -116,6 +116,7 @@ fn ordered<'a>(call: &Call<'a>) -> Result<&'a [Value], Failure> {
     }
 }
 
+/// Joins an array's elements into a string, separated by the second argument or else by commas.
 fn join(call: &mut Call<'_>) -> Outcome {
     let delimiter = if call.count() > 1 { call.text(1) } else { "," };
     call.context.spend(call.array(0).len().saturating_mul(delimiter.len()))?;
@@ -172,6 +173,8 @@ fn entries(call: &mut Call<'_>) -> Outcome {
     Ok(entries.into())
 }
 
+/// Returns the items for which the call's lambda is true. `parameters` turns an item into the
+/// lambda's arguments.
 fn filter<T: Clone>(
     call: &mut Call<'_>,
     items: &[T],

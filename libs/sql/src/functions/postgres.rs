@@ -125,6 +125,8 @@ fn characters(call: &Call<'_>, positions: std::ops::Range<i64>) -> Value {
         .into()
 }
 
+/// Implements PostgreSQL's `lpad`, or `rpad` if not `is_left`. With empty padding the text is only
+/// truncated.
 fn pad(call: &mut Call<'_>, is_left: bool) -> Outcome {
     let padded = super::text::pad(call, is_left)?;
     Ok(if padded.is_null() { characters(call, 1..call.integer(1).saturating_add(1)) } else { padded })

@@ -88,19 +88,24 @@ struct Units<'a> {
 }
 
 impl<'a> Units<'a> {
+    /// Views the call's argument at `index` as characters if it is a `STRING`, and otherwise as
+    /// bytes.
     fn of(call: &Call<'a>, index: usize) -> Self {
         Units { bytes: call.bytes(index), is_text: *call.ty(index) == Type::String }
     }
 
-    /// Returns the byte position at which each unit starts.
+    /// Returns the byte position of each character of a `STRING`, or of each byte of `BYTES`.
     fn starts(self) -> impl Iterator<Item = usize> {
         (0..self.bytes.len()).filter(move |at| !self.is_text || self.bytes[*at] & 0xc0 != 0x80)
     }
 
+    /// Returns the length in characters for a `STRING`, and in bytes for `BYTES`.
     fn count(self) -> usize {
         self.starts().count()
     }
 
+    /// Returns the bytes of the range `start..end`, which counts characters in a `STRING` and is
+    /// clamped to the length.
     fn slice(self, start: usize, end: usize) -> &'a [u8] {
         let position = |unit| self.starts().nth(unit).unwrap_or(self.bytes.len());
         &self.bytes[position(start)..position(end)]

@@ -106,6 +106,8 @@ fn parse(call: &Call<'_>) -> Result<Parsed, Failure> {
     Ok(pattern(call)?.parse(call.text(0))?)
 }
 
+/// Parses the first argument to epoch milliseconds, by the pattern in the second and the optional
+/// time zone in the third.
 fn parse_ms(call: &Call<'_>) -> Result<i64, Failure> {
     Ok(parse(call)?.epoch_ms(&*zone(call, 2)?)?)
 }

@@ -28,7 +28,8 @@ pub(crate) struct Aggregation {
     pub having: Option<Expression>,
 }
 
-/// The clauses, qualified.
+/// The `GROUP BY`, `HAVING`, `WINDOW` and `EMIT FINAL` clauses of an aggregation, with their
+/// columns qualified by source.
 pub(super) struct Clauses {
     pub group_by: Vec<Expr>,
     pub having: Option<Expr>,

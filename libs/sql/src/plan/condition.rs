@@ -6,6 +6,8 @@ use crate::format::check_key_type;
 use crate::syntax::{Comparison, Expr, ExprKind, SourceKind, quoted};
 use crate::{Error, Result};
 
+/// A join's `ON` condition, split into the key expressions of both sides and the remaining
+/// conditions.
 pub(super) struct Condition {
     /// The parts of the key in the earlier relations, and in the one that is joined.
     pub keys: [Vec<Expr>; 2],
@@ -13,8 +15,8 @@ pub(super) struct Condition {
 }
 
 impl Condition {
-    /// Splits the join condition of relation `index`. A table's key is its primary key, if `on` has
-    /// all of that.
+    /// Splits the `ON` condition of relation `index` into the join keys and the remaining
+    /// conditions. A table is joined by its primary key if `on` covers all of it.
     pub(super) fn new(relations: &Relations, index: usize, on: &Expr) -> Result<Self> {
         let (qualified, mut parts) = (relations.qualify(on)?, Vec::new());
         for part in qualified.conjuncts() {

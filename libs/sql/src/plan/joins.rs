@@ -33,6 +33,7 @@ pub(crate) enum Strategy {
     ForeignKey,
 }
 
+/// One side of a join: its row width, its join key and whether it is repartitioned.
 pub(crate) struct Side {
     /// The number of columns in its rows.
     pub width: usize,
@@ -66,7 +67,8 @@ struct Link {
     partitioning: Partitioning,
 }
 
-/// The bytes whose hash has chosen the partition of a key.
+/// The serialisation by whose hash one side of a join is partitioned, which decides whether two
+/// sides are co-partitioned.
 #[derive(Clone, Copy, PartialEq)]
 enum Partitioning {
     /// The bytes of a relation's key format. The fields are its index and its partition count.
@@ -110,7 +112,7 @@ impl Joins {
         Ok(joins)
     }
 
-    /// Tells whether rows have this key of one column already.
+    /// Tells whether `keys` is a single expression by which the joined rows are already keyed.
     pub(super) fn is_keyed_by(&self, keys: &[Expr]) -> bool {
         keys.len() == 1 && self.has_key(keys)
     }
@@ -153,7 +155,9 @@ impl Joins {
         Ok(())
     }
 
-    /// Takes the conditions beyond the key. Returns them if the join itself has to apply them.
+    /// Decides where a join's non-key conditions apply: an inner join's are added to the `WHERE`
+    /// filters, and those of a left join with a table are returned for the join itself. Other outer
+    /// joins refuse them.
     fn place_rest(&mut self, kind: JoinKind, strategy: Strategy, rest: Vec<Expr>) -> Result<Option<Expr>> {
         match kind {
             JoinKind::Inner => self.filters.extend(rest),
@@ -225,7 +229,8 @@ impl Joins {
         keys.chain(self.links.iter().flat_map(|link| &link.condition))
     }
 
-    /// Returns the steps, and the scope of the rows that they give.
+    /// Compiles the keys and conditions of each join, and returns the join steps with the scope of
+    /// the joined rows.
     pub(super) fn compile(&self, relations: &Relations, inputs: &[Input]) -> Result<(Vec<JoinStep>, Scope)> {
         let (mut steps, mut scope) = (Vec::new(), Scope::default());
         relations.extend(&mut scope, 0, &inputs[0]);
@@ -274,8 +279,10 @@ impl Joins {
 }
 
 impl Partitioning {
-    /// Clients differ in their hashes: librdkafka's default is not Java's. So only a query's topic
-    /// is relied on, and one with windows, which cannot always be repartitioned.
+    /// Determines how the topic of relation `index` is known to be partitioned. Clients differ in
+    /// their hashes, as librdkafka's default is not Java's. So by default several partitions are
+    /// trusted only in a topic that a query writes, or in a windowed one, which cannot always be
+    /// repartitioned.
     fn of(relations: &Relations, index: usize, partitions: &[i32], settings: &Settings) -> Self {
         let (source, count) = (&relations.all[index].1, partitions.get(index).copied().unwrap_or(1));
         let is_placed =
@@ -301,8 +308,8 @@ impl Partitioning {
     }
 }
 
-/// Checks that both sides have the same kind of window, and keys that can stay: a window is part of
-/// its key.
+/// Checks that both sides of a join have the same kind of window, and that windowed sides can keep
+/// their keys, since a window is part of its key.
 fn check_windows(left: &Source, right: &Source, is_keyed: [bool; 2], is_moved: [bool; 2]) -> Result<()> {
     let describe = |source: &Source| {
         let size = source.window.and_then(SourceWindow::size_ms).map(|ms| format!(" of {ms} ms"));

@@ -13,6 +13,7 @@ use crate::{Error, Result, Type, functions};
 /// one within the call of the other.
 const RELATIONS_MAX: usize = 32;
 
+/// The streams and tables in a query's `FROM`, with the scope of all their columns.
 pub(super) struct Relations {
     /// The sources, each with the name that qualifies its columns.
     pub all: Vec<(String, Source)>,
@@ -67,7 +68,8 @@ impl Relations {
         self.scope.qualify(expr)
     }
 
-    /// Qualifies and checks the expressions of a new key.
+    /// Qualifies the expressions of `GROUP BY` or `PARTITION BY`, and fails if one is repeated or
+    /// has a type that a key cannot have.
     pub(super) fn keys(&self, exprs: &[Expr], clause: &str) -> Result<Vec<Expr>> {
         let mut keys = Vec::new();
         for expr in exprs {
@@ -111,7 +113,7 @@ impl Relations {
         inputs
     }
 
-    /// Adds the columns of an input's row.
+    /// Adds to `scope` the columns that `input` reads, qualified by the name of relation `index`.
     pub(super) fn extend(&self, scope: &mut Scope, index: usize, input: &Input) {
         let fields = input.source.fields();
         for (name, ty) in input.fields.iter().map(|field| &fields[*field]) {
@@ -167,7 +169,8 @@ impl Relations {
         selected.into_iter().map(|(name, expr)| Ok((name, self.qualify(&expr)?))).collect()
     }
 
-    /// Names a selected column that two sources have after its source, and checks the name.
+    /// Gives a selected column its default alias, prefixed with its source's name if several
+    /// sources have that column. Also checks the alias against the reserved names.
     fn name_column(&self, expr: &Expr, alias: &mut Option<Name>, is_persistent: bool) -> Result<()> {
         let mut own_name = None;
         if let ExprKind::Column { source, name } = self.qualify(expr)?.kind {
@@ -197,6 +200,7 @@ impl Relations {
         }
     }
 
+    /// Returns a column's name in the result: `qualifier_name` in a join, and otherwise `name`.
     fn output_name(&self, qualifier: &str, name: &str) -> String {
         if self.all.len() > 1 { format!("{qualifier}_{name}") } else { name.to_owned() }
     }

@@ -61,7 +61,8 @@ impl Selection {
         Ok(Self { keys: columns, values, repeated_keys: Vec::new() })
     }
 
-    /// Gives the plan its last step.
+    /// Compiles the select list into the plan's result columns, widening numbers to an existing
+    /// sink's decimal types. Fails if a column name is repeated.
     pub(super) fn finish(self, plan: &mut Plan, scope: &Scope, target: Target<'_>) -> Result<()> {
         (plan.columns, plan.repeated_keys) = (self.keys, self.repeated_keys);
         for (index, (name, mut expr)) in self.values.into_iter().enumerate() {

@@ -44,7 +44,8 @@ impl Group for Session<Key> {
     }
 }
 
-/// A plan's aggregation with all that its processors share.
+/// A shared handle to a plan's aggregation, with which processors compute group keys, update
+/// aggregate states and turn them into result rows.
 #[derive(Clone)]
 pub(super) struct Finisher(Arc<Parts>);
 
@@ -163,7 +164,8 @@ impl Finisher {
         Key::default()
     }
 
-    /// Returns a row without the columns that no longer matter.
+    /// Clears the columns of a row that the aggregation no longer needs once its group key is
+    /// computed: trailing ones are dropped, and others become NULL.
     fn kept(&self, mut row: Vec<Value>) -> Vec<Value> {
         let kept = &self.0.aggregation.kept;
         row.truncate(kept.len());
@@ -208,8 +210,8 @@ impl Finisher {
         states
     }
 
-    /// Returns the selected values of a group, unless `HAVING` drops it. It has to be
-    /// [`Self::checked`].
+    /// Computes a group's result row from its key and aggregate states, or a null row if `HAVING`
+    /// drops it. Pass the row to [`Self::checked`], which reports a failed aggregate.
     pub(super) fn finish(&self, key: &Key, states: Row) -> Row {
         let Parts { aggregation, values, evaluator } = &*self.0;
         if states.is_null() {

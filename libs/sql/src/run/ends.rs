@@ -10,7 +10,8 @@ use crate::catalog::{Settings, Source};
 use crate::format::{ReadError, RowReader, RowTime, RowWriter};
 use crate::plan::Input;
 
-/// Reads the records of one input.
+/// The decoder at a topology's source, which turns one input topic's records into keys, rows and
+/// timestamps.
 pub(super) struct Inlet {
     rows: RowReader,
     /// Reads no more than the column of the time, if there is one.

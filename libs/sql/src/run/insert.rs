@@ -29,7 +29,8 @@ impl Catalog {
 }
 
 impl Inserter {
-    /// Fails for a source that cannot be written. This may ask the registry.
+    /// Creates an inserter for a stream or table, and fails if that is read-only or windowed. This
+    /// may call the schema registry.
     pub fn new(source: &Source, environment: &Environment) -> Result<Self> {
         let (name, mut source) = (quoted(&source.name), source.clone());
         if source.is_read_only {

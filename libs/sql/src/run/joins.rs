@@ -129,7 +129,7 @@ fn windows(within: Within) -> JoinWindows {
     }
 }
 
-/// Gives the rows of one side the keys by which they meet those of the other.
+/// The key selector that computes the join key for the rows of one side of a join.
 struct Keyer {
     key: Option<Vec<Expression>>,
     /// A number that identifies this side among all joins of the query.

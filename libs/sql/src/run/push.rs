@@ -46,7 +46,8 @@ pub struct PushQuery {
     environment: Environment,
 }
 
-/// The times by which the records of a push query have to be merged.
+/// The extractor of a push query's event times, by which the records of its partitions are merged
+/// in order.
 #[doc(hidden)]
 pub struct Clock {
     /// The reader of each input, with its topic and whether it is a table.
@@ -115,6 +116,7 @@ impl PushQuery {
         &self.inputs
     }
 
+    /// Returns the extractor of the event times by which the query's input records must be ordered.
     #[doc(hidden)]
     pub fn clock(&self) -> Arc<Clock> {
         Arc::clone(&self.clock)
@@ -141,7 +143,9 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Processes a record of this `time` at the time `place`, which [`Clock::lookahead`] has given.
+    /// Processes a record whose event time is `time`, but which is ordered in the stream at
+    /// `place`. That comes from [`Clock::lookahead`], and is earlier if the record's clock ran
+    /// ahead.
     #[doc(hidden)]
     pub fn feed_placed(&mut self, record: ConsumerRecord, time: i64, place: i64) -> Result<()> {
         self.task.set_wall_clock((self.environment.now_ms)());
@@ -152,8 +156,8 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Closes the windows before the records that were fed ahead of their times. Call it when all
-    /// inputs are read to their ends.
+    /// Closes the windows that end before the records that were fed earlier than their event times.
+    /// Call it when all inputs are read to their ends.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result<()> {
         let outcome = self.task.end_backlog();
@@ -166,7 +170,7 @@ impl PushQuery {
         self.is_waiting
     }
 
-    /// Tries the records that wait again.
+    /// Retries the records that are waiting for the schema registry.
     pub fn resume(&mut self) -> Result<()> {
         let outcome = self.task.settle();
         self.collect(outcome)
@@ -306,7 +310,8 @@ impl Clock {
         if may_pass && is_ahead(time, (self.environment.now_ms)()) { -1 } else { time }
     }
 
-    /// Returns the rule that finds fast clocks in a backlog, if the query has windows or tables.
+    /// Returns the rule that detects backlog records whose timestamps run ahead of those after
+    /// them, or `None` if the query has neither windows nor tables.
     pub fn lookahead(&self) -> Option<Lookahead> {
         let has_table = self.inlets.iter().any(|(_, is_table, _)| *is_table);
         Some(Lookahead::new(self.grace_ms.or(has_table.then_some(0))?, has_table))

@@ -35,7 +35,8 @@ const LENGTHS: u8 = 18;
 /// Follows a zero byte that is part of a string. No tag has this value.
 const ESCAPE: u8 = 0xff;
 
-/// The values of a key's columns; none for a null.
+/// A record's key inside a query's topology: its column values, which are empty for a null key, and
+/// its window.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Key {
     pub values: Vec<Value>,
@@ -54,7 +55,8 @@ impl Key {
         Self { values, window: None, route: None }
     }
 
-    /// Routes the key to the partition that it has in the writer's format.
+    /// Attaches the murmur2 hash of the key as `writer` serialises it, so that it is partitioned
+    /// like the keys of a topic in that format.
     pub(super) fn routed(self, writer: Option<&PartWriter>) -> Self {
         let mut bytes = Vec::new();
         let is_written = writer.is_some_and(|it| it.write(&self.values, &mut bytes) == Ok(true));
@@ -69,7 +71,8 @@ impl Row {
         Self(Some(values))
     }
 
-    /// Returns the values of a stored row. A query that was replaced may have stored fewer.
+    /// Returns the row's values, padded with NULL or cut to `width`. A query that was replaced may
+    /// have stored fewer.
     pub(crate) fn padded(self, width: usize) -> Vec<Value> {
         let mut values = self.0.unwrap_or_default();
         values.resize(width, Value::Null);
@@ -222,7 +225,8 @@ impl<'a> Input<'a> {
         self.rest.split_off(..N)?.try_into().ok()
     }
 
-    /// Stops before the tag `end`, or where the bytes end.
+    /// Decodes values up to the tag `end`, which stays unread, or to the end of the bytes. Returns
+    /// `None` if one is malformed.
     fn values_until(&mut self, end: Option<&u8>) -> Option<Vec<Value>> {
         let mut values = Vec::new();
         while !self.rest.is_empty() && self.rest.first() != end {

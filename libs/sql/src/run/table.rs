@@ -58,8 +58,8 @@ impl Materialization {
         Ok(Self { rows, writer: RowWriter::new(&Self::source(table))? })
     }
 
-    /// Returns the source by which the records of [`Self::records`] are read: the table with its
-    /// columns in JSON, which needs no registry.
+    /// Returns the table definition with which to decode the output of [`Self::records`]: the same
+    /// columns in JSON, which needs no schema registry.
     pub fn source(table: &Source) -> Source {
         let role = |column: &Column| if column.role == Role::Key { Role::Key } else { Role::Value };
         let columns = table.columns.iter().map(|it| Column::new(&it.name, it.ty.clone(), role(it))).collect();
@@ -72,8 +72,9 @@ impl Materialization {
         RESULT_STORE
     }
 
-    /// Returns the next rows of this instance's share, until [`Lookup::is_done`]. They may be none
-    /// though more follow. The windows of one key come at once.
+    /// Reads the next batch of rows for `lookup` from this instance's state stores, as records.
+    /// Call it until [`Lookup::is_done`], since a batch may be empty although more follow. The
+    /// windows of one key come at once.
     pub fn records(
         &self,
         stores: Stores<'_>,
@@ -163,7 +164,8 @@ impl Default for Lookup {
 }
 
 impl Lookup {
-    /// Finds the conditions on keys and on `WINDOWSTART` in a query over this table alone.
+    /// Derives the keys and the `WINDOWSTART` range to read from the query's `WHERE`. A query with
+    /// joins scans the whole table.
     pub fn of(table: &Source, query: &Query) -> Self {
         let mut lookup = Self::default();
         let conditions = query.filter.iter().filter(|_| query.joins.is_empty()).flat_map(Expr::conjuncts);
@@ -265,8 +267,8 @@ fn is_column(expr: &Expr, column: &Column) -> bool {
     matches!(&expr.kind, ExprKind::Column { name, .. } if name.text == column.name)
 }
 
-/// Returns the value of an expression without columns and calls, if it has the bytes of an equal
-/// key.
+/// Evaluates an expression without columns or calls as a value of the column's type, for a lookup
+/// by key. Returns `None` if an equal key could have other bytes, as with a double.
 fn constant(expr: &Expr, column: &Column) -> Option<Value> {
     let compiled = Scope::default().compile(expr).ok()?;
     let is_exact = match (compiled.ty()?, &column.ty) {

@@ -46,7 +46,8 @@ pub struct Job {
     pub(super) made_bytes: Arc<AtomicUsize>,
 }
 
-/// Rows on their way.
+/// The rows at some step of a query's topology: a stream of events, a stream of table updates, or a
+/// table.
 pub(super) enum Flow {
     Events(KStream<Key, Row>),
     /// The changes of a table that no store holds yet.
@@ -191,7 +192,8 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    /// Returns the table of the rows that pass `WHERE`, as `map` makes them, in the store `name`.
+    /// Filters a table by the query's `WHERE`, transforms each row with `map`, and materialises the
+    /// result in the store `name`.
     pub(super) fn select(
         &self,
         table: Flow,

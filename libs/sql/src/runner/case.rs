@@ -26,8 +26,8 @@ pub struct Case {
 }
 
 impl Case {
-    /// Returns the case of a script and of the JSON of its `inputs` and `outputs`. An error names
-    /// the member that is wrong.
+    /// Builds a test case from a SQL script and the JSON files with its `inputs` and expected
+    /// `outputs`. An error names the member that is wrong.
     pub fn new(script: &str, input: Option<&Json>, output: &Json) -> Result<Self, String> {
         let records = |file: &Json, key: &str| {
             file[key].as_array().map(<[Json]>::to_vec).ok_or_else(|| format!("it has no array \"{key}\""))
@@ -102,7 +102,8 @@ impl Case {
     }
 }
 
-/// Returns the first member that the source does not match, and what the source has there.
+/// Compares a source with a test's JSON description of it, and returns the name of the first
+/// property that differs, with its actual value.
 fn difference(source: &Source, expected: &Json) -> Option<(&'static str, String)> {
     let is = |json: &Json, actual: &str| json.as_str().is_none_or(|text| text.eq_ignore_ascii_case(actual));
     let features = |member: &'static str, encoding: &Encoding| {

@@ -21,19 +21,23 @@ impl<'a> Schemas<'a> {
         Ok(Self(PhantomData))
     }
 
+    /// Returns `None`, since this build has no schema registry.
     pub(super) fn registry(&self) -> Option<Arc<dyn Registry>> {
         None
     }
 
+    /// Does nothing, since this build has no schema registry.
     pub(super) fn register(&mut self, _: impl Fn(&str) -> bool) -> Result<(), String> {
         Ok(())
     }
 }
 
+/// Fails, since this build cannot serialise formats with schemas.
 pub(super) fn write(_: &Json, _: &Source, _: bool, _: &Environment) -> Result<Vec<u8>, String> {
     Err(ABSENT.to_owned())
 }
 
+/// Fails, since this build cannot deserialise formats with schemas.
 pub(super) fn read(_: &[u8], _: &Source, _: bool, _: &Environment) -> Result<Value, String> {
     Err(ABSENT.to_owned())
 }

@@ -21,7 +21,8 @@ use crate::{Type, Value};
 /// Doubles that differ by less are equal.
 const TOLERANCE: f64 = 0.000_001;
 
-/// A record that a topic has. Structs are maps here, and times are numbers.
+/// A record that a test has produced, decoded for comparison with the expected one. Structs are
+/// maps here, and times are numbers.
 pub(super) struct Actual {
     key: Value,
     window: Option<(i64, i64)>,
@@ -132,8 +133,8 @@ impl Actual {
         })
     }
 
-    /// Compares a record with the expected one. Without inputs, rows have their insertion times,
-    /// and 0 matches any.
+    /// Compares this record with the expected one. In a test without input records, rows have their
+    /// insertion times, so an expected timestamp of 0 matches any.
     pub(super) fn matches(&self, expected: &Json, has_inputs: bool) -> bool {
         let timestamp = expected["timestamp"].as_i64().filter(|timestamp| has_inputs || *timestamp != 0);
         matches(&self.key, &expected["key"])

@@ -51,6 +51,8 @@ impl<'a> Schemas<'a> {
     }
 }
 
+/// Registers the schemas of a test's topics. Each entry is a topic's JSON with `"key"` or
+/// `"value"`.
 fn add_all(registry: &MemoryRegistry, parts: Vec<(&Json, &str)>) -> Result<(), String> {
     parts.into_iter().try_for_each(|(topic, part)| {
         add(registry, topic, part)
@@ -94,7 +96,8 @@ fn add(registry: &MemoryRegistry, topic: &Json, part: &str) -> Result<(), Box<dy
     Ok(())
 }
 
-/// Writes with the latest schema of the topic's subject.
+/// Serialises a test's JSON key or value with the latest schema of the topic's subject or, if no
+/// registry is used, with the schema derived from the source's columns.
 pub(super) fn write(
     json: &Json,
     source: &Source,
@@ -141,7 +144,8 @@ fn schema(codec: &Codec) -> Result<&Schema, String> {
     codec.schema().map_err(ToString::to_string)
 }
 
-/// Members are matched with fields in any case, and numbers may be quoted.
+/// Converts a test's JSON to a value of `schema`. Members match fields regardless of case, and
+/// numbers may be quoted.
 fn value(json: &Json, schema: &Schema) -> Result<Value, Box<dyn Error>> {
     let (no, text) = (|| format!("{json} is no {}", schema.type_name()), text(json));
     let inner = |json: &Json, schema: Option<&Schema>| value(json, schema.ok_or_else(no)?);
@@ -190,7 +194,8 @@ fn value(json: &Json, schema: &Schema) -> Result<Value, Box<dyn Error>> {
     })
 }
 
-/// Returns the value without what only its schema tells.
+/// Converts a value to a form that can be compared with JSON without its schema: structs become
+/// maps, times become numbers, and map keys become strings.
 fn plain(value: Value, schema: Option<&Schema>) -> Value {
     let inner = schema.and_then(Schema::value_schema);
     match value {

@@ -52,7 +52,8 @@ pub(crate) enum Use {
     Rows,
 }
 
-/// `call(… ORDER BY …) FILTER (WHERE …)`
+/// An aggregate or window function call with its optional clauses: `call(… ORDER BY …) FILTER
+/// (WHERE …)`.
 #[derive(Clone, Debug)]
 pub(crate) struct FilteredCall {
     pub name: Name,
@@ -269,6 +270,8 @@ fn write_name(name: &Name) -> Expr {
     Expr { span: name.span, ..Expr::text(&name.text) }
 }
 
+/// Decodes a name from the string literal that encodes it, or returns `None` for any other
+/// expression.
 fn read_name(expr: &Expr) -> Option<Name> {
     let ExprKind::Literal(Literal::String(text)) = &expr.kind else { return None };
     Some(Name { text: text.clone(), span: expr.span })
@@ -280,6 +283,8 @@ fn write_order(keys: Vec<Order>) -> Expr {
     list(keys.into_iter().flat_map(|key| [key.expr, Expr::flag(key.descending), Expr::flag(key.nulls_first)]))
 }
 
+/// Decodes sort keys from an array in which each key's expression is followed by its descending and
+/// nulls-first flags.
 fn read_order(list: &Expr) -> Vec<Order> {
     let key = |[expr, descending, nulls_first]: &[Expr; 3]| Order {
         expr: expr.clone(),

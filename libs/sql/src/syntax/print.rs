@@ -54,6 +54,7 @@ fn separated<'a, T>(
     })
 }
 
+/// Formats `items` with commas between them.
 fn list<T: Display>(items: &[T]) -> impl Display + '_ {
     separated(items, ", ", T::fmt)
 }

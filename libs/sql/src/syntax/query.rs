@@ -77,7 +77,8 @@ pub enum JoinKind {
     Full,
 }
 
-/// `WITHIN (before, after) GRACE PERIOD …`; one duration stands for both.
+/// The time bounds of a stream-stream join: `WITHIN (before, after) GRACE PERIOD …`. A single
+/// duration sets both bounds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Within {
     pub before_ms: i64,
@@ -101,6 +102,7 @@ pub enum WindowKind {
     Session { gap_ms: i64 },
 }
 
+/// A query's `EMIT` clause: every change, or only the final result of each window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Emit {
     Changes,

@@ -186,7 +186,8 @@ pub struct Property {
     pub span: Span,
 }
 
-/// `target (columns) VALUES (values)`; no columns means all.
+/// One row for `INSERT` or `ASSERT`, written `target (columns) VALUES (values)`. An empty column
+/// list means all columns.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Values {
     pub target: Name,

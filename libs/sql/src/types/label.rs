@@ -49,12 +49,13 @@ impl Label {
         LABELS[self as usize].1
     }
 
-    /// Returns whether the type is an identifier that is represented as a `BIGINT`.
+    /// Returns whether this is a PostgreSQL object identifier type such as `REGCLASS`, which is
+    /// represented as a `BIGINT`.
     pub(crate) fn is_id(self) -> bool {
         LABELS[self as usize].2 == Type::BigInt
     }
 
-    /// Returns the type with this label.
+    /// Returns the `Type` that represents this special type, such as `INTERVAL` or `JSON`.
     pub fn ty(self) -> Type {
         let base = LABELS[self as usize].2.clone();
         Type::Struct([base, MARK].map(|ty| (self.name().to_owned(), ty)).into())
@@ -66,7 +67,8 @@ impl Type {
     #[doc(hidden)]
     pub const NUMERIC: Type = Type::Decimal { precision: 0, scale: 0 };
 
-    /// Returns the type's label, or `None` for ksqlDB's own types.
+    /// Returns which special type beyond ksqlDB's this is, such as `INTERVAL` or `JSON`, or `None`
+    /// for ksqlDB's own types.
     #[doc(hidden)]
     pub fn label(&self) -> Option<Label> {
         match self {
@@ -80,7 +82,8 @@ impl Type {
         }
     }
 
-    /// Returns the fields of a struct. A type with a label has none.
+    /// Returns the fields of a struct, or `None` for any other type, including a special type such
+    /// as `INTERVAL` that is only encoded as a struct.
     pub(crate) fn fields(&self) -> Option<&[(String, Type)]> {
         match self {
             Type::Struct(fields) if self.label().is_none() => Some(fields),
@@ -88,17 +91,20 @@ impl Type {
         }
     }
 
+    /// Checks whether this is the special type that `label` names, such as `INTERVAL` or `JSON`.
     pub(crate) fn is(&self, label: Label) -> bool {
         self.label() == Some(label)
     }
 
-    /// Returns the unlabelled type that has the same values. An interval is its own base.
+    /// Returns the ksqlDB type that represents this type's values, such as `STRING` for `JSON`. An
+    /// interval and any ordinary type is its own base.
     #[doc(hidden)]
     pub fn base(&self) -> &Type {
         self.label().filter(|label| *label != Label::Interval).map_or(self, |label| &LABELS[label as usize].2)
     }
 
-    /// Returns the type that ksqlDB's clients see, without labels. An interval must be cast to it.
+    /// Returns the type that ksqlDB's clients see, with special types such as `JSON` replaced by
+    /// ksqlDB's own at any depth. An interval must be cast to it.
     pub(crate) fn unlabelled(&self) -> Type {
         self.with_leaves(&|ty| ty.label().map_or(ty, |label| &LABELS[label as usize].2).clone())
     }

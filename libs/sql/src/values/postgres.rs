@@ -104,7 +104,8 @@ pub fn text_in(value: &Value, ty: &Type, zone: &SessionZone) -> String {
     }
 }
 
-/// Writes `+09`, `+05:30` or `+08:27:52`. In JSON the minutes are never left out.
+/// Formats a UTC offset as `+09`, `+05:30` or `+08:27:52`. With `has_minutes`, as for JSON, the
+/// minutes are never left out.
 fn offset(ms: i64, has_minutes: bool) -> String {
     let seconds = ms.abs() / 1_000;
     let text = format!(
@@ -157,8 +158,8 @@ fn element(value: &Value, ty: &Type, zone: &SessionZone) -> String {
     }
 }
 
-/// Returns the JSON that a topic's object was read from, which follows the values of its fields.
-/// `format/objects.rs` puts it there.
+/// Returns the original JSON text of a struct that was decoded from a topic, if `format/objects.rs`
+/// has kept it after the struct's fields.
 pub(crate) fn written_json<'a>(value: &'a Value, ty: &Type) -> Option<&'a str> {
     let Value::Struct(values) = value else { return None };
     values.get(ty.fields()?.len())?.as_str()

@@ -46,6 +46,7 @@ impl SessionZone {
         }
     }
 
+    /// Looks up a time zone by its region name or UTC offset, or returns `None` if it is unknown.
     fn of(id: &str) -> Option<Self> {
         Zone::new(id).ok().map(|zone| Self(Some(Arc::new(zone))))
     }
@@ -103,7 +104,8 @@ impl WrittenTime {
         self.zone.is_some()
     }
 
-    /// Returns the time as it is written, whatever its zone.
+    /// Returns the written wall-clock time in milliseconds since 1970, ignoring any zone in the
+    /// text.
     pub(crate) fn clock_ms(&self) -> i64 {
         epoch_ms(self.clock)
     }

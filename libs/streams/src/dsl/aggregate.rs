@@ -30,7 +30,7 @@ pub struct Fold<'a, K, V, A> {
     pub(super) record: &'a Record<K, V>,
 }
 
-/// The times of a kind of window, in ms.
+/// The size, grace period and retention of an aggregation's windows, in ms.
 #[derive(Debug)]
 pub struct Times {
     pub is_valid: bool,
@@ -70,7 +70,8 @@ impl Fixed for Unwindowed {}
 impl Fixed for TimeWindows {}
 
 impl<K: Serde, V: Serde, A: Serde> Fold<'_, K, V, A> {
-    /// Adds the record to an aggregate, or to the initial value, and stores that under `key`.
+    /// Adds the record to the aggregate `before`, which comes with its timestamp, or else to the
+    /// initial value. Stores the result under `key` as an update of the table.
     pub fn onto<W: Serde>(
         &self,
         cx: &mut Context<'_, W, Change<A>>,

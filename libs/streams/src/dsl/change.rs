@@ -64,7 +64,8 @@ impl<K: Serde, V: Serde> Context<'_, K, Change<V>> {
     }
 }
 
-/// Forwards a change that has waited as bytes.
+/// Deserialises a buffered table change, given as its key and its new and old values, and forwards
+/// it to the children of `node`.
 pub(super) fn forward_stored<K: Serde, V: Serde>(
     task: &mut Task,
     node: NodeId,

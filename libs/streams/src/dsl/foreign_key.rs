@@ -106,7 +106,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
     }
 }
 
-/// Turns a change of a left row into subscriptions.
+/// Creates the node of a foreign key join that turns each change of a left row into messages that
+/// subscribe to its new foreign key and cancel its old one.
 fn subscriber<K: Serde, V: Serde, F: Serde>(
     kind: JoinKind,
     foreign_key: impl Fn(&K, &V) -> Option<F> + Shared,
@@ -167,7 +168,8 @@ fn receiver<F: Serde>(store: StoreId) -> NodeKind {
     })
 }
 
-/// Answers a new subscription with the right table's present row.
+/// Creates the node of a foreign key join that responds to each new subscription with the right
+/// table's current row.
 fn answerer<F: Serde, V2: Serde>(right: View<F, V2>) -> NodeKind {
     NodeKind::step(move |cx, record: Record<Option<F>, Subscription>| {
         let (row, its_time) = record.key.as_ref().map_or(Ok((None, -1)), |key| right.get(cx.task, key))?;
@@ -181,7 +183,8 @@ fn answerer<F: Serde, V2: Serde>(right: View<F, V2>) -> NodeKind {
     })
 }
 
-/// Tells all subscribers of a right row that it has changed.
+/// Creates the node of a foreign key join that sends each change of a right row to all left rows
+/// that subscribe to its key.
 fn notifier<F: Serde, V2: Serde>(store: StoreId) -> NodeKind {
     NodeKind::step(move |cx, record: Record<F, Change<V2>>| {
         let prefix = Bytes::from(prefix(&record.key)?);

@@ -101,7 +101,8 @@ impl Place {
         self.name.as_ref().map(|name| format!("{name}{suffix}"))
     }
 
-    /// Returns the store of the next operation.
+    /// Returns the state store for the next DSL operation: the one that the user chose by
+    /// `materialized`, or else one with a name generated from `prefix`.
     pub fn store(&self, prefix: &str) -> StoreBuilder {
         let unnamed = || Materialized::from(&*self.numbered(&format!("{prefix}-STATE-STORE")));
         let store = self.materialized.clone().unwrap_or_else(unnamed).store;
@@ -128,7 +129,8 @@ impl Place {
         self.at(self.add(name, kind, &[self.node]))
     }
 
-    /// Adds an operation of one node that has no store to choose.
+    /// Adds a stateless operation as a child of the current node, named by the user or from
+    /// `prefix`. The topology becomes invalid if `materialized` was called for it.
     pub fn stateless(&self, prefix: &str, kind: NodeKind) -> Self {
         let name = self.name(prefix);
         self.refuse_store(&name);
@@ -146,7 +148,8 @@ impl Place {
         }
     }
 
-    /// Gives the node these stores. A table whose store is optional gets it now.
+    /// Connects these state stores to the current node. If one belongs to a table that is
+    /// materialised only on demand, that table is now materialised.
     pub fn using(self, stores: &[StoreId]) -> Self {
         for &store in stores {
             let mut graph = self.graph();
@@ -160,7 +163,8 @@ impl Place {
         self
     }
 
-    /// Returns this place, extended by the sources of another one whose records it also gets.
+    /// Returns a copy that also has the source nodes of `other`, its need for repartitioning and
+    /// the longer grace period, for a node that receives the records of both.
     pub fn beside(&self, other: &Self) -> Self {
         assert!(Rc::ptr_eq(&self.graph.0, &other.graph.0), "both sides need the same StreamsBuilder");
         let mut both = self.clone();
@@ -170,14 +174,15 @@ impl Place {
         both
     }
 
-    /// Combines two places as `beside` does, and requires their sources to be copartitioned.
+    /// Returns a copy that also has the source nodes of `other`, and requires all these sources to
+    /// be copartitioned.
     pub fn copartitioned(&self, other: &Self) -> Self {
         let both = self.beside(other);
         self.topology().copartitioned.push(both.sources.clone());
         both
     }
 
-    /// Sets the `Timing` of the current node.
+    /// Records how the current node depends on event time, such as the grace period of its windows.
     pub fn timed(self, timing: Timing) -> Self {
         self.topology().nodes[self.node].timing = timing;
         self
@@ -211,7 +216,8 @@ impl Place {
         sends
     }
 
-    /// Lets records with null keys come here: a left join has results for them (KIP-962).
+    /// Stops this node and all upstream of it from dropping records with null keys, since a left
+    /// join has results for them (KIP-962).
     pub fn keep_null_keys(&self) {
         let (graph, mut upstream) = (&mut *self.graph(), vec![self.node]);
         while let Some(id) = upstream.pop() {
@@ -240,7 +246,8 @@ impl Place {
         })
     }
 
-    /// Returns the place after a repartition, which is added only once for each node and topic.
+    /// Returns the position after repartitioning through `topic`. It calls `repartition` to add the
+    /// nodes only the first time for this node and topic, and reuses them afterwards.
     pub fn once(&self, topic: &str, repartition: impl FnOnce() -> Self) -> Self {
         let key = (self.node, topic.to_owned());
         let known = self.graph().repartitions.get(&key).copied();

@@ -230,6 +230,8 @@ fn declare(place: &Place, prefix: &str, windows: impl Windows) -> StoreId {
     place.topology().declare(store)
 }
 
+/// Returns the `Timing` of an aggregation's node, with the grace period that its windows allow for
+/// late records.
 fn timing(windows: impl Windows) -> Timing {
     Timing { grace_ms: windows.times().map(|it| it.lateness), ..Timing::default() }
 }

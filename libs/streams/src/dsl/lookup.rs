@@ -102,8 +102,9 @@ impl<K: Serde, V: Serde> KStream<K, V> {
     }
 }
 
-/// Returns the present row of a key, or the one of the current event's time if that is still kept.
-/// Fails with a late error if only that one will do, and it may be gone.
+/// Looks up the table row to join with the current event: the key's row as of the event's time if
+/// that is still kept, and otherwise its current row. Fails with a late error if the earlier row is
+/// required but may have been discarded.
 fn row_for_event<K: Serde, T: Serde>(task: &Task, view: &View<K, T>, key: &K) -> Result<Option<T>> {
     let (row, since) = view.get(task, key)?;
     match view.stores[..] {

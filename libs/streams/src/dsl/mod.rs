@@ -166,7 +166,7 @@ impl Materialized {
     }
 }
 
-/// The sides of a join that give a result without a partner.
+/// The type of a join, which decides whose unmatched records still give a result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JoinKind {
     Inner,

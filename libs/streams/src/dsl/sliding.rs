@@ -11,7 +11,8 @@ use crate::{Context, Result, Serde, Windowed};
 /// A window's start and its timestamp.
 type Known = (i64, i64);
 
-/// One write: a window's start, and the index of the known window whose aggregate it builds on.
+/// One store update that a record causes in a sliding window aggregation: the window's start, and
+/// the index of the stored window whose aggregate it builds on.
 enum Write {
     Add(i64, Option<usize>),
     /// The window after the record, which does not hold it.
@@ -73,7 +74,8 @@ impl Windows for SlidingWindows {
     }
 }
 
-/// Returns the writes for a record, in Java's order. `known` is sorted.
+/// Returns the sliding windows to create or update for a record at `time`, in Java's order. `known`
+/// has the key's stored windows, sorted by start.
 fn writes(known: &[Known], time: i64, size: i64) -> Vec<Write> {
     let own_start = time - size;
     let holding = known.partition_point(|it| it.0 < own_start)..known.partition_point(|it| it.0 <= time);

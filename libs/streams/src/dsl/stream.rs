@@ -217,7 +217,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         Self::at(self.place.repartition::<K, V>(&name, partitions))
     }
 
-    /// Repartitions all records, with or without a key. With watermarks they come out by time.
+    /// Sends all records, with or without a key, through a repartition topic of `partitions`
+    /// partitions. With watermarks, each partition is then processed in timestamp order.
     #[doc(hidden)]
     pub fn merge_by_time(&self, name: &str, partitions: i32) -> Self {
         let [sink, topic, source] = ["sink", "repartition", "source"].map(|it| format!("{name}-{it}"));

@@ -124,7 +124,8 @@ fn declare(
     (sides, unmatched)
 }
 
-/// Keeps a side's records for the partners that are yet to come.
+/// Creates the node that forwards each record of one join side and saves it in a window store, for
+/// matches that arrive later.
 fn keeper<K: Serde, V: Serde>(store: StoreId) -> NodeKind {
     NodeKind::step(move |cx, record: Record<K, V>| {
         cx.forward(record.clone())?;

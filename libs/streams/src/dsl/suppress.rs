@@ -111,6 +111,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
     }
 }
 
+/// The processor of `suppress`, which holds each key's latest change in a store until it is due.
 #[derive(Clone)]
 struct Buffer<K> {
     rule: Suppressed<K>,

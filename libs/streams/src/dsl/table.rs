@@ -31,6 +31,7 @@ impl<K: Serde, V: Serde> View<K, V> {
         Self { get: Arc::new(get), stores }
     }
 
+    /// Creates a view that reads a table's values directly from `store`.
     pub fn of(store: StoreId) -> Self {
         Self::new(vec![store], move |task, key| task.reader(store).get(key))
     }
@@ -49,8 +50,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         Self { place, view: View::of(store) }
     }
 
-    /// Returns the table of a stream of updates. It has its store if `is_queried`, or once a join
-    /// needs it.
+    /// Adds a node that turns the records of `parent` into a table. The table is materialised in
+    /// `store` if `is_queried`, or once a join needs it.
     pub(super) fn of_updates<U: Data>(
         parent: &Place,
         name: &str,

@@ -35,7 +35,7 @@ pub struct KafkaStreams {
     closer: Closer,
 }
 
-/// Gives a worker an outcome even if it panics, or its pool drops it.
+/// A guard that records a result for a worker even if the worker panics, or its pool drops it.
 struct Outcome(Arc<OnceLock<Result>>);
 
 impl Drop for Outcome {
@@ -170,7 +170,8 @@ impl KafkaStreams {
         self.workers[0].lock().hosts()
     }
 
-    /// Replaces the stages of [`Topology::set_upstream`].
+    /// Replaces the subtopologies of other applications that write this one's inputs, whose
+    /// progress its watermarks follow: see [`Topology::set_upstream`].
     #[doc(hidden)]
     pub fn set_upstream(&self, stages: &[crate::Stage]) {
         self.workers.iter().for_each(|worker| worker.lock().set_upstream(stages));

@@ -71,7 +71,8 @@ impl Rows {
         (self.values, self.uses) = (ByteMap::new(), 0);
     }
 
-    /// Keeps the keys that were used last. Evicting many at once spares a list in that order.
+    /// Evicts the least recently used entries until the rest fit in `room` bytes. Evicting many at
+    /// once avoids maintaining an LRU list.
     fn shrink_to(&mut self, mut room: usize) {
         let values = &self.values;
         let size = |slot| ENTRY_BYTES + values.key(slot).len() + values.value(slot).map_or(0, <[u8]>::len);

@@ -161,7 +161,8 @@ impl Contents {
         Ok(self.keyspace.get(key).map_err(Error::state)?.as_deref().map(Bytes::copy_from_slice))
     }
 
-    /// Waits for the table that is being written, if any. Fails if a write has been lost.
+    /// Waits for the batch that is being written to the keyspace in the background, if any. Fails
+    /// if a write has been lost.
     fn settle(&mut self) -> Result {
         if let Some(table) = self.table.take() {
             self.health = table.wait();

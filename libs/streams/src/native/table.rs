@@ -23,7 +23,8 @@ pub(super) struct Table {
     writer: JoinHandle<std::result::Result<fjall::Result<()>, Panic>>,
 }
 
-/// The writes and checkpoint of a table, shared with the thread that writes it.
+/// A batch of writes and its checkpoint, shared with the background thread that ingests them into
+/// the database as one file.
 struct Contents {
     batch: Batch,
     checkpoint: Bytes,
@@ -69,6 +70,8 @@ impl Contents {
         self.order.get_or_init(|| self.batch.order())
     }
 
+    /// Writes the checkpoint and the batch, in key order, directly into the keyspace's files,
+    /// bypassing its journal and memtable.
     fn ingest(&self, keyspace: &Keyspace) -> fjall::Result<()> {
         let (mut ingestion, mut stored) = (keyspace.start_ingestion()?, ENTRY.to_vec());
         ingestion.write(CHECKPOINT, &self.checkpoint[..])?;

@@ -46,7 +46,8 @@ impl Admin {
         }
     }
 
-    /// Follows the metadata of the plan's topics, and the topics and groups of these stages.
+    /// Requests metadata for the plan's topics and for the inputs of the upstream `stages`, and
+    /// tracks the coordinators of those stages' groups.
     pub fn watch(&mut self, plan: &Plan, stages: &[Stage]) {
         let mut topics: BTreeSet<_> = plan.globals.iter().map(|global| &global.topic).collect();
         for it in plan.subtopologies.values() {
@@ -197,6 +198,7 @@ impl Admin {
     }
 }
 
+/// Builds the fatal error for a request that the coordinator of `group` has refused.
 fn refusal(group: &Str, error: ErrorCode) -> crate::Error {
     refused(format_args!("group {group}"), error)
 }

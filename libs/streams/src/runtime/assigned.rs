@@ -167,8 +167,9 @@ impl Assigned {
         Ok(is_restored)
     }
 
-    /// Checks that a restored task has offsets for its state, which counts the input again without.
-    /// At least once allows that, and so does an application whose offsets can expire.
+    /// Checks for a restored task that has state but no committed offsets, and so would count its
+    /// input twice. This is an error only with exactly-once and an offsets topic, without which
+    /// offsets can expire.
     fn check_state(&self, has_offsets_topic: bool) -> Result<Option<Event>> {
         let Task { id, plan, stores, .. } = &self.task;
         let has_state =

@@ -127,7 +127,8 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Takes the step that follows the acknowledgement of these writes.
+    /// Starts the next step of a commit once these `writes` are acknowledged, and returns that
+    /// step.
     fn step_after(&mut self, writes: Writes) -> Commit {
         let deferred = self.tasks.values_mut().filter_map(|it| it.task.deferred.as_mut());
         match writes {

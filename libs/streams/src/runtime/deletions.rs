@@ -21,7 +21,8 @@ const INTERVAL_MS_MIN: u64 = 1_000;
 const INTERVAL_MS_MAX: u64 = 600_000;
 const FETCH_BYTES: i32 = 4 << 20;
 
-/// The check of one input of a task. All times are those of the wall clock.
+/// A check of whether compaction may have removed tombstones that a task has yet to read from one
+/// input. All times are those of the wall clock.
 #[derive(Clone, Default)]
 pub(super) struct DeletionCheck {
     /// The index of the input among the task's queues.
@@ -37,7 +38,7 @@ pub(super) struct DeletionCheck {
     searched_at: i64,
 }
 
-/// A pass over the headers of the unread batches.
+/// A scan of the headers of an input's unread batches, for offsets that compaction has removed.
 #[derive(Clone)]
 struct GapSearch {
     fetch: Call,
@@ -46,7 +47,9 @@ struct GapSearch {
 }
 
 impl DeletionCheck {
-    /// Returns the checks of a task whose offsets are loaded. Only watermarks commit the times.
+    /// Creates a check for lost tombstones for each of a task's inputs except repartition topics,
+    /// once its offsets are loaded. There are none without watermarks, since the times that they
+    /// need are then not committed.
     pub fn all_of(task: &Task) -> Vec<Self> {
         let is_checked = |queue: &Queue| {
             task.plan.settings.has_watermarks
@@ -58,7 +61,8 @@ impl DeletionCheck {
             .collect()
     }
 
-    /// Advances the input's `read_at`, given the offset of its next record to process.
+    /// Advances the input's `read_at`, the wall-clock time up to which all its records have been
+    /// processed. `position` is the offset of its next record to process.
     pub fn follow(&mut self, admin: &mut Admin, task: &mut Task, position: Option<i64>) -> Result {
         let queue = &mut task.inputs.queues[self.input];
         let read_at = queue.read_at.get_or_insert(admin.wall);
@@ -132,7 +136,9 @@ impl DeletionCheck {
 }
 
 impl GapSearch {
-    /// Reads on. A consumer would not do, since it also skips markers and aborted records.
+    /// Fetches the next batches and checks them for missing offsets: `Stale` at a gap, `Fresh` at
+    /// the end, and `Unknown` until then. A consumer would not do, since it also skips markers and
+    /// aborted records.
     fn poll(&mut self, admin: &mut Admin, partition: &Partition) -> Result<Verdict> {
         let from = self.next;
         let leader = admin.leader(partition);

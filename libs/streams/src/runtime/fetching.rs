@@ -120,7 +120,8 @@ impl Assigned {
     }
 }
 
-/// Passes the consumer's position to an input's lanes, and seeks to the records that they lack.
+/// Passes the consumer's position to an input's queues, one for each upstream task, and seeks the
+/// consumer to any records that they still need.
 pub(super) fn follow_lanes(consumer: &mut Consumer, queue: &mut Queue) {
     let wanted = queue.lanes.as_mut().and_then(|it| it.note_position(consumer.position(&queue.partition)?));
     if let Some(offset) = wanted {

@@ -50,8 +50,9 @@ pub(super) enum Verdict {
 }
 
 impl Freshness {
-    /// Judges a reader whose next offset is `offset`, and advances `current_at`, the wall-clock
-    /// time at which it had read everything.
+    /// Decides whether a reader whose next offset is `offset` may have missed tombstones through
+    /// compaction. Also advances `current_at`, the wall-clock time at which it had last read
+    /// everything.
     pub fn judge(
         &mut self,
         admin: &mut Admin,
@@ -93,7 +94,8 @@ impl Freshness {
 }
 
 impl TombstoneRetention {
-    /// Polls for the time. It is `u64::MAX` for a topic that is not compacted.
+    /// Polls for the topic's `delete.retention.ms`, and returns `None` until a broker has
+    /// responded. It is `u64::MAX` for a topic that is not compacted.
     pub fn poll_ms(&mut self, admin: &mut Admin, (topic, _): &Partition) -> Result<Option<u64>> {
         if self.retention_ms.is_some() {
             return Ok(self.retention_ms);

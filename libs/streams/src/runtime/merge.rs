@@ -53,7 +53,9 @@ struct Settled {
 }
 
 impl Settled {
-    /// Advances towards `latest`, as far as the inputs' progress allows, and returns the time.
+    /// Advances and returns the event time before which all records have been processed. `latest`
+    /// becomes a candidate, which is accepted once `progress` has passed the moment of its arrival
+    /// by `idle_ms`.
     fn advance(&mut self, latest: Moment, progress: Progress, idle_ms: i64) -> i64 {
         if let Some(settled) =
             self.candidate.take_if(|candidate| progress.has_waited(candidate.since, idle_ms))
@@ -189,7 +191,8 @@ impl Merge {
     }
 }
 
-/// Tells whether the task must follow its watermark even while no record waits for it.
+/// Tells whether the thread must keep polling upstream progress for this task's watermark, even
+/// while no record waits for it.
 pub(super) fn needs_rounds(task: &Task) -> bool {
     let disorder = disorder(task);
     emits_on_close(task) || disorder.has_held_records || disorder.is_mixed || task.bounds.held_time.is_some()
@@ -205,7 +208,7 @@ fn disorder(task: &Task) -> Disorder {
     windowed(task).map(|lanes| lanes.disorder).fold(Disorder::default(), Disorder::and)
 }
 
-/// Returns the lanes of the inputs that feed a node with a grace period.
+/// Returns the record queues of those inputs that feed a node with a grace period.
 fn windowed(task: &Task) -> impl Iterator<Item = &Lanes> {
     inputs(task).map(|(_, lanes)| lanes).filter(|lanes| lanes.timing.grace_ms.is_some())
 }
@@ -214,8 +217,9 @@ fn inputs(task: &Task) -> impl Iterator<Item = (usize, &Lanes)> {
     task.inputs.queues.iter().filter_map(|queue| queue.lanes.as_ref()).enumerate()
 }
 
-/// Returns the input that the first record of input `index` must wait for. If there is none, it
-/// returns `None`, and marks the idle lanes as passed or keeps the stream time with a lagging one.
+/// Returns the input that `head`, the next record of input `index`, must wait for because it may
+/// still deliver older records. Otherwise returns `None`, and either marks idle upstream writers as
+/// passed or holds stream time back to a lagging one.
 fn await_or_pass(task: &mut Task, index: usize, head: Moment) -> Option<usize> {
     let (queue, idle_ms) = (&task.inputs.queues[index], task.plan.settings.watermark_idle_ms);
     let timing = queue.lanes.as_ref()?.timing;
@@ -246,7 +250,8 @@ fn await_or_pass(task: &mut Task, index: usize, head: Moment) -> Option<usize> {
     None
 }
 
-/// Returns the silent lanes that have not reached `head`, unless nothing is waited for.
+/// Returns the queues, one for each upstream task, that may still get a record older than `head`.
+/// Returns none if `max.task.idle.ms` is negative.
 fn behind<'a>(task: &Task, lanes: &'a Lanes, head: Moment) -> impl Iterator<Item = &'a Lane> + use<'a> {
     let (settings, is_table) = (&task.plan.settings, !lanes.timing.is_of_events());
     let (waits, needs_all) = (settings.task_idle_ms_max >= 0, lanes.timing.is_read_ahead(settings));
@@ -255,14 +260,16 @@ fn behind<'a>(task: &Task, lanes: &'a Lanes, head: Moment) -> impl Iterator<Item
         .filter(move |lane| waits && (needs_all || lane.reached.time - i64::from(is_table) < head.time))
 }
 
-/// Tells whether `lanes` may still deliver an older record than `head` that was written before it.
+/// Tells whether the input with these `lanes` may have unfetched records that are older than `head`
+/// and were written before it arrived.
 fn has_unread(task: &Task, lanes: &Lanes, head: Moment) -> bool {
     let idle_ms = task.plan.settings.task_idle_ms_max;
     idle_ms >= 0 && lanes.may_lack_writer(head)
         || behind(task, lanes, head).any(|lane| !lane.fetched.has_waited(head.since, idle_ms))
 }
 
-/// Returns the lanes of windows that are more than `lead_ms` behind `head`, and not idle.
+/// Returns the queues of the upstream tasks that are more than `lead_ms` behind `head` and not
+/// idle. Returns none unless the input feeds windows.
 fn lagging<'a>(
     task: &Task,
     lanes: &'a Lanes,

@@ -69,8 +69,9 @@ impl Marks {
         self.0.get(name).copied()
     }
 
-    /// Returns a node's stream time. A filter that is added or removed before a node changes the
-    /// number in its generated name, which must not open its windows again.
+    /// Returns a node's committed stream time, falling back to a former generated name of the node.
+    /// Adding or removing a filter before it changes the number in that name, which must not reopen
+    /// its windows.
     fn time_of(&self, plan: &Plan, node: &NodeSpec) -> Option<i64> {
         self.get(&node.name).or_else(|| {
             node.timing.grace_ms.filter(|_| plan.settings.has_watermarks)?;
@@ -84,6 +85,8 @@ impl Marks {
         })
     }
 
+    /// Returns the committed event time that the task's inputs have reached even if one producer's
+    /// clock runs ahead.
     pub fn steady_time(&self) -> Option<i64> {
         self.get(STEADY_TIME)
     }
@@ -104,8 +107,9 @@ impl Committed {
         committed
     }
 
-    /// Returns the task's output time, or `None` unless a task with watermarks has committed this.
-    /// An instance of an earlier version commits none, and is not waited for.
+    /// Returns the oldest timestamp that the committing task may still emit from its stores, or
+    /// `None` unless a task with watermarks committed this offset. An instance of an earlier
+    /// version commits no such time, and is not waited for.
     pub fn output_time(&self) -> Option<i64> {
         self.topic_id.map(|_| self.marks.get(OUTPUT_TIME).unwrap_or(i64::MAX))
     }
@@ -116,8 +120,8 @@ impl Committed {
         self.marks.get(READ_TIME).or(Some(self.stream_time).filter(|time| *time >= 0))
     }
 
-    /// Fills in the fields that the metadata has. Returns `None` if it ends early or does not
-    /// match.
+    /// Decodes an offset's base64 commit metadata into these fields. Returns `None` if it ends
+    /// early, or is of another version, cluster or offset.
     fn read(&mut self, metadata: &str, admin: &Admin) -> Option<()> {
         let bytes = BASE64_STANDARD.decode(metadata).ok()?;
         let (1..=VERSION, mut rest) = bytes.split_first()? else { return None };
@@ -194,7 +198,8 @@ pub(super) fn of_task(
     committed(admin, &admin.group_id.clone(), ask, &partitions, require_stable)
 }
 
-/// Gives a task and its stores their committed stream times. Returns all numbers in the metadata.
+/// Restores the stream times of a task, its nodes and its stores from the commit metadata in `all`.
+/// Returns that metadata's named values, each at its maximum over the inputs.
 pub(super) fn load_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) -> Marks {
     let mut marks = Marks::default();
     for it in all.values() {
@@ -212,7 +217,8 @@ pub(super) fn load_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) 
     marks
 }
 
-/// Gives a task its committed offsets and stream times. Returns all numbers in the metadata.
+/// Restores a task's committed offsets and stream times from `all`. Returns the named values in the
+/// commit metadata, such as the changelogs' end offsets.
 pub(super) fn load(admin: &Admin, task: &mut Task, all: &BTreeMap<Partition, Committed>) -> Marks {
     let marks = load_times(task, all);
     for queue in &mut task.inputs.queues {

@@ -34,6 +34,8 @@ const CREATE_TIMEOUT_MS: i32 = 20_000;
 /// The pause after the cluster has refused to create the topic.
 const REFUSAL_BACKOFF_MS: i64 = 60_000;
 
+/// A thread's access to the compacted topic that holds a copy of the group's offsets, which does
+/// not expire.
 #[derive(Default)]
 pub(super) struct OffsetsTopic {
     /// The topic, once it exists.
@@ -76,7 +78,8 @@ impl OffsetsTopic {
         Ok(self.is_refused)
     }
 
-    /// Polls the creation. Returns the error if the cluster refuses it.
+    /// Polls the CreateTopics request for the offsets topic. Returns the error code if the cluster
+    /// refuses it.
     fn create(&mut self, plan: &Plan, admin: &mut Admin, name: &Str) -> Result<Option<ErrorCode>> {
         let request = || {
             let configs = CONFIGS
@@ -99,12 +102,14 @@ impl OffsetsTopic {
         Ok((!may_pass).then_some(error))
     }
 
-    /// Makes [`Self::complete`] wait for all that the topic holds by now.
+    /// Discards the known end offset of the offsets topic, so that [`Self::complete`] waits for
+    /// everything written to it so far.
     pub fn begin_reading(&self, restorer: &mut Restorer) {
         self.name.iter().for_each(|name| restorer.forget_end(&(name.clone(), 0)));
     }
 
-    /// Adds the offsets that a task lacks. Returns false until the topic has been read.
+    /// Adds to `offsets` those saved in the offsets topic for the task's inputs that have none in
+    /// the group. Returns false until the topic has been read.
     pub fn complete(
         &mut self,
         (admin, restorer): (&mut Admin, &mut Restorer),
@@ -161,7 +166,7 @@ impl OffsetsTopic {
     }
 }
 
-/// Returns the name of an application's topic.
+/// Returns the name of the topic that holds a copy of an application's committed offsets.
 pub fn name(application_id: &str) -> String {
     format!("{application_id}-offsets")
 }

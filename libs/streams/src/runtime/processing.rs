@@ -155,7 +155,8 @@ impl Assigned {
     }
 }
 
-/// Returns the task's only input, if that is not merged itself but feeds a merge downstream.
+/// Returns the task's only input, if the task does not merge it by timestamp but its output is so
+/// merged downstream.
 fn aligned_input(task: &Task) -> Option<&Queue> {
     let [queue] = &task.inputs.queues[..] else { return None };
     (task.plan.order.is_feeding[queue.source] && queue.lanes.is_none()).then_some(queue)

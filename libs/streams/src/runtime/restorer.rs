@@ -139,7 +139,8 @@ impl Restorer {
         Ok(false)
     }
 
-    /// Judges whether a store can go on from its checkpoint. Windows expire without tombstones.
+    /// Decides whether a store can resume from its checkpoint, or may have missed tombstones in its
+    /// changelog. A window store always can, since windows expire without tombstones.
     fn judge(&mut self, admin: &mut Admin, partition: &Partition, store: &mut Store) -> Result<Verdict> {
         let changelog = self.changelogs.get_mut(partition);
         let Some(changelog) = changelog.filter(|_| !matches!(store.layout, Layout::Window { .. })) else {

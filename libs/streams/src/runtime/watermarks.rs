@@ -80,7 +80,9 @@ struct Upstream {
 }
 
 impl StreamThread {
-    /// Replaces the stages of [`Topology::set_upstream`](crate::Topology::set_upstream).
+    /// Replaces the subtopologies of other applications that write this one's inputs, whose
+    /// progress its watermarks follow: see
+    /// [`Topology::set_upstream`](crate::Topology::set_upstream).
     #[doc(hidden)]
     pub fn set_upstream(&mut self, stages: &[Stage]) {
         let watermarks = Watermarks::new(&self.plan, stages, &mut self.admin);
@@ -96,7 +98,8 @@ impl StreamThread {
         self.tasks.values().filter_map(|it| Some(self.now.monotonic.ms_since(it.merge?.awaited?.1)))
     }
 
-    /// Returns when the next round is due, or `None` while one is under way or none is needed.
+    /// Returns when the next poll of the upstream tasks' progress is due, or `None` while one is
+    /// under way or none is needed.
     pub(super) fn next_round(&self) -> Option<Instant> {
         let pause_ms = self.stalls_ms().min().map(|ms| (ms / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX));
         let pause_ms = pause_ms.or_else(|| self.running().any(needs_rounds).then_some(PAUSE_MS_MAX))?;
@@ -112,7 +115,8 @@ impl StreamThread {
             && upstream.any(|task| self.has_moved(task))
     }
 
-    /// Starts or advances a round, and gives the tasks their watermarks when it ends.
+    /// Starts or advances a poll of the upstream tasks' committed offsets and end offsets, and
+    /// gives this thread's tasks their watermarks when it completes.
     pub(super) fn follow_watermarks(&mut self) -> Result {
         self.watermarks.find_disorder(&self.admin);
         for queue in self.tasks.values_mut().flat_map(|it| &mut it.task.inputs.queues) {
@@ -227,7 +231,8 @@ impl Watermarks {
         }
     }
 
-    /// Gives each lane of a task the watermark that the round has found for its writer.
+    /// Passes the watermark that `round` has found for each upstream writer to the task's input
+    /// queue for that writer.
     fn offer(&self, Assigned { task, merge, .. }: &mut Assigned, admin: &mut Admin, round: &Round) {
         let (plan, since) = (&*task.plan, round.began_at);
         for queue in &mut task.inputs.queues {
@@ -267,7 +272,8 @@ impl Watermarks {
         }
     }
 
-    /// Returns a subtopology of this application with its tasks, if rounds look at it.
+    /// Returns the stage of one of this application's subtopologies with the progress of its tasks,
+    /// or `None` if its progress is not tracked.
     fn own(&self, plan: &Plan, subtopology: u32) -> Option<(&Stage, &[Upstream])> {
         let is_it = |it: &Stage| it.subtopology == subtopology && it.group == plan.settings.application_id;
         let index = self.stages.iter().position(is_it)?;
@@ -275,7 +281,8 @@ impl Watermarks {
     }
 }
 
-/// Returns the time of the slowest task that is not idle, or else that of the furthest.
+/// Returns the event time that a subtopology's tasks share: that of the slowest task that is not
+/// idle or, if all are idle, of the most advanced.
 fn shared_time(tasks: &[Upstream], idle_ms: i64) -> Option<i64> {
     let all = || tasks.iter().filter_map(|task| Some((task.reached?, task.inputs)));
     let busy = all().filter(|(reached, inputs)| !inputs.has_waited(reached.since, idle_ms));
@@ -303,8 +310,9 @@ impl Round {
         Ok(())
     }
 
-    /// Returns true once every leader has responded or failed. A partition without an end offset
-    /// blocks only the tasks downstream, until the next round.
+    /// Polls the leaders for end offsets, and returns true once every leader has responded or
+    /// failed. A partition without an end offset blocks only the tasks downstream, until the next
+    /// round.
     fn poll_ends(&mut self, admin: &mut Admin) -> Result<bool> {
         let Some(asks) = &mut self.asks else { return Ok(false) };
         for (mut ask, partitions) in std::mem::take(asks) {
@@ -334,8 +342,8 @@ impl Round {
         times.filter(|time| !crate::task::is_ahead(*time, wall)).fold(-1, i64::max)
     }
 
-    /// Returns the output time that an upstream task has committed, or `i64::MAX` if its stage
-    /// holds no records back.
+    /// Returns the oldest timestamp that the upstream task reading `inputs` may still emit, as of
+    /// its last commit, or `i64::MAX` if its stage holds no records back.
     fn output_time(&self, stage: &Stage, inputs: &[Partition]) -> i64 {
         let times = inputs.iter().filter_map(|it| self.committed(stage, it)?.output_time());
         if stage.holds_records { times.fold(-1, i64::max) } else { i64::MAX }

@@ -24,7 +24,8 @@ const RECORD_BYTES: usize = 64;
 /// A little less than the default of `message.timestamp.after.max.ms`.
 const FUTURE_MS_MAX: i64 = 55 * 60_000;
 
-/// The timestamps that a topic is expected to take. Each refusal narrows them.
+/// The record timestamps that a topic is assumed to accept: up to a limit in the future, none in
+/// the future, or only the current time. Each refusal by a broker narrows them.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Timestamps {
     #[default]

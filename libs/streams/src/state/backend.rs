@@ -13,12 +13,14 @@ pub type KeyRange = (Bound<Bytes>, Bound<Bytes>);
 /// Keys and values, in the order of the keys.
 pub type Entries<'a, K = Bytes, V = Bytes> = Box<dyn Iterator<Item = Result<(K, V)>> + 'a>;
 
-/// The place of an instance's persistent stores.
+/// The provider of the backends that hold an instance's persistent state stores.
 pub trait Storage: Send + Sync {
-    /// Opens or creates a map. Returns `None` while another thread still holds it.
+    /// Opens or creates the named store's backend. Returns `None` while another thread still holds
+    /// it.
     fn open(&self, name: &str) -> Result<Option<Arc<dyn Backend>>>;
 
-    /// Returns an independent copy whose maps come from `forks`, or `None` for a storage on disk.
+    /// Returns an independent copy of this storage, with its backends copied through `forks`, or
+    /// `None` for a storage on disk.
     fn fork(&self, _forks: &mut Forks) -> Option<Arc<dyn Storage>> {
         None
     }
@@ -55,7 +57,7 @@ pub trait Backend: Send + Sync {
     }
 }
 
-/// A storage without files. Its maps last as long as it does.
+/// A storage that keeps the stores' backends in memory, for as long as it lives.
 #[derive(Default)]
 pub struct InMemory(Mutex<BTreeMap<String, Arc<dyn Backend>>>);
 

@@ -33,7 +33,8 @@ pub(crate) struct ByteMap<Note = ()> {
     order: OnceCell<BTreeMap<Bytes, Slot>>,
 }
 
-/// The place of a key. It stays the same while keys are inserted and removed.
+/// The index of an entry in a `ByteMap`. It stays the same while other keys are inserted and
+/// removed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot(u32);
 
@@ -171,7 +172,8 @@ impl<Note> ByteMap<Note> {
         Some(note)
     }
 
-    /// Lets ranges pass over a key, until it is inserted again.
+    /// Excludes a key from range scans until it is inserted again, if the ordered index has been
+    /// built. Lookups still find it.
     pub fn hide_from_ranges(&mut self, key: &[u8]) {
         if let Some(slot) = self.order.get_mut().and_then(|order| order.remove(key)) {
             self.entries[slot.0 as usize].is_hidden = true;
@@ -223,7 +225,8 @@ impl<Note> ByteMap<Note> {
         &self.entries[slot.0 as usize]
     }
 
-    /// Drops the bytes of replaced values. Removed entries need theirs, and a clear follows them.
+    /// Rebuilds the buffer without the bytes of replaced values. Does nothing while there are
+    /// removed entries, which still need their bytes and are followed by a `clear`.
     fn maybe_compact(&mut self) {
         if self.len < self.entries.len() {
             return;

@@ -14,6 +14,7 @@ const ENTRY_BYTES: usize = 48;
 /// The input index of a write that a punctuation has made.
 const NO_INPUT: u32 = u32::MAX;
 
+/// A store's write cache: the latest write of each key that has not been sent to the changelog yet.
 #[derive(Clone)]
 pub(super) struct Cache {
     /// The cached writes, each with its sequence number. The context follows the value as bytes,

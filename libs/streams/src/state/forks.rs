@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::{Backend, Store};
 use crate::topology::StoreId;
 
-/// Copies each backend once. The holders of a shared one, such as a global store, share its copy.
+/// The copies made of store backends while an instance is cloned. Each backend is copied once, so
+/// the holders of a shared one, such as a global store, share its copy.
 #[derive(Default)]
 pub struct Forks(Vec<[Arc<dyn Backend>; 2]>);
 

@@ -58,6 +58,8 @@ impl Layout {
         suffix.first_chunk().copied().map(i64::from_be_bytes)
     }
 
+    /// Returns the number of the time segment that holds `time`. A segment spans half the
+    /// retention, and at least `SEGMENT_MS_MIN`.
     pub fn segment(self, time: i64) -> i64 {
         time.max(0) / (self.retention_ms().unwrap_or(0) / 2).max(SEGMENT_MS_MIN)
     }

@@ -8,6 +8,7 @@ use super::{Batch, ByteMap, KeyRange};
 /// The memory that an entry takes besides its bytes.
 pub(super) const ENTRY_BYTES: usize = 48;
 
+/// A store's uncommitted writes, with the recent windows that stay in memory after their commit.
 #[derive(Clone)]
 pub(super) struct Pending {
     entries: ByteMap<Age>,
@@ -53,7 +54,7 @@ impl Pending {
         }
     }
 
-    /// Adds the writes since the last commit.
+    /// Appends the writes since the last commit to `batch`.
     pub fn add_to(&self, batch: &mut Batch) {
         batch.reserve(self.new_len, self.new_bytes);
         let new = self.entries.slots().filter(|(_, age)| **age == Age::New);
@@ -80,6 +81,7 @@ impl Pending {
         true
     }
 
+    /// Releases the buffers' spare memory if there are no entries.
     pub fn shrink(&mut self) {
         if self.entries.is_empty() {
             self.clear();

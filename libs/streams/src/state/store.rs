@@ -58,7 +58,8 @@ pub(crate) struct Store {
 #[derive(Clone, Copy)]
 pub(crate) struct Stamped<B = Bytes>(pub B);
 
-/// The newest layer that a read sees.
+/// The writes that a read of a store sees: only committed ones, also pending ones, or also those in
+/// the cache.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Depth {
     Committed,
@@ -312,7 +313,9 @@ impl Store {
         }
     }
 
-    /// Notes the time and the sequence in a key; false if its write changes no entry.
+    /// Updates the checkpoint's latest window time and duplicate sequence number from a key that is
+    /// being written. Returns false if the write is to be dropped: its window has expired, or it is
+    /// a deletion in a store with duplicates.
     fn observe(&mut self, key: &[u8], has_value: bool) -> bool {
         if let (Layout::Window { has_duplicates: true, .. }, Some(sequence)) = (self.layout, key.last_chunk())
         {
@@ -403,7 +406,8 @@ impl Store {
     }
 }
 
-/// Lays newer writes over entries.
+/// Merges two iterators in key order. A write in `above` replaces the entry with its key in
+/// `below`, or removes it if its value is `None`.
 fn overlay<'a>(
     below: Entries<'a>,
     above: impl Iterator<Item = (&'a Bytes, Option<&'a [u8]>)> + 'a,

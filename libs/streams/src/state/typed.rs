@@ -183,6 +183,8 @@ fn of_kind<A: Access>(access: A, kind: &str, fits: fn(Layout) -> bool) -> Result
     }
 }
 
+/// Builds the store key for the window of `key` that begins at `start`. Its end is a placeholder,
+/// which is not serialised.
 fn window<K: Clone>(key: &K, start: i64) -> Windowed<K> {
     Windowed { key: key.clone(), start, end: start }
 }

@@ -9,17 +9,21 @@ const VERSION: u8 = 1;
 
 type Header = (Bytes, Option<Bytes>);
 
+/// Builds the header that carries a record's true timestamp through an internal topic that would
+/// refuse it.
 pub(crate) fn header(timestamp: i64) -> Header {
     (NAME.into(), Some([&[VERSION][..], &timestamp.to_be_bytes()].concat().into()))
 }
 
-/// Returns the timestamp that the last of these headers carries.
+/// Returns a record's true timestamp if its last header is the one that carries it through an
+/// internal topic.
 pub(crate) fn read(headers: &[Header]) -> Option<i64> {
     let (_, value) = headers.last().filter(|(name, _)| name == NAME)?;
     value.as_deref()?.strip_prefix(&[VERSION])?.try_into().ok().map(i64::from_be_bytes)
 }
 
-/// Gives a record of an internal topic the timestamp that it carries.
+/// Moves the true timestamp of an internal topic's record from its last header back into the
+/// record, if it has that header.
 pub(crate) fn restore(record: &mut ConsumerRecord) {
     if let Some(timestamp) = read(&record.headers) {
         record.headers.pop();

@@ -93,6 +93,7 @@ pub(crate) fn dead_letter(
     output.push(record);
 }
 
+/// Returns an upper bound on a record's encoded size, in bytes.
 fn size(key: Option<&[u8]>, value: Option<&[u8]>, headers: &Headers) -> usize {
     let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, value.as_deref())).collect();
     estimate_size_upper_bound(key, value, &headers)

@@ -7,6 +7,7 @@ use crate::state::Forks;
 
 /// In-memory state of any cloneable type, which the processors of one store share.
 pub(super) trait Notes: Any + Send {
+    /// Clones this state into a new box, for a copy of its task.
     fn fork(&self) -> Box<dyn Notes>;
 }
 

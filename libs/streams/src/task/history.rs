@@ -28,7 +28,8 @@ const SWEEP_INTERVAL: usize = 256;
 /// With an explicit `as_of_event`, an event may be this far behind the stream time.
 const DISORDER_MS_MAX: i64 = 24 * 3_600_000;
 
-/// The progress of the search for expired entries, which goes round the store.
+/// The cursor of the incremental scan that deletes expired earlier rows from a table's store,
+/// starting over at the end.
 #[derive(Clone, Default)]
 struct Sweep {
     added: usize,
@@ -56,7 +57,8 @@ impl Task {
         }
     }
 
-    /// Keeps the row that the current record is about to replace, if a held event may need it.
+    /// Saves the table row that the current record is about to replace, if a delayed event may
+    /// still have to be joined with it.
     pub(super) fn keep_replaced_row(&mut self, id: StoreId, key: &[u8]) -> Result {
         let Some(from) = self.history_from(id) else { return Ok(()) };
         let store = &self.stores[&id];
@@ -79,7 +81,7 @@ impl Task {
     }
 
     /// Tells whether a key that gets a row at `time` is known to have had none before. The first
-    /// row of a derived table may stand for earlier ones, so older events meet it too.
+    /// row of a derived table may stand for earlier ones, so older events are joined with it too.
     fn was_absent(&self, id: StoreId, key: &[u8], time: i64) -> bool {
         let topology = &self.plan.topology;
         let is_derived =
@@ -97,16 +99,17 @@ impl Task {
         from.filter(|_| !self.plan.settings.joins_current_rows)
     }
 
-    /// Returns the oldest time at which an event that is out of order must meet the row of its
-    /// time, or `None` if it may meet a later row.
+    /// Returns the oldest event time for which replaced table rows are kept, so that out-of-order
+    /// events are joined with the row as of their time. Returns `None` if they may be joined with a
+    /// later row.
     fn disorder_from(&self) -> Option<i64> {
         let settings = &self.plan.settings;
         (settings.is_strictly_as_of_event && settings.has_watermarks)
             .then(|| self.inputs.stream_time().saturating_sub(DISORDER_MS_MAX).max(-1))
     }
 
-    /// Tells whether the current event must meet the row of its time, but is older than the
-    /// replaced rows that a store keeps.
+    /// Tells whether the current event must be joined with the table's row as of its time, but is
+    /// older than the replaced rows that the store keeps.
     pub fn is_before_history(&self, id: StoreId) -> bool {
         self.disorder_from().is_some() && self.history_from(id).is_some_and(|from| self.timestamp < from)
     }
@@ -131,6 +134,7 @@ impl Task {
     }
 }
 
+/// Builds the store key for the earlier row of `key` that was replaced at `time`.
 fn entry_key(key: &[u8], time: i64) -> Bytes {
     let mut bytes = PREFIX.to_vec();
     put_sized(&mut bytes, Some(key));

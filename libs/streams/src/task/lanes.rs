@@ -66,14 +66,15 @@ pub(crate) struct Lanes {
     stretch: (Range<i64>, Instant),
 }
 
-/// A timestamp, and the moment since which it is known to exist.
+/// A record timestamp, with the instant since which a record of that timestamp is known to exist.
 #[derive(Clone, Copy)]
 pub(crate) struct Moment {
     pub time: i64,
     pub since: Instant,
 }
 
-/// The progress of a writer, which holds once its lane has been read up to `end`.
+/// The timestamp and progress that an upstream task has reached. They apply once its records have
+/// been fetched up to offset `end`.
 #[derive(Clone, Copy)]
 pub(crate) struct Watermark {
     pub end: i64,
@@ -83,7 +84,8 @@ pub(crate) struct Watermark {
     pub progress: Progress,
 }
 
-/// How much a writer has passed on. The default is that of a writer of which nothing is known.
+/// The extent to which an upstream task has passed its input on. The default stands for a task of
+/// which nothing is known.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Progress {
     /// The latest moment such that the writer has passed on all that the first inputs held then.
@@ -158,7 +160,7 @@ pub(crate) struct Lane {
     watermark: Option<Watermark>,
 }
 
-/// A fetched record with its own time.
+/// A fetched record with the time by which it is merged, and whether that time lies in the future.
 #[derive(Clone)]
 struct Arrival {
     moment: Moment,
@@ -167,7 +169,8 @@ struct Arrival {
 }
 
 impl Arrival {
-    /// Returns the time, or −1 if it says nothing about the lane's.
+    /// Returns the record's time, or −1 if it lies in the future and so must not advance its lane's
+    /// time.
     fn usable_time(&self) -> i64 {
         if self.is_future { -1 } else { self.moment.time }
     }
@@ -202,6 +205,7 @@ impl Lanes {
         }
     }
 
+    /// Returns the number of lanes: one for each upstream task known to write the partition.
     pub fn writers(&self) -> usize {
         self.lanes.len()
     }
@@ -274,7 +278,7 @@ impl Lanes {
         }
     }
 
-    /// Lets a record take part in the merge.
+    /// Appends a record to the lane at `index`, where it takes part in the merge by time.
     fn place(&mut self, index: usize, Arrival { moment, is_future, record }: Arrival) {
         if !is_future && moment.time >= 0 {
             self.place_future_records(index, moment.time);
@@ -293,7 +297,8 @@ impl Lanes {
         lane.records.push_back((moment, record));
     }
 
-    /// Moves the records from the future at the end of a lane to this time.
+    /// Makes the future-dated records at the end of a lane merge at `time` instead of at their own
+    /// timestamps.
     fn place_future_records(&mut self, index: usize, time: i64) {
         let lane = &mut self.lanes[index];
         if lane.future_count == 0 {
@@ -308,7 +313,8 @@ impl Lanes {
         }
     }
 
-    /// Applies a lane's watermark if it is due, and places the records that can be judged by now.
+    /// Applies a lane's watermark if it is due, and releases to the merge the waiting records whose
+    /// merge time can now be decided.
     fn settle(&mut self, index: usize) {
         self.lanes[index].apply_watermark(self.read, self.trusted_from);
         while let Some(time) = self.next_place(index)
@@ -326,7 +332,8 @@ impl Lanes {
         }
     }
 
-    /// Returns the time for a lane's first unplaced record, or `None` while that has to wait.
+    /// Returns the time at which to merge a lane's first waiting record, or `None` until it is
+    /// known whether its timestamp comes from a fast clock.
     fn next_place(&self, index: usize) -> Option<i64> {
         let lane = &self.lanes[index];
         let first = lane.unplaced.front()?;
@@ -341,7 +348,8 @@ impl Lanes {
         })
     }
 
-    /// Tells whether the next record of a lane has no place yet.
+    /// Tells whether some lane's next record is waiting for later records to show whether its
+    /// timestamp comes from a fast clock.
     pub fn awaits_followers(&self) -> bool {
         self.empty.iter().any(|index| !self.lanes[*index].unplaced.is_empty())
     }
@@ -411,14 +419,16 @@ impl Lanes {
         self.empty.iter().map(|index| &self.lanes[*index]).filter(|lane| !lane.is_blocked())
     }
 
-    /// Moves the records from the future that block a lane to this time, so that the punctual ones
-    /// behind them are fetched before other lanes go on. Returns false if no lane is blocked.
+    /// Makes the future-dated records that block a lane merge at `time`, so that the on-time
+    /// records behind them are fetched before other lanes go on. Returns false if no lane is
+    /// blocked.
     pub fn unblock(&mut self, time: i64) -> bool {
         let blocked = self.empty.iter().copied().find(|index| self.lanes[*index].is_blocked());
         blocked.inspect(|index| self.place_future_records(*index, time)).is_some()
     }
 
-    /// Notes that the task goes on to `time` without the silent lanes that are behind `limit`.
+    /// Notes that the task goes on to `time` without waiting for the lanes that have no record
+    /// ready and are behind `limit`.
     pub fn pass(&mut self, time: i64, limit: i64) {
         for &index in &self.empty {
             let lane = &mut self.lanes[index];
@@ -517,7 +527,8 @@ impl Lane {
         }
     }
 
-    /// Tells whether the lane gets no punctual record before its records from the future have left.
+    /// Tells whether the lane's future-dated records must be processed before it can get any
+    /// on-time record.
     fn is_blocked(&self) -> bool {
         self.future_count >= FUTURE_RECORDS_MAX || self.future_count > 0 && !self.is_following
     }
@@ -565,6 +576,7 @@ impl Lane {
     }
 }
 
+/// Estimates the memory of a queued record in bytes, including its key, value and headers.
 fn size(record: &ConsumerRecord) -> usize {
     let len = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
     let own = size_of::<(Moment, ConsumerRecord)>() + len(&record.key) + len(&record.value);

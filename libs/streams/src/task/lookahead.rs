@@ -17,7 +17,8 @@ const FURTHER_MAX: usize = 2;
 const MAJORITY: usize = 3;
 const VOTERS_MAX: usize = 16;
 
-/// The rule by which the records of one input are judged.
+/// The rule for telling, from the records that follow it, whether a record's timestamp comes from a
+/// fast clock.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Lookahead {
@@ -34,7 +35,8 @@ impl Lookahead {
         Self { grace_ms, needs_majority: joins_table }
     }
 
-    /// Tells whether a record of `time` must be judged in an input that has reached `reached`.
+    /// Tells whether `time` is so far past `reached`, the input's time so far, that it may come
+    /// from a fast clock.
     pub fn is_jump(self, reached: i64, time: i64) -> bool {
         let least_ms = if self.needs_majority { LARGE_JUMP_MS } else { JUMP_MS_MIN };
         time.saturating_sub(reached) > least_ms.max(self.grace_ms)
@@ -82,6 +84,7 @@ pub(super) struct SteadyTime {
 }
 
 impl SteadyTime {
+    /// Creates a tracker that reports `time` until it has observed a full block of timestamps.
     pub fn at(time: i64) -> Self {
         Self { time, lowest: i64::MAX, count: 0 }
     }

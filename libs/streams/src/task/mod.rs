@@ -50,6 +50,8 @@ impl std::fmt::Display for TaskId {
     }
 }
 
+/// A subtopology running on one partition of each of its input topics, with its processors, stores
+/// and queued records.
 pub(crate) struct Task {
     pub id: TaskId,
     pub plan: Arc<Plan>,
@@ -234,6 +236,7 @@ impl Task {
         self.apply_rule(outcome)
     }
 
+    /// Invokes a node's processor to initialise it, process a record or punctuate.
     fn call(&mut self, node: NodeId, call: Call<'_>) -> Result {
         let mut instance = self.instances[node].take().expect("a topology has no cycle");
         let outcome = instance.call(self, node, call);
@@ -249,6 +252,7 @@ impl Task {
 }
 
 impl RecordMetadata {
+    /// Copies the topic, partition and offset of a consumed record.
     pub(crate) fn of(record: &ConsumerRecord) -> Self {
         Self { topic: record.topic.clone(), partition: record.partition, offset: record.offset }
     }

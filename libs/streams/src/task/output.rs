@@ -103,8 +103,8 @@ impl Output {
         }
     }
 
-    /// Takes the records that have a value. Of the tombstones, those stay that are the last record
-    /// of their key.
+    /// Takes the records that have a value. A tombstone stays in this output if it is the last
+    /// record of its key, and is dropped otherwise.
     pub fn take_values(&mut self) -> Self {
         let mut values = self.take();
         let mut last = BTreeMap::new();

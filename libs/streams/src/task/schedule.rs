@@ -19,12 +19,14 @@ impl Punctuation {
     pub(super) const WATERMARK: Self = Self(0);
 }
 
+/// The punctuations that a task's processors have scheduled.
 #[derive(Clone, Default)]
 pub(crate) struct Schedule {
     entries: Vec<Entry>,
     count: u64,
 }
 
+/// A scheduled punctuation, with its node, interval and next due time.
 #[derive(Clone)]
 struct Entry {
     id: Punctuation,
@@ -36,6 +38,7 @@ struct Entry {
 }
 
 impl Schedule {
+    /// Schedules a node's punctuation every `interval_ms` (at least 1), and returns its id.
     pub fn add(
         &mut self,
         node: NodeId,

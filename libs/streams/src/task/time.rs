@@ -43,7 +43,8 @@ struct Ahead {
     latest: i64,
 }
 
-/// Tells whether a timestamp lies in the future. A clock that stands at 0 knows of none.
+/// Tells whether a timestamp is more than `SKEW_MS` ahead of the wall clock. It never is while the
+/// clock stands at 0.
 #[doc(hidden)]
 pub fn is_ahead(timestamp: i64, wall_clock: i64) -> bool {
     timestamp > wall_clock.saturating_add(SKEW_MS) && wall_clock > 0
@@ -69,8 +70,9 @@ impl Bounds {
 }
 
 impl Task {
-    /// Notes that a record of this timestamp is about to be processed at the time `place`. Until
-    /// [`Self::leave_place`], neither it nor an earlier one that it joins advances a time further.
+    /// Notes that a record of this timestamp is about to be processed at the merge time `place`.
+    /// Until [`Self::leave_place`], neither it nor an earlier record that it joins advances a
+    /// stream time beyond `place`.
     pub fn enter_place(&mut self, place: i64, timestamp: i64) {
         if (0..timestamp).contains(&place) && !self.is_future(timestamp) {
             self.bounds.early_time = self.bounds.early_time.max(timestamp);
@@ -83,13 +85,15 @@ impl Task {
         self.bounds.place = None;
     }
 
-    /// Returns the highest timestamp of a record that was processed before its time, or −1.
+    /// Returns the highest timestamp among the records that were merged earlier than their
+    /// timestamps say, or −1 if there were none.
     pub fn early_time(&self) -> i64 {
         self.bounds.early_time
     }
 
-    /// Returns a time that the inputs have surely reached, if the task publishes times without
-    /// looking ahead for fast clocks.
+    /// Returns a timestamp that the inputs have reached even if one producer's clock is fast.
+    /// Returns `None` unless an input feeds downstream watermarks without being checked for fast
+    /// clocks.
     pub fn steady_time(&self) -> Option<i64> {
         let mut queues = self.inputs.queues.iter();
         let is_needed = queues.any(|queue| queue.lanes.is_none() && self.plan.order.is_feeding[queue.source]);
@@ -139,13 +143,15 @@ impl Task {
         time.min(self.bounds.place.unwrap_or(i64::MAX))
     }
 
-    /// Returns how far the clock has overtaken the latest inputs, if those were in the future.
+    /// Returns the highest timestamp of the latest run of future-dated inputs, capped at the wall
+    /// clock. Returns `None` if there is no such run, or the clock has reached none of it.
     pub fn overtaken_time(&self) -> Option<i64> {
         let ahead = self.bounds.ahead.filter(|it| it.earliest <= self.wall_clock)?;
         Some(ahead.latest.min(self.wall_clock))
     }
 
-    /// Publishes the time of inputs that the clock has overtaken.
+    /// Advances a source's published stream time as the wall clock catches up with its future-dated
+    /// records.
     pub fn follow_clock(&mut self) {
         if let Some((ahead, time)) = self.bounds.ahead.zip(self.overtaken_time()) {
             self.has_new_marks |= self.node_time(ahead.source) < time;
@@ -153,10 +159,12 @@ impl Task {
         }
     }
 
+    /// Raises a node's stream time to at least `time`, and returns the result.
     fn advance_node(&mut self, node: NodeId, time: i64) -> i64 {
         *self.node_times.entry(node).and_modify(|its| *its = time.max(*its)).or_insert(time.max(-1))
     }
 
+    /// Returns a node's stream time, or −1 if it has none yet.
     fn node_time(&self, node: NodeId) -> i64 {
         self.node_times.get(&node).copied().unwrap_or(-1)
     }
@@ -214,6 +222,8 @@ impl Task {
         Ok(())
     }
 
+    /// Tells a node's processor that the watermark has reached `time`, so that it can emit closed
+    /// windows.
     fn punctuate_watermark(&mut self, node: NodeId, time: i64) -> Result {
         self.timestamp = time.max(0);
         self.call(node, Call::Punctuate(Punctuation::WATERMARK, time))

@@ -42,6 +42,8 @@ impl Task {
         Ok(())
     }
 
+    /// Puts a value into a store, through its cache if it has one; `None` deletes the key. Fails
+    /// for a key over `KEY_BYTES_MAX` bytes.
     fn write(&mut self, id: StoreId, key: &[u8], value: Option<Stamped<&[u8]>>, headers: &Headers) -> Result {
         let declared = &self.plan.topology.stores[id];
         if declared.layout.serialized(key).len() > KEY_BYTES_MAX {

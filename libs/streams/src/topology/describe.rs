@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use super::java_order::{TreeSet, hash, hashed};
 use super::{NodeId, NodeKind, Topology};
 
+/// A topology with its edges and nodes ordered as in Java's `Topology.describe()`.
 struct Description<'a> {
     topology: &'a Topology,
     /// The count of paths that begin at each node; nodes are listed by it.
@@ -77,6 +78,7 @@ impl Description<'_> {
         }
     }
 
+    /// Formats a line with `arrow` and the names of `nodes`, or "none" if there are none.
     fn edges(&self, arrow: &str, nodes: &TreeSet) -> String {
         let names: Vec<&str> =
             nodes.elements().iter().map(|node| &*self.topology.nodes[*node].name).collect();

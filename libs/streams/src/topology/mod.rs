@@ -48,6 +48,7 @@ pub struct Topology {
 /// A source or processor that forwards records of `K` and `V`.
 pub struct Node<K, V>(NodeId, PhantomData<fn() -> (K, V)>);
 
+/// The definition of a source, processor or sink in a topology, with its edges and stores.
 #[derive(Clone)]
 pub(crate) struct NodeSpec {
     pub name: String,
@@ -133,6 +134,8 @@ impl Topology {
         self.table_topics.push(topic.to_owned());
     }
 
+    /// Adds a node below `parents` and returns its id. A duplicate name or a missing parent is
+    /// reported when the application starts.
     pub(crate) fn add(&mut self, name: &str, kind: NodeKind, parents: &[NodeId]) -> NodeId {
         let id = self.nodes.len();
         if self.nodes.iter().any(|node| node.name == name) {
@@ -163,6 +166,8 @@ impl Topology {
         id
     }
 
+    /// Marks the topology as invalid if the source has no topic, or has one that another source
+    /// reads.
     fn check_source(&mut self, name: &str, source: &Source) {
         let is_read = |topic: &&String| self.nodes.iter().any(|node| node.topics().contains(topic));
         if let Some(topic) = source.topics.iter().find(is_read) {
@@ -183,12 +188,14 @@ impl Topology {
         self.stores.len() - 1
     }
 
+    /// Gives a node access to a store. A global store needs no connection and is ignored.
     pub(crate) fn connect(&mut self, node: NodeId, store: StoreId) {
         if !self.nodes[node].stores.contains(&store) && !self.stores[store].is_global {
             self.nodes[node].stores.push(store);
         }
     }
 
+    /// Gives a node access to the named stores. An unknown name makes the topology invalid.
     pub(crate) fn connect_named(&mut self, node: NodeId, stores: &[&str]) {
         for name in stores {
             match self.store_named(name) {
@@ -251,6 +258,7 @@ impl NodeKind {
     }
 }
 
+/// Wraps a per-record closure in a factory that makes a processor for each task.
 fn supplier<K: Data, V: Data, KOut: Data, VOut: Data>(step: Step<K, V, KOut, VOut>) -> Supplier {
     Arc::new(move || instance(Step(step.0.clone())))
 }

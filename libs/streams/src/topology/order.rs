@@ -39,7 +39,8 @@ pub(crate) struct Timing {
     pub clock: Option<NodeId>,
 }
 
-/// A node whose output may still have records of `delay_ms` before the time of `clock`.
+/// A node that holds records back until their windows close. Its output may lag the stream time of
+/// the node `clock` by `delay_ms`.
 #[derive(Clone, Copy)]
 pub(crate) struct Holder {
     pub clock: NodeId,
@@ -88,6 +89,8 @@ impl Timing {
         !self.is_of_events() && (self.is_derived_table || settings.joins_current_rows)
     }
 
+    /// Returns the rule for detecting fast clocks' timestamps in an input with these ordering
+    /// needs.
     pub fn lookahead(self) -> Lookahead {
         // The readers of an ordered output may have any grace.
         let grace_ms = self.grace_ms.filter(|_| !self.keeps_order).unwrap_or(0);
@@ -101,6 +104,8 @@ impl Timing {
 }
 
 impl Order {
+    /// Works out which sources of a plan are merged by time, and which subtopologies they wait for.
+    /// The result is empty without watermarks.
     pub fn of(plan: &Plan) -> Self {
         let none = vec![false; plan.topology.nodes.len()];
         let mut order = Self { is_feeding: none.clone(), publishes_time: none, ..Self::default() };
@@ -186,8 +191,9 @@ fn needs(plan: &Plan, source: NodeId) -> Timing {
     }
 }
 
-/// Returns the holders upstream of each node with windows or look-ups, also across repartitions. A
-/// node that suppresses changes also stays behind the windows that it gets them from.
+/// Returns, for each node with windows or look-ups, the upstream nodes that hold records back, also
+/// across repartitions. A node that suppresses changes also stays behind the windows that it gets
+/// them from.
 fn holders(plan: &Plan) -> BTreeMap<NodeId, Vec<Holder>> {
     let (nodes, mut all) = (&plan.topology.nodes, BTreeMap::<_, Vec<_>>::new());
     let parents = |node: NodeId| {

@@ -14,6 +14,8 @@ use crate::runtime::offsets_topic;
 use crate::state::Layout;
 use crate::{ErrorKind, Result, StreamsConfig};
 
+/// A validated topology with an application's settings, split into subtopologies and with its
+/// internal topics named.
 pub(crate) struct Plan {
     pub topology: Topology,
     pub settings: Settings,
@@ -185,6 +187,8 @@ impl Plan {
         wire::TopicInfo { partitions, ..self.internal_topic(name, &defaults, &[]) }
     }
 
+    /// Describes a store's changelog topic for the group coordinator, or returns `None` if the
+    /// store is not logged.
     fn changelog(&self, id: StoreId) -> Option<wire::TopicInfo> {
         let store = &self.topology.stores[id];
         let retention_ms =
@@ -195,6 +199,8 @@ impl Plan {
         Some(self.internal_topic(self.changelogs[id].as_ref()?, &[("cleanup.policy", policy)], &own))
     }
 
+    /// Describes an internal topic for the group coordinator. The application's topic configs
+    /// override `defaults`, and `own` overrides both.
     fn internal_topic(
         &self,
         name: &Str,

@@ -123,6 +123,7 @@ impl<K: Serde, V: Serde> From<&str> for Consumed<K, V> {
     }
 }
 
+/// A source node's topics and options, with its type-erased deserialiser.
 #[derive(Clone)]
 pub(crate) struct Source {
     pub topics: Vec<String>,

@@ -23,7 +23,8 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Creates the stage of applications that have ended, and have left a topic in any order.
+    /// Creates a placeholder stage for a topic whose writing applications have ended. Its records
+    /// may be in any time order.
     pub fn ended(topic: &str) -> Self {
         Self {
             group: Str::default(),
@@ -64,6 +65,8 @@ impl Topology {
 }
 
 impl Plan {
+    /// Describes subtopology `id` for the tasks downstream: its group, and its input and output
+    /// topics.
     pub fn stage(&self, id: u32) -> Stage {
         let subtopology = &self.subtopologies[&id];
         let sinks = subtopology.nodes.iter().map(|node| self.sink_topics[*node].clone());

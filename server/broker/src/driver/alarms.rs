@@ -36,6 +36,8 @@ pub(super) enum Target<S: Durable> {
     Help(Option<Storage>),
 }
 
+/// A job that the dispatcher runs for the driver, such as ticking a state machine whose deadline
+/// has passed.
 #[derive(Debug)]
 struct Alarm<S: Durable> {
     driver: Weak<Driver<S>>,
@@ -75,6 +77,7 @@ impl<S: Durable> Driver<S> {
         self.set_alarm_at(self.clock.instant(at), target);
     }
 
+    /// Schedules a check of `target` at an instant of the system's clock.
     fn set_alarm_at(&self, at: Instant, target: Target<S>) {
         self.dispatcher.run_at(at, Arc::new(Alarm { driver: Weak::clone(&self.this), target }));
     }
@@ -123,6 +126,8 @@ impl<S: Durable> Driver<S> {
         is_due
     }
 
+    /// Returns a state machine's timer, or `None` if the machine has no deadlines or does not exist
+    /// on this node.
     pub(super) fn timer(&self, storage: Storage) -> Option<&Timer> {
         Some(match storage {
             Storage::Shard(shard) => &self.shards.get(shard)?.timer,
@@ -186,15 +191,16 @@ impl<S: Durable> Driver<S> {
         self.dispatcher.run(Arc::new(Alarm { driver: Weak::clone(&self.this), target: Target::Help(first) }));
     }
 
-    /// Sets an alarm so that another thread takes the leftovers if this one gets stuck.
+    /// Sets an alarm so that another thread drives the waiting state machines if this one gets
+    /// stuck.
     pub(super) fn watch_leftovers(&self) {
         if self.leftovers.len() > 0 && !self.leftovers.are_watched.swap(true, Ordering::SeqCst) {
             self.set_alarm_at(Instant::now() + PATIENCE, Target::Leftovers);
         }
     }
 
-    /// Tells whether the oldest leftover has waited too long. Schedules the next check, unless no
-    /// machine was left behind since the last one.
+    /// Tells whether some state machine has waited too long for a thread. Schedules the next check,
+    /// unless no machine has waited since the last one.
     fn are_leftovers_stuck(&self) -> bool {
         let (left, oldest) = self.leftovers.look();
         if left {

@@ -14,7 +14,7 @@ use super::slot::Slot;
 use crate::driver::outbox::Outbox;
 use crate::store::Durable;
 
-/// A client's machine and its transport.
+/// A connected Kafka client: its connection's state machine and its queue of outgoing frames.
 pub(super) struct Client<S: Durable> {
     pub(super) id: ConnectionId,
     pub(super) slot: Slot<S, Connection<S>>,
@@ -119,6 +119,7 @@ impl<S: Durable> Connections<S> {
 }
 
 impl<S: Durable> Client<S> {
+    /// Records whether the connection's state machine accepts further requests.
     pub(super) fn set_wants_more(&self, wants_more: bool) {
         self.wants_more.store(wants_more, Ordering::SeqCst);
     }

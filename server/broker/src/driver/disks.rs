@@ -22,6 +22,8 @@ pub(super) enum DiskGroup {
 }
 
 impl DiskGroup {
+    /// Lists a node's disk groups: one for each log directory, one for the metadata and, with
+    /// several log directories, one for their checkpoints.
     pub(super) fn all(config: &BrokerConfig) -> impl Iterator<Item = Self> {
         let log_dirs = config.log_dirs.len().max(1);
         (0..log_dirs)

@@ -44,6 +44,7 @@ struct Shared {
     watched_ms: AtomicU64,
 }
 
+/// The wake-ups, jobs and timers that wait for the dispatcher's thread.
 #[derive(Default)]
 struct Jobs {
     wakes: Vec<Arc<Notify>>,
@@ -53,6 +54,7 @@ struct Jobs {
     ended: bool,
 }
 
+/// A job that the dispatcher starts at a given time.
 struct Timer {
     /// The due time, then the order in which the timers were set.
     key: Reverse<(Instant, u64)>,

@@ -15,7 +15,8 @@ use crate::store::Durable;
 const LINES_MAX: u64 = 20;
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// Counts the incidents of the current period, which begins with its first incident.
+/// A rate-limited log of cluster incidents, such as elections and truncations. It counts them by
+/// kind over a period that begins with the first.
 #[derive(Debug, Default)]
 pub(super) struct IncidentLog {
     counts: Mutex<BTreeMap<IncidentKind, u64>>,
@@ -83,6 +84,7 @@ impl Work for IncidentLog {
     }
 }
 
+/// Logs an incident with the logger name and level that its kind calls for.
 fn write(kind: IncidentKind, sentence: &str) {
     match kind {
         IncidentKind::Node => tracing::info!(target: "kafka.controller", "{sentence}"),

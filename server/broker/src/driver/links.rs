@@ -21,7 +21,8 @@ use ottla_link::link::{Dialer, connect, refusal};
 
 type Key = (LinkOwner, LinkId);
 
-/// The send queue of each link. Unbounded, because machines limit their own frames in flight.
+/// The node's outgoing connections to other nodes, each with its send queue. The queues are
+/// unbounded, because state machines limit their own frames in flight.
 #[derive(Debug)]
 pub(super) struct Links {
     runtime: Handle,
@@ -40,6 +41,7 @@ struct Queued {
 }
 
 impl SendQueue {
+    /// Queues a frame and wakes the sending task; `None` closes the link.
     fn push(&self, frame: Option<Bytes>) {
         let mut queued = self.lock();
         queued.frames.push_back(frame);
@@ -48,6 +50,8 @@ impl SendQueue {
         waker.into_iter().for_each(Waker::wake);
     }
 
+    /// Takes the next frame to send, or registers the task's waker. `Ready(None)` means that the
+    /// link is to close.
     fn poll(&self, context: &Context<'_>) -> Poll<Option<Bytes>> {
         let mut queued = self.lock();
         queued.waker = queued.frames.is_empty().then(|| context.waker().clone());

@@ -21,6 +21,8 @@ pub struct Mailbox<M, E> {
     inbox: Mutex<Inbox<M, E>>,
 }
 
+/// The locked contents of a mailbox: the queued events, and the state machine while no thread
+/// drives it.
 struct Inbox<M, E> {
     events: VecDeque<E>,
     /// The machine, or `None` while a thread drives it.

@@ -33,6 +33,7 @@ pub(super) struct Meters {
     has_caught_up: AtomicBool,
 }
 
+/// The node-wide measurements, with the previous readings from which rates are computed.
 #[derive(Debug, Default)]
 struct NodeMeter {
     measured: MeasuredNode,
@@ -118,6 +119,7 @@ impl Meters {
         *bytes += len as u64;
     }
 
+    /// Locks the node-wide measurements.
     fn node(&self) -> MutexGuard<'_, NodeMeter> {
         self.node.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -143,7 +145,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// A scrape does not wait for a busy controller: it gets the previous measurement.
+    /// Takes the node-wide measurements for a metrics scrape. It does not wait for a busy
+    /// controller, but reuses the previous quorum measurement.
     fn measure_node(&self, process: &Process) -> MeasuredNode {
         let now = self.clock.now();
         let quorum = self.controller.mailbox.at_rest(|driven| driven.machine.measure(now));

@@ -612,6 +612,7 @@ impl<S: Durable> Driver<S> {
         self.run(ready);
     }
 
+    /// Returns the thread that syncs files for `waiter`, if there is one.
     fn syncer(&self, waiter: Waiter) -> Option<&Syncer<S>> {
         let group = self.group_of(match waiter {
             Waiter::Controller | Waiter::ZooKeeper => Storage::Controller,

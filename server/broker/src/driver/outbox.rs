@@ -98,7 +98,8 @@ impl TcpOutbox {
         }
     }
 
-    /// Returns when [`drain`](Self::drain) is needed.
+    /// Waits until a flush could not finish or the connection has to close, so that
+    /// [`drain`](Self::drain) is needed.
     pub async fn stuck(&self) {
         self.stuck.notified().await;
     }
@@ -333,6 +334,7 @@ impl TcpOutbox {
         self.sent.fetch_add(sent as u64, Ordering::Relaxed);
     }
 
+    /// Returns the next chunk to be sent, if it is a file slice.
     fn first_slice(&self) -> Option<Slice> {
         let sending = self.sending();
         match sending.front() {
@@ -341,6 +343,8 @@ impl TcpOutbox {
         }
     }
 
+    /// Locks the chunks that are dequeued but not yet sent. Only the holder of this lock writes
+    /// them to the socket.
     fn sending(&self) -> MutexGuard<'_, VecDeque<Chunk<Slice>>> {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -121,6 +121,7 @@ impl Leftovers {
         self.len.store(left.queue.len(), Ordering::SeqCst);
     }
 
+    /// Takes the state machine that has waited longest for a thread, if any.
     fn take(&self) -> Option<Storage> {
         let mut left = (self.len() > 0).then(|| self.lock())?;
         let (_, storage) = left.queue.pop_front()?;

@@ -168,6 +168,7 @@ pub(super) fn turn_away(outbox: &dyn Outbox, reason: &str) -> Box<dyn Session> {
     Box::new(RefusedSession(Notify::new()))
 }
 
+/// The session of a client that was refused. It ignores all frames.
 struct RefusedSession(Notify);
 
 impl Session for RefusedSession {

@@ -127,6 +127,8 @@ impl<S: Durable> Machine<S> for TimedShard<S> {
 }
 
 impl QueuedEvent {
+    /// Wraps an event for a shard's mailbox, noting when a Produce request was posted and offering
+    /// its compressed batches for validation by other threads.
     pub(super) fn new(mut event: ShardEvent, clock: &Clock, validations: &ValidationQueue) -> Self {
         let token = match &event {
             ShardEvent::Data { token, request: DataRequest::Produce { .. } } => Some(*token),
@@ -172,17 +174,22 @@ impl QueuedEvent {
         }
     }
 
+    /// Tells whether this event may be queued ahead of `other`: it is small, comes from another
+    /// source, and `other` has not been overtaken too often.
     fn may_overtake(&self, other: &Self) -> bool {
         !self.is_long()
             && other.overtaken < OVERTAKEN_MAX
             && self.source().zip(other.source()).is_some_and(|(own, other)| own != other)
     }
 
+    /// Tells whether the event holds at least `LONG_BYTES` of data, averaged over its Produce
+    /// requests if it has several.
     fn is_long(&self) -> bool {
         self.bytes >= LONG_BYTES * self.produces.len().max(1)
     }
 
-    /// Returns `None` for an event that keeps its place among all others, such as new metadata.
+    /// Returns the event's sender, whose events must stay in order. Returns `None` for an event
+    /// that keeps its place among all others, such as new metadata.
     fn source(&self) -> Option<Source> {
         Some(match &self.event {
             ShardEvent::Data { token, .. } => Source::Connection(token.connection),

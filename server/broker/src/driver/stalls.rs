@@ -67,6 +67,8 @@ impl<S: Durable> Driver<S> {
     }
 }
 
+/// Describes a disk stall of the log directory with index `disk`, with the shard that waits for it,
+/// if any.
 fn stall(disk: usize, shard: Option<usize>, lasted_ms: i64) -> Stall {
     Stall::new(LogDirId(disk as u16), shard.map(|shard| ShardId(shard as u16)), lasted_ms)
 }

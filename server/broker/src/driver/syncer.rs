@@ -122,6 +122,7 @@ fn each<T: Sync>(targets: &[T], sync: impl Fn(&T) -> SyncOutcome + Sync) -> Vec<
     })
 }
 
+/// Converts the result of a sync. A file that was removed meanwhile counts as synced.
 fn outcome(synced: Result<(), StoreError>) -> SyncOutcome {
     match synced {
         // A file that was removed meanwhile needs no durability any more.

@@ -53,6 +53,7 @@ impl ValidationQueue {
         Some(job)
     }
 
+    /// Returns the number of queued validation jobs.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
     }

@@ -31,6 +31,7 @@ pub(super) enum Caller {
     Syncer,
 }
 
+/// A monitor that detects stalled disks from file operations that do not finish.
 #[derive(Debug)]
 pub(super) struct Watchdog<S: Durable> {
     disks: usize,
@@ -41,7 +42,7 @@ pub(super) struct Watchdog<S: Durable> {
     is_controller_stuck: AtomicBool,
 }
 
-/// The operations of one caller on one disk, at the last check.
+/// The state of one caller's file operations on one disk, as of the watchdog's last check.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     ended: u64,
@@ -52,6 +53,7 @@ struct Progress {
     is_reported: bool,
 }
 
+/// The watchdog's notice that a disk stall has begun or still lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Report {
     /// The caller's requests are refused until its present operation ends.
@@ -106,6 +108,7 @@ impl<S: Durable> Watchdog<S> {
         _ = self.start.send(driver);
     }
 
+    /// Returns the index of the stalled disk that a shard is waiting for, if any.
     pub(super) fn stalled_disk_of(&self, shard: usize) -> Option<usize> {
         self.callers.get(shard)?.1.stalled_disk()
     }
@@ -118,7 +121,8 @@ impl<S: Durable> Watchdog<S> {
         self.is_controller_stuck.load(SeqCst)
     }
 
-    /// Acts on the operations that have not ended. Returns whether any disk was used.
+    /// Checks all unfinished file operations once, and reports stalls to the driver. Returns
+    /// whether any disk was used.
     fn check(&self, driver: &Arc<Driver<S>>, seen: &mut Vec<Progress>) -> bool {
         seen.resize(self.callers.len() * self.disks, Progress::default());
         let all = self.callers.iter().flat_map(|caller| (0..self.disks).map(move |disk| (caller, disk)));

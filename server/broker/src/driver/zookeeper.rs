@@ -58,7 +58,7 @@ pub(super) struct ZooKeeperClients {
 }
 
 impl ZooKeeperClients {
-    /// Calls `act` on the client, if it is still connected, and adds it to `touched`.
+    /// Calls `act` on the client, if it is still connected, and marks it for the next flush.
     fn with(&self, id: ConnectionId, act: impl FnOnce(&ZooKeeperClient)) {
         let Some(client) = lock(&self.here).get(&id).cloned() else { return };
         act(&client);

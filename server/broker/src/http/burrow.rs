@@ -61,6 +61,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/v3/kafka/{*path}", get(respond))
 }
 
+/// Answers a request below `/v3/kafka` in Burrow's JSON format.
 async fn respond(
     State(console): State<Arc<Console>>,
     rights: Rights,
@@ -135,6 +136,8 @@ async fn find(console: &Console, rights: &Rights, path: &[&str]) -> Result<(&'st
 }
 
 impl ConsumerStatus {
+    /// Builds Burrow's status of the group `id` from a lag report. An unknown group gets
+    /// `Status::NotFound`.
     fn of(report: &Report, cluster: &str, id: &str) -> Self {
         let group = report.group(id);
         let partitions = group.map(|group| all_partitions(report, group)).unwrap_or_default();

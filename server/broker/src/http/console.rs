@@ -55,6 +55,7 @@ pub(crate) fn routes<S>(console: Arc<Console>) -> Router<S> {
         .with_state(console)
 }
 
+/// Rejects a cross-origin request with 403, and marks any other's response as not to be cached.
 async fn check_origin(request: Request, next: Next) -> Result<Response<Body>, Error> {
     if !hosts::is_same_origin(request.headers()) {
         return Err(Error::forbidden("a page of another origin"));
@@ -151,6 +152,7 @@ impl Error {
         Self::new(StatusCode::NOT_FOUND, "not_found", message)
     }
 
+    /// Creates a 503 error for a lag report that is not available.
     fn not_ready(message: String) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "lag_not_ready", message)
     }

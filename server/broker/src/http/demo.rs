@@ -160,6 +160,8 @@ impl Demo {
         Ok(None)
     }
 
+    /// Deletes the demo's query, connectors, topics and schemas. Fails without removing anything if
+    /// a user's stream or table depends on the demo.
     async fn remove(&self, found: &Found) -> Result<(), Error> {
         if let Some(name) = &found.dependant {
             return Err(conflict(format!("nothing is removed, since {name} reads the demo: drop it first")));
@@ -182,6 +184,7 @@ impl Demo {
         Ok(())
     }
 
+    /// Drops a SQL stream or table, as `kind` says, and deletes its topic and its value subject.
     async fn drop_with_topic(&self, kind: &str, name: &str) -> Result<(), Error> {
         self.sql(&format!("DROP {kind} IF EXISTS {name} DELETE TOPIC;")).await?;
         for is_permanent in [false, true] {
@@ -217,7 +220,8 @@ impl Demo {
         .await
     }
 
-    /// Sends a GET to a part. Returns null for a 404.
+    /// Sends a GET through the console's proxy to the service that `path` begins with. Returns null
+    /// for a 404.
     async fn get(&self, path: &str) -> Result<Value, Error> {
         self.call(Method::GET, path, Value::Null).await
     }

@@ -203,7 +203,7 @@ fn html(status: StatusCode, text: String) -> Response<Body> {
     response
 }
 
-/// Tells whether the page is embedded, or has a folder to be served from.
+/// Tells whether the web files are embedded in the binary, or have a folder to be served from.
 pub fn is_there() -> bool {
     !EMBEDDED.is_empty() || FOLDER.is_some()
 }

@@ -69,7 +69,8 @@ impl Parts {
         PARTS.into_iter().map(|(_, key, _)| key)
     }
 
-    /// Reads the parts' URLs. The error names the file, line and key.
+    /// Reads the URLs of the proxied services from the configuration. The error names the file,
+    /// line and key.
     pub(crate) fn read(keys: Keys) -> Result<Self, String> {
         let endpoints: [OnceLock<Endpoint>; PARTS.len()] = Default::default();
         for (key, endpoint) in Self::keys().zip(&endpoints) {
@@ -91,7 +92,8 @@ impl Parts {
         self.starting.subscribe()
     }
 
-    /// Registers the listener of a part that `ottla up` starts. A configured URL takes precedence.
+    /// Registers the listener of a service, such as the registry, that `ottla up` starts. A
+    /// configured URL takes precedence.
     pub fn add_started(&self, name: &str, listener: &str) {
         let url = listener.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:");
         let Some(index) = PARTS.iter().position(|(own, ..)| *own == name) else { return };
@@ -101,11 +103,13 @@ impl Parts {
         _ = self.listeners[index].set(url);
     }
 
-    /// Returns the name and the listener of each part that `ottla up` starts.
+    /// Returns the name and the listener URL of each service that `ottla up` starts.
     pub(crate) fn started(&self) -> impl Iterator<Item = (&'static str, &String)> {
         PARTS.iter().zip(&*self.listeners).filter_map(|((name, ..), url)| Some((*name, url.get()?)))
     }
 
+    /// Returns, as JSON for the console, each proxied service's URL if it has one, its start
+    /// command and its configuration key.
     pub(super) fn describe(&self) -> Value {
         let described = PARTS.into_iter().zip(&*self.endpoints).map(|((name, key, command), endpoint)| {
             // A path may be a secret.
@@ -122,6 +126,7 @@ impl Parts {
     }
 }
 
+/// Handles `/console/api/{*path}` by proxying the request to the service that the path names.
 pub(super) async fn forward(
     State(console): State<Arc<Console>>,
     rights: Rights,
@@ -210,6 +215,7 @@ pub(super) fn check(method: &Method, path: &str, headers: &HeaderMap) -> Result<
     }
 }
 
+/// Appends the path `rest` to the endpoint's URL.
 fn url(endpoint: &Endpoint, rest: &str) -> String {
     format!("{}/{rest}", endpoint.url.to_string().trim_end_matches('/'))
 }
@@ -220,7 +226,8 @@ async fn asks_for_logins(endpoint: &Endpoint) -> io::Result<bool> {
     Ok(send(endpoint, request).await?.status() == StatusCode::UNAUTHORIZED)
 }
 
-/// Sends a request to a part, and streams its response. Dropping the body closes the connection.
+/// Sends a request to a proxied service, and streams its response. Dropping the body closes the
+/// connection.
 async fn send(endpoint: &Endpoint, request: http::Request<Bytes>) -> io::Result<Response<Body>> {
     let ((tell_head, head), (chunks, mut received)) = (oneshot::channel(), mpsc::channel(1));
     let tls = endpoint.tls.clone();

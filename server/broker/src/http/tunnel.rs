@@ -75,6 +75,7 @@ async fn requests(mut from_client: SplitStream<WebSocket>, mut to_node: Sender) 
     }
 }
 
+/// Sends a frame to the broker, adding its length prefix.
 async fn send(to_node: &mut Sender, frame: Bytes) -> io::Result<()> {
     let prefix = i32::try_from(frame.len()).map_err(io::Error::other)?.to_be_bytes();
     to_node.send(prefix.chain(frame)).await

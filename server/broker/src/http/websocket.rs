@@ -16,6 +16,7 @@ use crate::driver::service::{Peer, Proof, Service};
 use crate::memory::{COUNTED_MIN, Memory};
 use crate::store::Slice;
 
+/// The queue of response frames for one WebSocket client.
 #[derive(Debug)]
 struct SocketOutbox {
     frames: Mutex<VecDeque<Frame<Slice>>>,

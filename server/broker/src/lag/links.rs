@@ -38,6 +38,7 @@ pub(crate) struct OwnNode {
     pub(crate) user: User,
 }
 
+/// The lag monitor's connections to brokers: sockets, or in-process sessions to its own node.
 pub(super) struct MonitorLinks {
     connection: Connection,
     events: (Sender<Event>, Receiver<Event>),
@@ -47,6 +48,7 @@ pub(super) struct MonitorLinks {
     open: BTreeMap<LinkId, Option<Box<dyn Session>>>,
 }
 
+/// An event on one of the lag monitor's connections.
 #[derive(Debug)]
 enum Event {
     Link(LinkEvent),
@@ -96,6 +98,7 @@ impl MonitorLinks {
         self.refusal.as_deref()
     }
 
+    /// Opens a connection, sends a frame on it or closes it, as `effect` asks.
     pub(super) fn perform(&mut self, effect: LinkEffect) {
         match &effect {
             LinkEffect::Open { link, target } => {
@@ -117,7 +120,7 @@ impl MonitorLinks {
         self.sockets.perform(effect);
     }
 
-    /// Waits for one event, and takes all that there are.
+    /// Waits up to `wait_max` for a link event, and returns all that have arrived.
     pub(super) fn events(&mut self, wait_max: Duration) -> Vec<LinkEvent> {
         let first = self.events.1.recv_timeout(wait_max).ok();
         let mut events: Vec<_> = first.into_iter().chain(self.events.1.try_iter()).map(Event::read).collect();
@@ -135,6 +138,8 @@ impl MonitorLinks {
 }
 
 impl OwnNode {
+    /// Opens an in-process session with the node, as a user with all permissions. Responses go to
+    /// `outbox`.
     fn connect(&self, outbox: ChannelOutbox) -> Box<dyn Session> {
         let peer = Peer { listener: Arc::clone(&self.listener), host: Ipv4Addr::LOCALHOST.into() };
         Arc::clone(&self.service).connected_with(peer, Proof::Visitor(self.user.clone()), Arc::new(outbox))

@@ -31,7 +31,7 @@ pub struct Settings {
     pub(super) webhook: Option<(Endpoint, Status)>,
 }
 
-/// An HTTP server that a key names.
+/// A configured HTTP server's URL, with a TLS connector for HTTPS.
 #[derive(Clone)]
 pub(crate) struct Endpoint {
     pub(crate) url: Uri,

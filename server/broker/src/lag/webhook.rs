@@ -23,11 +23,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRIES: u32 = 6;
 const BACKOFF: Backoff = Backoff::from_ms(1_000, 32_000);
 
+/// A notifier that tracks consumer lag incidents and posts their notices to
+/// `ottla.lag.webhook.url`.
 pub(super) struct Webhook {
     incidents: Incidents,
     queue: mpsc::Sender<Bytes>,
 }
 
+/// The JSON body of a webhook call: an incident's notice with the cluster's name and id.
 #[derive(Serialize)]
 struct Payload<'a> {
     cluster: &'static str,
@@ -37,6 +40,8 @@ struct Payload<'a> {
 }
 
 impl Webhook {
+    /// Starts the task that posts notices to `endpoint`. An incident opens when a group's status
+    /// reaches `threshold`.
     pub(super) fn start(endpoint: Endpoint, threshold: Status, node: Option<i32>) -> Self {
         let (queue, mut queued) = mpsc::channel(NOTICES_MAX);
         tokio::spawn(async move {

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::driver::Clock;
 
+/// The counts that enforce `max.connections` for a node and for each of its listeners (KIP-402).
 #[derive(Debug)]
 pub(super) struct ConnectionCounts {
     state: Mutex<State>,
@@ -29,6 +30,7 @@ pub(super) struct CountedConnection {
     entry: Arc<Entry>,
 }
 
+/// The open connections, their number for each listener, and the configuration that limits them.
 #[derive(Debug)]
 struct State {
     config: BrokerConfig,
@@ -121,6 +123,7 @@ impl State {
             && (self.open.len() < self.total_max() || self.is_protected(listener))
     }
 
+    /// Returns the node's `max.connections`.
     fn total_max(&self) -> usize {
         usize::try_from(self.config.max_connections).unwrap_or(0)
     }

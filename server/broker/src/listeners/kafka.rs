@@ -260,6 +260,7 @@ async fn dismissed(pending: Option<&(PendingLogin, usize)>, session: &dyn Sessio
     std::future::pending::<()>().await;
 }
 
+/// Tells whether the peer is on this machine: its address is loopback or the socket's own.
 fn never_leaves_the_machine(stream: &TcpStream) -> bool {
     let (peer, own) = (stream.peer_addr(), stream.local_addr());
     matches!((peer, own), (Ok(peer), Ok(own)) if peer.ip() == own.ip() || peer.ip().to_canonical().is_loopback())
@@ -382,6 +383,7 @@ fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&ottla_protocol::ApiKey::Produce.key().to_be_bytes())
 }
 
+/// Tells whether a frame is a Produce request too small to be charged to the memory budget.
 fn is_short_produce(frame: &[u8]) -> bool {
     frame.len() < COUNTED_MIN && is_produce(frame)
 }
@@ -421,6 +423,7 @@ async fn frames_wanted_back(since: Option<Instant>, memory: &Memory) {
     }
 }
 
+/// Waits until `stop` becomes true or its sender is dropped.
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     // A dropped sender means that the node has stopped.
     let _ = stop.wait_for(|stop| *stop).await;
@@ -454,7 +457,7 @@ impl Idle {
         self.quiet_checks = 0;
     }
 
-    /// Returns once neither side has sent anything for the whole time.
+    /// Waits until neither side has sent anything for `connections.max.idle.ms`.
     async fn passed(&mut self, outbox: &TcpOutbox) {
         let Some(checks) = &mut self.checks else { return std::future::pending().await };
         loop {
@@ -582,6 +585,8 @@ impl PerIp {
         Self { counts: Mutex::default(), limits: Mutex::new(limits) }
     }
 
+    /// Returns how many connections `host` may have: its override, or else
+    /// `max.connections.per.ip`.
     fn max(&self, host: IpAddr) -> usize {
         let limits = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
         limits.overrides.get(&host).copied().unwrap_or(limits.max)
@@ -589,7 +594,8 @@ impl PerIp {
 }
 
 impl IpLimits {
-    /// Looks up the host names of the overrides.
+    /// Reads `max.connections.per.ip` and its overrides, resolving their host names. An unknown
+    /// host is skipped with a warning.
     async fn resolve(config: &BrokerConfig) -> Self {
         let mut overrides = HashMap::new();
         for (host, max) in &config.max_connections_per_ip_overrides {

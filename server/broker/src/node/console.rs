@@ -31,7 +31,8 @@ impl Settings {
         Ok(Self { lag: lag::Settings::read(&keys)?, parts: Parts::read(keys)? })
     }
 
-    /// Creates the node's console and its lag monitor, which is not yet started.
+    /// Creates the node's console and its lag monitor. The monitor starts at once only if it has a
+    /// webhook.
     pub(super) fn open(self, config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Arc<Console> {
         let security = driver.security.settings();
         Arc::new(Console {
@@ -61,6 +62,7 @@ fn connection(config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Result<
     Ok(Connection::of_node(address, move || security.settings().to_brokers.clone(), own))
 }
 
+/// Returns the advertised address of the listener `name`, if it has one.
 fn advertised(config: &BrokerConfig, name: &str) -> Option<Target> {
     let listener = config.advertised_listeners.iter().find(|listener| listener.name == name)?;
     Some(Target { host: listener.host.as_str().into(), port: listener.port })

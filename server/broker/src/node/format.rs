@@ -7,7 +7,7 @@ use ottla_node::quorum::{self, FormatError, FormatOptions, Formatted};
 use crate::driver::Clock;
 use crate::store::{Durable as _, File, FileStore};
 
-/// Formats directories that are locked; what was written is on the disk when it returns.
+/// Formats the node's log directories, which the caller has locked, and syncs all that was written.
 pub fn write(
     config: &BrokerConfig,
     options: &FormatOptions,

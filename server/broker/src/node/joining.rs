@@ -208,7 +208,8 @@ pub(super) fn is_listened_at(host: &str, port: u16) -> bool {
     connected.any(|connection| connection.is_ok())
 }
 
-/// Formats a node that needs no `--cluster-id`, if it is new.
+/// Formats a new node that has a ZooKeeper-era configuration, and so needs no `--cluster-id`. Does
+/// nothing for any other node.
 pub fn prepare(config: &BrokerConfig) -> Result<(), String> {
     let is_new =
         !log_dirs(config).iter().any(|directory| Path::new(directory).join(META_PROPERTIES).exists());

@@ -38,7 +38,8 @@ pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Lis
     is_implied.then(|| Listener { name: name.clone(), port, ..beside.clone() })
 }
 
-/// Advertises the implied listener, if there is one, and returns it as it is to be bound.
+/// Advertises a default controller listener if the settings configure none, and returns the
+/// listener to bind. Returns `None` if no such default applies.
 pub(super) fn advertise_implied_listener(config: &mut BrokerConfig) -> Option<Listener> {
     let implied = implied_listener(config, &config.listeners)?;
     if let Some(listener) = implied_listener(config, &config.advertised_listeners) {
@@ -47,7 +48,8 @@ pub(super) fn advertise_implied_listener(config: &mut BrokerConfig) -> Option<Li
     Some(implied)
 }
 
-/// Binds the implied listener once a node joins, so a lone node opens no further port.
+/// Binds the default controller listener once another node joins, so that a lone node opens no
+/// further port. Retries until the port is free.
 pub(super) async fn bind_when_joined(driver: &Driver<FileStore>, listener: &Listener) -> KafkaListener {
     // Only a sole voter has its metadata from the start.
     driver.until(|it| it.offset < 0 || Goals::stored(&it.image).last_node.is_some()).await;
@@ -62,7 +64,8 @@ pub(super) async fn bind_when_joined(driver: &Driver<FileStore>, listener: &List
     }
 }
 
-/// Completes when `ottla remove` has unregistered this broker.
+/// Waits until `ottla remove` has unregistered this broker, and returns "removal" as the reason for
+/// stopping.
 pub(super) async fn removal(driver: &Driver<FileStore>) -> &'static str {
     let BrokerConfig { node_id: id, process_roles, log_dirs, metadata_log_dir, .. } = &**driver.config();
     let mark = std::path::Path::new(metadata_log_dir).join(REMOVED_FILE);

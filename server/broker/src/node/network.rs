@@ -79,11 +79,13 @@ impl Network {
         self.open_missing().await;
     }
 
+    /// Returns the address of each open listener, as `NAME://host:port`.
     pub fn addresses(&self) -> impl Iterator<Item = String> {
         self.open.iter().filter_map(|open| open.address.clone())
     }
 
-    /// Applies changes until `stop` is true, and then closes the listeners and their connections.
+    /// Applies dynamic changes to listeners and connection limits until `stop` is true, and then
+    /// closes the listeners and their connections.
     pub async fn follow(mut self, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             () = self.apply_changes() => {}
@@ -178,6 +180,7 @@ impl Network {
         self.wanted.iter().filter(is_missing).cloned().collect()
     }
 
+    /// Opens the configured broker listeners that are not open yet, and warns of those that fail.
     async fn open_missing(&mut self) {
         for listener in self.missing() {
             match tokio::task::block_in_place(|| self.driver.security.add_listener(&listener)) {
@@ -189,7 +192,8 @@ impl Network {
         }
     }
 
-    /// Binds and serves a listener whose TLS and SASL are known. Returns false after a warning.
+    /// Binds and serves a listener whose TLS and SASL settings are loaded. If binding fails, logs a
+    /// warning and returns false.
     async fn bind(&mut self, listener: &Listener) -> bool {
         let Listener { name, host, port, .. } = listener;
         let socket = match KafkaListener::bind(listener, self.driver.config()).await {

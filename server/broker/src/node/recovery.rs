@@ -17,7 +17,7 @@ use crate::remote::{RemoteStore, TOKEN_FILE};
 use crate::store::FileStore;
 use crate::store::lock::DirectoryLocks;
 
-/// The options of the command, which its help explains.
+/// The command-line options of `ottla recover`.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -28,6 +28,7 @@ pub struct Options {
     pub takes_all_topics: bool,
 }
 
+/// One run of `ottla recover`, which plans the recovery of a stopped node and may carry it out.
 struct Recovery<'a> {
     config: &'a BrokerConfig,
     options: &'a Options,
@@ -41,7 +42,7 @@ struct Recovery<'a> {
     format: Option<FormatOptions>,
 }
 
-/// Runs the command, and passes its output to `say` line by line.
+/// Runs `ottla recover`, and passes its output to `say` line by line.
 pub fn run(mut config: BrokerConfig, options: &Options, say: &(dyn Fn(&str) + Sync)) -> Result<(), String> {
     super::localize(&mut config);
     super::advertise(&mut config, &[]);
@@ -89,6 +90,7 @@ impl Recovery<'_> {
         }
     }
 
+    /// Inspects the node's files and peers, and chooses the recovery that it needs.
     fn plan(&mut self) -> Result<Plan, String> {
         let (store, options) = (&mut FileStore::for_reading(), self.options);
         let survey = Survey::read(store, self.config)?;

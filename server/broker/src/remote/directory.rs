@@ -12,6 +12,7 @@ use ottla_node::remote::StoreFailure;
 
 use super::{Objects, Parts};
 
+/// An object store for tiered storage that keeps each object as a file below a directory.
 pub(super) struct Directory {
     /// The store's directory. While it is absent, as when its volume is not mounted, the store is
     /// unavailable, not empty.
@@ -40,6 +41,7 @@ impl Directory {
         StoreFailure::Unavailable(format!("the remote store {} is unavailable: {error}", self.root.display()))
     }
 
+    /// Creates a file and its parent folders. Fails if the store's root directory is missing.
     fn create(&self, path: &Path) -> io::Result<File> {
         let _kept = self.folders.read().unwrap_or_else(PoisonError::into_inner);
         fs::metadata(&self.root)?;

@@ -26,6 +26,8 @@ const FILE_SUFFIXES: [&str; 5] =
 const OBJECT_PREFIX: u32 = 1;
 const OBJECT_KEY: u32 = 2;
 
+/// The naming and format of a remote segment's objects: that of Aiven's plugin or of Kafka's
+/// `LocalTieredStorage`.
 #[derive(Debug)]
 pub(super) enum Layout {
     /// All indexes in one object, and a manifest.

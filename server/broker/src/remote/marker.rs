@@ -14,6 +14,8 @@ pub(super) const PREFIX: &str = "ottla-owner-";
 pub(super) const PERIOD_MIN: Duration = Duration::from_secs(1);
 pub(super) const PERIOD_MAX: Duration = Duration::from_secs(30);
 
+/// The object in the remote store that shows which copy of a cluster owns it, by a token that the
+/// owner keeps replacing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Marker {
     pub store: Uuid,
@@ -32,6 +34,7 @@ impl Marker {
 }
 
 impl Segments {
+    /// Returns the object key of a cluster's ownership marker.
     pub(super) fn marker_key(&self, cluster_id: &str) -> String {
         let mut key = format!("{}{PREFIX}", self.layout.prefix());
         for byte in cluster_id.bytes() {
@@ -43,7 +46,8 @@ impl Segments {
         key
     }
 
-    /// Reads a cluster's marker. One that is damaged, or of a later version, has a zero token.
+    /// Reads a cluster's ownership marker, or returns `None` if it is missing. One that is damaged,
+    /// or of a later version, has a zero token.
     pub(super) fn read_marker(&self, key: &str) -> Result<Option<Marker>, StoreFailure> {
         let Some((bytes, tag)) = self.objects.get_tagged(key)? else { return Ok(None) };
         let fields = serde_json::from_slice::<Value>(&bytes).ok().filter(|fields| fields["version"] == 1);
@@ -53,7 +57,8 @@ impl Segments {
         Ok(Some(Marker { store: id("store"), token: id("token"), period, tag: Some(tag) }))
     }
 
-    /// Returns `false` if another node has written since the marker's tag was read.
+    /// Writes the ownership marker conditionally. Returns `false` if another node has written it
+    /// since its tag was read.
     pub(super) fn write_marker(&self, key: &str, marker: &Marker) -> Result<bool, StoreFailure> {
         let fields = json!({
             "version": 1,

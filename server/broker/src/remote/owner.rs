@@ -28,10 +28,14 @@ const POLL: Duration = Duration::from_millis(50);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const ADVICE: &str = "This broker reads the store, but writes and deletes nothing: see docs/recovery.md";
 
-/// The node that a store belongs to.
+/// The remote store's interface to its node, for reading metadata, committing ownership tokens and
+/// reporting problems.
 pub(crate) trait Cluster: Send + Sync {
-    /// Returns `None` while the broker is fenced, since its metadata may be old.
+    /// Returns the latest cluster metadata, or `None` while the broker is fenced, since its
+    /// metadata may be old.
     fn metadata(&self) -> Option<Arc<Published>>;
+    /// Sends the controller a request that commits a new ownership token to the metadata, without
+    /// waiting for the response.
     fn ask_controller(&self, request: AlterPartitionReassignmentsRequest);
     /// Reports the current problem with the remote store, or `None` if there is none.
     fn report(&self, problem: Option<String>);
@@ -46,14 +50,15 @@ enum OwnerStatus {
     Barred(String),
 }
 
-/// Decides whether this broker may change objects.
+/// A guard that lets this broker change remote objects only while its cluster owns the store.
 pub(super) struct Ownership {
     cluster: Weak<dyn Cluster>,
     standing: Mutex<OwnerStatus>,
     changed: Condvar,
 }
 
-/// Reads the marker several times in each period, and replaces its token when that is due.
+/// A background task that reads the remote store's ownership marker several times in each period,
+/// and replaces its token when that is due.
 pub(super) struct Watcher {
     store: Arc<Segments>,
     ownership: Arc<Ownership>,
@@ -70,7 +75,8 @@ impl Ownership {
         Self { cluster, standing: Mutex::default(), changed: Condvar::new() }
     }
 
-    /// Waits for the end of the watch after a start.
+    /// Fails unless this cluster owns the remote store. After a start it blocks, for a limited
+    /// time, until that is decided.
     pub(super) fn permit_write(&self) -> Result<(), StoreFailure> {
         let standing = self.standing.lock().unwrap_or_else(PoisonError::into_inner);
         let waited =
@@ -94,7 +100,8 @@ impl Ownership {
         )
     }
 
-    /// Bars this broker if the marker is not its cluster's.
+    /// Fails, and bars this broker from changing the remote store, if the ownership marker is not
+    /// its cluster's.
     fn check(
         &self,
         store: &Segments,
@@ -118,7 +125,8 @@ impl Ownership {
         Err(StoreFailure::Unavailable(reason))
     }
 
-    /// Tells whether a token is in the metadata, or arrives there soon.
+    /// Tells whether an ownership token is in the cluster's metadata, blocking for up to
+    /// `METADATA_DELAY` until it arrives.
     fn learns(&self, token: Uuid) -> bool {
         let began = Instant::now();
         while self.metadata().is_none_or(|now| !StoreTokens::of(&now.image).tokens.contains(&token)) {
@@ -164,6 +172,7 @@ impl Watcher {
         Self { store, ownership, period, token_file, rng: Rng::from_seed(seed), seen: None, written: None }
     }
 
+    /// Checks and renews the ownership marker in a loop, reporting problems with the store.
     pub(super) async fn run(mut self) {
         let (ownership, name) = (Arc::clone(&self.ownership), self.store.objects.name(""));
         loop {
@@ -193,7 +202,8 @@ impl Watcher {
         }
     }
 
-    /// Returns whether it has written the marker.
+    /// Checks the ownership marker once, and replaces its token if that is due. Returns whether it
+    /// has written the marker.
     fn round(&mut self, published: &Published) -> Result<bool, StoreFailure> {
         let before = self.seen.take();
         let marker = self.store.read_marker(&self.store.marker_key(&published.image.cluster_id))?;
@@ -220,7 +230,8 @@ impl Watcher {
         if since.elapsed() < patience { Ok(false) } else { self.replace(published, Some(&marker)) }
     }
 
-    /// Commits a new token, and then writes it into the marker.
+    /// Commits a new ownership token to the metadata, and then writes it into the store's marker.
+    /// Returns whether it has written the marker.
     fn replace(&mut self, published: &Published, marker: Option<&Marker>) -> Result<bool, StoreFailure> {
         let Some(cluster) = self.ownership.cluster.upgrade().filter(|_| published.leader_id >= 0) else {
             return Ok(false);

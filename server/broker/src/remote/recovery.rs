@@ -20,7 +20,7 @@ const ABANDONED: &str = ".ottla-abandoned-v1";
 const READERS: usize = 16;
 const MANIFESTS_PER_LINE: usize = 5_000;
 
-/// The objects of a store.
+/// The ownership markers, segments and unusable manifests found in a remote store.
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     /// The keys of the clusters' markers.
@@ -31,13 +31,15 @@ pub(crate) struct Inventory {
     pub unreadable: Vec<String>,
 }
 
-/// Tells whether a node's store has a cluster's marker. An outage counts as yes.
+/// Tells whether the node's remote store holds the ownership marker of this cluster. An outage
+/// counts as yes.
 pub fn has_marker(config: &BrokerConfig, cluster_id: &str) -> Result<bool, String> {
     Ok(RemoteStore::open(config)?
         .is_some_and(|store| store.segments.read_marker(&store.marker_key(cluster_id)) != Ok(None)))
 }
 
 impl RemoteStore {
+    /// Returns the object key of a cluster's ownership marker.
     pub(crate) fn marker_key(&self, cluster_id: &str) -> String {
         self.segments.marker_key(cluster_id)
     }
@@ -47,7 +49,8 @@ impl RemoteStore {
         self.segments.objects.name(key)
     }
 
-    /// Tells whether a node with this metadata, and the token of an earlier recovery, may write.
+    /// Tells whether the ownership marker at `key` lets a node with this metadata write to the
+    /// store. `taken` is the token of an earlier recovery.
     pub(crate) fn is_owned(
         &self,
         key: &str,
@@ -64,7 +67,8 @@ impl RemoteStore {
         })
     }
 
-    /// Writes `token` into markers, after watching them for as long as a starting cluster would.
+    /// Takes over the store by writing `token` into the ownership markers at `keys`. It first
+    /// watches them for as long as a starting cluster would, and fails if they change.
     pub(crate) fn take(&self, keys: &[String], token: Uuid, say: &dyn Fn(&str)) -> Result<(), StoreFailure> {
         let read = || keys.iter().map(|key| self.segments.read_marker(key)).collect::<Result<Vec<_>, _>>();
         let in_use = || {

@@ -108,7 +108,8 @@ impl SecuritySettings {
         self.listeners.get(listener).unwrap_or(&OPEN)
     }
 
-    /// Returns the security of [`Self::front`], or `None` if it requires no login.
+    /// Returns the security of the listener whose logins also apply to HTTP and ZooKeeper clients,
+    /// or `None` if it requires no login.
     pub fn locked_front(&self) -> Option<&ListenerSecurity> {
         self.is_locked.then(|| self.of(&self.front))
     }
@@ -159,7 +160,8 @@ fn keys_of(config: &BrokerConfig, keys: &Keys, listener: &str) -> Keys {
     keys.of_listener(listener)
 }
 
-/// Adds the parts of `ottla up` to the users of PLAIN, before the node starts.
+/// Adds the names and passwords of the services that `ottla up` starts to the SASL/PLAIN users.
+/// Call it once, before the node starts.
 #[doc(hidden)]
 pub fn add_plain_users(users: Vec<(String, String)>) {
     _ = PLAIN_USERS.set(users);

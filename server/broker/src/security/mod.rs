@@ -100,8 +100,8 @@ impl Security {
         Ok(())
     }
 
-    /// Stops reading the stores of a closed listener. Its protocol stays known, so a connection
-    /// that was just accepted still has to log in.
+    /// Stops reloading the key and trust stores of a closed listener. Its protocol stays known, so
+    /// a connection that was just accepted still has to log in.
     pub(crate) fn remove_listener(&self, name: &str) {
         let mut listening = self.listening.write().unwrap_or_else(PoisonError::into_inner);
         Arc::make_mut(&mut listening).listeners.retain(|open| open.name != name);
@@ -127,6 +127,8 @@ impl Security {
         self.watcher.call_once(|| self.spawn_watcher());
     }
 
+    /// Starts the thread that periodically reloads changed security settings and refreshes the
+    /// OAUTHBEARER key sets.
     fn spawn_watcher(self: &Arc<Self>) {
         let this = Arc::downgrade(self);
         std::thread::spawn(move || {

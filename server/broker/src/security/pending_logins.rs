@@ -62,6 +62,7 @@ impl Table {
         self.remove(host, number).map(|displaced| displaced.notify_one())
     }
 
+    /// Removes a pending connection, and returns the signal that would disconnect it.
     fn remove(&mut self, host: IpAddr, number: u64) -> Option<Arc<Notify>> {
         let all = self.by_host.get_mut(&host)?;
         let removed = all.remove(&number)?;

@@ -106,8 +106,8 @@ impl Security {
         checked.await.ok().flatten()
     }
 
-    /// Authenticates a token or password against the front listener. Returns `None` if it is
-    /// rejected.
+    /// Authenticates a token or password against the listener whose logins apply to HTTP and
+    /// ZooKeeper clients. Returns `None` if it is rejected.
     fn check(&self, has_certificate: bool, claim: Claim) -> Option<(User, Credentials)> {
         let settings = self.settings();
         let realm = settings

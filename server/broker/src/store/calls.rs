@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::Thread;
 
-/// The operations that one machine or syncer has begun and ended, for each disk.
+/// The counts, for each disk, of the file operations that one state machine or sync thread has
+/// begun and ended. The watchdog detects hangs by them.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Calls {
@@ -13,13 +14,15 @@ pub struct Calls {
     observer: Arc<Observer>,
 }
 
-/// The thread that reads the counters. It parks while nobody uses a disk.
+/// A handle on the watchdog's thread, which reads the counts of file operations. It parks while
+/// nobody uses a disk.
 #[derive(Debug)]
 pub(crate) struct Observer {
     pub thread: Thread,
     pub is_parked: AtomicBool,
 }
 
+/// The numbers of file operations begun and ended on one disk.
 #[derive(Debug, Default)]
 struct Counters {
     begun: AtomicU64,
@@ -56,6 +59,7 @@ impl Calls {
         self.disks[disk].stalled_until.store(ended + 1, SeqCst);
     }
 
+    /// Returns the index of a disk on which an operation marked as stalled has not yet ended.
     pub(crate) fn stalled_disk(&self) -> Option<usize> {
         self.disks.iter().position(|disk| disk.ended.load(SeqCst) < disk.stalled_until.load(SeqCst))
     }

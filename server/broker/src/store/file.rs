@@ -29,6 +29,7 @@ pub(super) struct Inner {
     pub(super) used: AtomicBool,
 }
 
+/// A logical file's current path, cached descriptor and outstanding slices.
 #[derive(Debug)]
 pub(super) struct State {
     /// The current path, or `None` once the file was removed or replaced.
@@ -146,6 +147,7 @@ impl Inner {
 }
 
 impl State {
+    /// Tells whether any `Slice` of the file still exists, such as one in an unsent response.
     pub(super) fn has_slices_out(&self) -> bool {
         Arc::strong_count(&self.readers) > 1
     }

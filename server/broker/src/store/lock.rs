@@ -19,14 +19,16 @@ pub struct DirectoryLocks {
 }
 
 impl DirectoryLocks {
-    /// Locks the directories that a node can use, unless its start is going to be refused.
+    /// Locks a node's usable directories for its start. One without a lock file is touched only
+    /// once the checks for a start have passed.
     #[doc(hidden)]
     pub fn for_start(config: &BrokerConfig) -> Result<Self, String> {
         let take = |directories: &[String]| Self::take_usable(directories.iter().map(String::as_str));
         Self::of_node(config, take, || quorum::check_start(&mut FileStore::for_reading(), config))
     }
 
-    /// Locks all directories of a node, unless their format is going to be refused.
+    /// Locks all of a node's directories for formatting. One without a lock file is touched only
+    /// once the checks for formatting have passed.
     #[doc(hidden)]
     pub fn for_format(config: &BrokerConfig, options: &FormatOptions) -> Result<Self, String> {
         let take = |directories: &[String]| Self::take(directories.iter().map(String::as_str));

@@ -76,7 +76,8 @@ struct Shared {
     open: OpenFiles,
 }
 
-/// A directory that may stall by itself, so it shares no thread and no long-held lock with others.
+/// The store's state for one directory whose disk may stall independently. It shares no thread and
+/// no long-held lock with the others.
 #[derive(Debug, Default)]
 struct Disk {
     path: String,
@@ -154,7 +155,8 @@ impl FileStore {
         self.disk(path).files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs anything that may wait for a disk, or for a lock whose holder does.
+    /// Runs an operation so that the watchdog notices if it hangs. Use it for anything that may
+    /// wait for a disk, or for a lock whose holder does.
     fn counted<T>(&self, disk: usize, operation: impl FnOnce() -> T) -> T {
         match &self.calls {
             Some(calls) => calls.count(disk, operation),
@@ -199,7 +201,8 @@ impl FileStore {
         });
     }
 
-    /// Runs an operation on the file system, waiting out any shortage.
+    /// Runs a file system operation, retrying while descriptors or memory are short. `verb` and
+    /// `path` go into the error message.
     fn perform<T>(
         &self,
         verb: &str,
@@ -210,7 +213,8 @@ impl FileStore {
         performed.map_err(|error| store_error(path, verb, &error))
     }
 
-    /// Runs an operation on a file's descriptor, waiting out any shortage.
+    /// Runs an operation on a file's descriptor, retrying while descriptors or memory are short.
+    /// `verb` goes into the error message.
     fn perform_on<T>(
         &self,
         verb: &str,

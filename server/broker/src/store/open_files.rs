@@ -45,8 +45,8 @@ impl OpenFiles {
         }
     }
 
-    /// Runs an operation, and retries it in a shortage for as long as the cache can close
-    /// descriptors.
+    /// Runs an operation. While it fails for lack of descriptors or memory, closes half of the
+    /// cached descriptors and retries, until none can be closed.
     fn with_room<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             match operation() {

@@ -33,6 +33,7 @@ impl DescriptorShares {
         Self::of(limit.unwrap_or(usize::MAX))
     }
 
+    /// Divides a limit of open files among log files, Kafka connections and HTTP connections.
     fn of(limit: usize) -> Self {
         let files = (limit / 4).clamp(16, OPEN_FILES_MAX);
         let sockets = limit.saturating_sub(files + (limit / 8).clamp(48, 2_048)).max(16);

@@ -33,6 +33,7 @@ impl Slice {
         Self { store, file, readers, range, cached, lent: OnceLock::new() }
     }
 
+    /// Returns the index of the store's disk that holds the slice's file.
     pub(super) fn disk(&self) -> usize {
         self.file.0.disk
     }

@@ -28,6 +28,8 @@ const JOBS_MAX: usize = 32;
 #[derive(Debug, Default)]
 pub(super) struct Writeback(OnceLock<SyncSender<Job>>);
 
+/// A task for the writeback thread: starting to write a byte range to disk, or closing a removed
+/// file.
 enum Job {
     Write(Weak<Open>, Range<u64>),
     /// A removed file's pages and blocks are freed with its last descriptor.
@@ -35,8 +37,8 @@ enum Job {
 }
 
 impl Writeback {
-    /// Queues the writeback of the steps that an append has completed. A partial step is left out,
-    /// since a page under writeback may block an append to it.
+    /// Queues the writeback of each block of `STEP_BYTES` that an append has completed. A partial
+    /// block is left out, since a page under writeback may block an append to it.
     pub(super) fn appended(&self, open: &Arc<Open>, bytes: Range<u64>) {
         let [start, end] = [bytes.start, bytes.end].map(|position| position - position % STEP_BYTES);
         if start < end {
@@ -68,6 +70,8 @@ impl Writeback {
     }
 }
 
+/// Runs one job of the writeback thread: starts writing a byte range to disk, or closes a removed
+/// file.
 fn work(job: Job) {
     match job {
         Job::Write(open, bytes) => {

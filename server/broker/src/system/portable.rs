@@ -13,10 +13,13 @@ use std::sync::LazyLock;
 /// again, so a larger copy would often be wasted.
 const COPY_BYTES_MAX: usize = 64 << 10;
 
+/// Writes buffers to a socket with one `writev`, and returns the number of bytes written.
 pub fn send_pieces(socket: BorrowedFd<'_>, pieces: &[IoSlice<'_>], _has_more: bool) -> io::Result<usize> {
     Ok(rustix::io::writev(socket, pieces)?)
 }
 
+/// Sends up to `count` bytes of a file by copying them through a buffer. Returns how many were
+/// sent: 0 at the file's end.
 pub fn send_file(
     socket: BorrowedFd<'_>,
     file: BorrowedFd<'_>,
@@ -28,24 +31,32 @@ pub fn send_file(
     Ok(rustix::io::write(socket, &bytes[..read])?)
 }
 
+/// Reports every byte as being in the page cache, since there is no portable way to check.
 pub fn is_cached(_file: BorrowedFd<'_>, _position: u64) -> bool {
     true
 }
 
+/// Loads nothing, and reports the range as already in the page cache. Only the Linux version reads
+/// ahead.
 pub(crate) fn prefetch(_file: BorrowedFd<'_>, _range: Range<u64>) -> bool {
     true
 }
 
+/// Does nothing. The Linux version starts the writeback of a byte range.
 pub(crate) fn begin_writing(_file: BorrowedFd<'_>, _part: Range<u64>) {}
 
+/// Does nothing. The Linux version chooses a TCP congestion control that does not pace packets.
 pub fn stop_pacing(_socket: BorrowedFd<'_>) {}
 
+/// Returns `None`, since there is no portable call that syncs one whole file system.
 pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
     None
 }
 
+/// Does nothing. The Linux version tunes glibc's allocator to return freed memory.
 pub fn keep_few_heaps() {}
 
+/// Returns the machine's physical memory, or `u64::MAX` if it is unknown.
 #[allow(unsafe_code)]
 pub fn memory_bytes() -> u64 {
     // SAFETY: it only reads a number.
@@ -58,14 +69,19 @@ pub fn resident_bytes() -> u64 {
     kibibytes.trim().parse::<u64>().unwrap_or(0) << 10
 }
 
+/// Returns zeros for the bytes that this process has read from disks and written to them, which are
+/// measured only on Linux.
 pub fn disk_bytes() -> (u64, u64) {
     (0, 0)
 }
 
+/// Returns the number of this process's descriptors, or 0 if it is unknown.
 pub fn open_files() -> usize {
     fs::read_dir("/dev/fd").map_or(0, Iterator::count)
 }
 
+/// Returns the path by which this program was called, with its links unresolved. A bare name is
+/// looked up in `PATH`.
 pub fn called() -> &'static Path {
     static CALLED: LazyLock<PathBuf> = LazyLock::new(|| {
         let name = PathBuf::from(env::args_os().next().unwrap_or_default());

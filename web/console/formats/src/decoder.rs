@@ -21,8 +21,8 @@ struct Decoder {
 
 #[wasm_bindgen]
 impl Decoder {
-    /// `definitions` is a JSON array of the registry's answers: each after those that it refers to,
-    /// and the schema itself last.
+    /// Parses a schema with its references. `definitions` is a JSON array of the registry's
+    /// responses: each after those that it refers to, and the schema itself last.
     #[wasm_bindgen(constructor)]
     pub fn new(definitions: &str) -> Result<Decoder, String> {
         let definitions = Json::parse(definitions).map_err(said)?;
@@ -47,12 +47,13 @@ impl Decoder {
         Ok(Self { schema: parsed.pop().ok_or("There is no schema.")?.1, codecs: BTreeMap::new() })
     }
 
-    /// JSON to begin a new record with.
+    /// Returns a sample JSON value of the schema, as the starting point of a new record.
     pub fn template(&self) -> Result<String, String> {
         Ok(self.writer()?.template().to_string())
     }
 
-    /// The bytes that follow the schema's id.
+    /// Encodes JSON text by the schema, and returns the bytes that follow the schema id in a
+    /// record.
     pub fn encode(&self, text: &str) -> Result<Vec<u8>, String> {
         let (codec, mut bytes) = (self.writer()?, Vec::new());
         codec.message_indexes().inspect(|indexes| wire::write_indexes(indexes, &mut bytes));
@@ -67,7 +68,8 @@ impl Decoder {
         Codec::new(&self.schema, options).map_err(said)
     }
 
-    /// `rest` follows the schema's id. The payload is `apart` if the id was in a header.
+    /// Decodes a key or value to JSON. `rest` holds the bytes after the schema id; if the id was in
+    /// a header, the payload is in `apart`.
     pub fn decode(&mut self, rest: &[u8], apart: Option<Vec<u8>>) -> Result<String, String> {
         let (indexes, rest) = match self.schema.format() {
             Format::Protobuf => wire::split_indexes(rest).map_err(said)?,

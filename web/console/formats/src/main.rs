@@ -4,4 +4,5 @@
 #[cfg(target_arch = "wasm32")]
 mod decoder;
 
+/// Does nothing: JavaScript uses this WebAssembly module through its exported `Decoder`.
 fn main() {}

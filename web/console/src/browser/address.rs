@@ -31,7 +31,8 @@ impl Route {
     }
 }
 
-/// An attribute of the document, which `boot.js` has set before the first paint.
+/// Reads an attribute of the root element, such as `lang` or `data-theme`, which `boot.js` has set
+/// before the first paint. A missing one is empty.
 pub(crate) fn setting(attribute: &str) -> String {
     document().document_element().and_then(|root| root.get_attribute(attribute)).unwrap_or_default()
 }

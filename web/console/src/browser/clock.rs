@@ -15,12 +15,12 @@ pub(crate) fn now_ms() -> i64 {
     Date::now() as i64
 }
 
-/// With 0 it only lets the browser draw and take input.
+/// Waits for `ms` milliseconds. With 0 it only lets the browser draw and take input.
 pub(crate) async fn sleep(ms: u32) {
     _ = JsFuture::from(pause(ms)).await;
 }
 
-/// Splits long work, so that the browser can draw in between.
+/// A timer that splits long work into time slices, so that the browser can draw in between.
 pub(crate) struct Turns {
     began_ms: i64,
 }
@@ -33,7 +33,7 @@ impl Turns {
         Self { began_ms: now_ms() }
     }
 
-    /// Pauses if the turn is over.
+    /// Yields to the browser if `TURN_MS` have passed since it last did.
     pub(crate) async fn share(&mut self) {
         if (now_ms() - self.began_ms).abs() >= Self::TURN_MS {
             sleep(0).await;
@@ -42,7 +42,8 @@ impl Turns {
     }
 }
 
-/// `2026-01-31 23:59:59.999`, or the number itself if it is no date.
+/// Formats a timestamp in the user's time zone, as in `2026-01-31 23:59:59.999`. Returns the number
+/// itself if it is no date.
 pub(crate) fn local_exact(ms: i64) -> String {
     local_time(ms as f64).filter(|_| ms >= 0).unwrap_or_else(|| ms.to_string())
 }
@@ -52,7 +53,7 @@ pub(crate) fn local(ms: i64) -> String {
     local_exact(ms).split('.').next().unwrap_or_default().to_owned()
 }
 
-/// Reads the value of a field for a time.
+/// Parses the value of a `datetime-local` input into ms since the epoch.
 pub(crate) fn parse_local(text: &str) -> Option<i64> {
     Some(Date::parse(text)).filter(|ms| ms.is_finite()).map(|ms| ms as i64)
 }

@@ -41,7 +41,7 @@ pub(crate) struct Lines {
     taken: usize,
 }
 
-/// A name as one segment of a path, or as the value of a parameter.
+/// Percent-encodes a name for use as one segment of a path, or as the value of a parameter.
 pub(crate) fn segment(name: &str) -> String {
     js_sys::encode_uri_component(name).into()
 }
@@ -50,12 +50,14 @@ pub(crate) async fn get(part: Part, path: &str) -> Outcome<Json> {
     send(part, "GET", path, None).await
 }
 
-/// An empty answer is [`Json::Null`].
+/// Sends a request to a service, such as the registry, and parses its JSON response. An empty
+/// response is [`Json::Null`].
 pub(crate) async fn send(part: Part, method: &str, path: &str, body: Option<&Json>) -> Outcome<Json> {
     parse(&open_part(part, method, path, JSON, body).await?.rest().await?)
 }
 
-/// Posts to a part, whose answer comes line by line.
+/// Posts JSON to a service, such as the SQL server, and returns its response to be read line by
+/// line.
 pub(crate) async fn stream(part: Part, path: &str, accept: &str, body: &Json) -> Outcome<Lines> {
     open_part(part, "POST", path, accept, Some(body)).await
 }
@@ -125,7 +127,7 @@ async fn open(
 }
 
 impl Lines {
-    /// The next line without its end; `None` after the last.
+    /// Reads the next line, without its line ending. Returns `None` after the last.
     pub(crate) async fn next(&mut self) -> Outcome<Option<String>> {
         loop {
             if let Some((line, _)) = self.text[self.taken..].split_once('\n') {
@@ -145,7 +147,8 @@ impl Lines {
         Ok(std::mem::take(&mut self.text))
     }
 
-    /// False at the end of the body.
+    /// Appends the next chunk of the response to the buffer, and fails if that would exceed
+    /// `ANSWER_BYTES_MAX`. Returns false at the end of the body.
     async fn read_on(&mut self) -> Outcome<bool> {
         let Some(chunk) = awaited(self.exchange.read()).await?.as_string() else { return Ok(false) };
         if self.text.len() + chunk.len() > ANSWER_BYTES_MAX {
@@ -176,6 +179,7 @@ fn parse(text: &str) -> Outcome<Json> {
     }
 }
 
+/// Creates the error for a response that cannot be read.
 fn unreadable(error: &dyn std::fmt::Display) -> Problem {
     Problem::Invalid(t!("응답을 읽을 수 없습니다: {error}", "The answer cannot be read: {error}"))
 }

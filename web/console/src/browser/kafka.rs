@@ -93,6 +93,7 @@ fn prefer(brokers: &mut [i32], node: i32) {
     }
 }
 
+/// Converts the failure of a request to broker `node` into an error for the user.
 fn problem_of(node: i32, failure: &Failure) -> Problem {
     match failure {
         Failure::UnsupportedVersion { .. } => {
@@ -107,7 +108,8 @@ fn problem_of(node: i32, failure: &Failure) -> Problem {
     }
 }
 
-/// The brokers, and the named topics or all that the visitor may describe. It creates no topic.
+/// Fetches the brokers and the named topics, or with `None` all topics that the user may describe.
+/// It creates no topic.
 pub(crate) async fn metadata(topics: Option<&[&str]>) -> Outcome<Cluster> {
     let named = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
     let topics = topics.map(|names| names.iter().map(named).collect());
@@ -125,7 +127,7 @@ pub(crate) async fn metadata(topics: Option<&[&str]>) -> Outcome<Cluster> {
     Ok(cluster)
 }
 
-/// One topic, which exists and may be described.
+/// Fetches one topic's metadata. Fails if it does not exist or the user may not describe it.
 pub(crate) async fn topic(name: &str) -> Outcome<Topic> {
     let topic = sole(metadata(Some(&[name])).await?.topics)?;
     if topic.error == ErrorCode::UnknownTopicOrPartition {
@@ -159,11 +161,13 @@ pub(crate) async fn coordinator(group_id: &str) -> Outcome<To> {
     }
 }
 
-/// The first offset at or after a time, or -1, for each partition whose leader has answered.
+/// Fetches each partition's first offset at or after `timestamp`, or -1 if it has none. Partitions
+/// whose leader does not answer are left out.
 pub(crate) async fn offsets(topics: &[Topic], timestamp: i64) -> BTreeMap<(String, i32), i64> {
     isolated_offsets(topics, timestamp, false).await
 }
 
+/// Fetches each partition's first offset at or after `timestamp`, with a choice of isolation level.
 /// With `is_committed`, [`LATEST`] is the last stable offset.
 pub(super) async fn isolated_offsets(
     topics: &[Topic],

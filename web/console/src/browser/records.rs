@@ -49,6 +49,7 @@ pub(crate) struct Search {
 }
 
 impl Search {
+    /// Prepares a search by fetching the offset ranges that the query has to scan.
     pub(crate) async fn begin(query: Query, limit: Limit) -> Outcome<Self> {
         schemas::forget_failures();
         let mut bounds = Bounds::of(&query).await?;
@@ -260,6 +261,7 @@ fn note(gaps: &mut Vec<String>, gap: String) {
     }
 }
 
+/// Fetches and caches the registry schemas that a record's key and value name.
 async fn learn_schemas(record: &Record, reading: &Reading) {
     for framed in Side::BOTH.into_iter().filter_map(|side| reading.framed(record, side)) {
         schemas::learn(framed.id).await;
@@ -286,8 +288,8 @@ async fn fetch(leader: i32, query: &Query, wanted: &[Wanted]) -> Outcome<FetchRe
     kafka::ask(To::Broker(leader), (4, 12), request).await
 }
 
-/// Writes each record to its partition with `acks=all`, and gives the place of the last batch.
-/// Nothing is sent twice, and the first refusal ends it.
+/// Writes each record to its partition with `acks=all`, and returns the partition and offset of the
+/// last batch. Nothing is sent twice, and the first refusal ends it.
 pub(crate) async fn produce(topic: &Topic, rows: &[Row]) -> Outcome<(i32, i64)> {
     let (mut last, mut sent) = ((0, 0), 0);
     for (index, count, batch) in batches_of(rows, clock::now_ms()) {

@@ -40,7 +40,7 @@ thread_local! {
     static SCHEMAS: RefCell<BTreeMap<String, Outcome<Decoder>>> = RefCell::default();
 }
 
-/// The latest schema of a subject.
+/// An encoder of JSON text into record bytes, by the latest schema of a subject.
 pub(crate) struct Serializer {
     id: SchemaId,
     decoder: Decoder,
@@ -84,7 +84,8 @@ pub(crate) fn reading(formats: Formats) -> Reading {
     Reading { formats, has_registry: server().has(Part::Registry), decode }
 }
 
-/// Lets a new search ask again for the schemas that have failed, and makes room.
+/// Drops the failed lookups from the schema cache, so that a new search tries them again. A full
+/// cache is emptied.
 pub(crate) fn forget_failures() {
     SCHEMAS.with_borrow_mut(|schemas| {
         let is_crowded = schemas.len() >= SCHEMAS_MAX;
@@ -101,6 +102,7 @@ pub(crate) async fn learn(id: SchemaId) {
     }
 }
 
+/// Decodes a key or value to JSON with its schema, which must have been fetched already.
 fn decode(Framed { id, rest, apart }: Framed<'_>) -> Result<String, String> {
     let decoded = SCHEMAS.with_borrow(|schemas| match schemas.get(&id.to_string()) {
         Some(Ok(decoder)) => decoder.decode(rest, apart).map_err(|error| sentence(&error)),
@@ -125,6 +127,7 @@ async fn parse(schema: Json) -> Outcome<Decoder> {
     decoder.map(JsValue::unchecked_into).map_err(|error| Problem::Invalid(sentence(&error)))
 }
 
+/// Fetches the schemas that `schema` refers to, directly or not, and returns them together with it.
 /// Each definition comes after those that it refers to.
 async fn with_references(schema: Json) -> Outcome<Vec<Json>> {
     let (mut open, mut closed, mut asked) = (vec![schema], Vec::new(), Vec::new());

@@ -14,7 +14,7 @@ pub(crate) struct Task(Rc<Running>);
 struct Running(Cell<Option<AbortHandle>>);
 
 impl Task {
-    /// Drops the future before this one.
+    /// Spawns a future, and aborts the one that this task was running.
     pub(crate) fn start(&self, future: impl Future<Output = ()> + 'static) {
         self.start_boxed(Box::pin(future));
     }

@@ -74,7 +74,7 @@ pub(crate) fn operation_name(number: i8) -> &'static str {
 }
 
 impl Grant {
-    /// Joins the entries of one resource pattern.
+    /// Merges the ACLs of one resource pattern that differ only in their operation.
     pub(crate) fn joined(entries: impl Iterator<Item = Self>) -> Vec<Self> {
         let mut grants: Vec<Self> = Vec::new();
         for entry in entries {
@@ -98,7 +98,7 @@ impl Grant {
         known.map(operation_name).collect::<Vec<_>>().join(", ")
     }
 
-    /// The options of `kafka-acls.sh` that name it, with their values.
+    /// Returns the options of `kafka-acls.sh` that specify these ACLs, with their values.
     pub(crate) fn options(&self) -> Vec<(&'static str, Option<&str>)> {
         let (principal, host) = match self.permission {
             DENY => ("--deny-principal", "--deny-host"),
@@ -114,7 +114,8 @@ impl Grant {
     }
 }
 
-/// `alice` is short for `User:alice`.
+/// Expands a typed name to a principal: `alice` becomes `User:alice`. Text with a colon stays as it
+/// is.
 pub(crate) fn principal(typed: &str) -> String {
     if typed.contains(':') { typed.to_owned() } else { format!("User:{typed}") }
 }
@@ -128,7 +129,8 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// The limits that its entity can have.
+    /// Returns the names of the quotas that this kind of entity can have, such as
+    /// `producer_byte_rate`.
     pub(crate) fn keys(&self) -> &'static [&'static str] {
         match self.entity.iter().any(|(kind, _)| kind == "ip") {
             true => &["connection_creation_rate"],

@@ -67,13 +67,14 @@ impl From<MetadataResponse> for Cluster {
 }
 
 impl Topic {
-    /// Whether the topic is internal to the brokers, or to a part under its default name.
+    /// Tells whether the topic is internal, judging by its name: it begins with `_`, or is one of
+    /// Connect's default topics.
     pub(crate) fn is_of_the_system(&self) -> bool {
         self.name.starts_with('_')
             || ["connect-configs", "connect-offsets", "connect-status"].contains(&&*self.name)
     }
 
-    /// −1 if the partition has no leader.
+    /// Returns the id of a partition's leader, or −1 if the partition has none or is unknown.
     pub(crate) fn leader_of(&self, partition: i32) -> i32 {
         let at = self.partitions.binary_search_by_key(&partition, |partition| partition.index);
         at.map_or(-1, |at| self.partitions[at].leader)

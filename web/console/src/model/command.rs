@@ -13,19 +13,21 @@ use super::visible::is_hidden;
 pub(crate) struct Command(Vec<String>);
 
 impl Command {
-    /// `program` is ours, and is not quoted.
+    /// Starts a command line with `program`, which is not quoted and so must be trusted text.
     pub(crate) fn new(program: &str) -> Self {
         Self(vec![program.to_owned()])
     }
 
-    /// One of Kafka's tools, pointed at this cluster.
+    /// Starts the command line of one of Kafka's tools, with this cluster's `--bootstrap-server`
+    /// and, if it has logins, `--command-config`.
     pub(crate) fn tool(script: &str) -> Self {
         let server = server();
         let command = Self::new(script).option("--bootstrap-server", &server.bootstrap);
         if server.user.is_some() { command.option("--command-config", "client.properties") } else { command }
     }
 
-    /// A request to a part, by way of the console's server.
+    /// Builds the `curl` command for a request to a service, such as Connect, through the console's
+    /// server.
     pub(crate) fn curl(part: Part, method: &str, path: &str, body: Option<&Json>) -> Self {
         let server = server();
         let mut command = Self::new("curl").option("-X", method);

@@ -57,17 +57,19 @@ impl Connector {
         }
     }
 
-    /// The first job that has failed.
+    /// Returns the status of the connector itself if it has failed, or else that of its first
+    /// failed task.
     pub(crate) fn failure(&self) -> Option<&Job> {
         self.jobs.iter().find(|job| job.state == "FAILED")
     }
 
-    /// Connect calls a connector RUNNING while all its tasks are down; here a failed task counts.
+    /// Returns the connector's state, or `FAILED` if any task has failed. Connect itself calls a
+    /// connector `RUNNING` even while all its tasks are down.
     pub(crate) fn state(&self) -> &str {
         &self.failure().unwrap_or(&self.jobs[0]).state
     }
 
-    /// The tasks that run, and all.
+    /// Returns the number of running tasks, and the number of all tasks.
     pub(crate) fn task_counts(&self) -> (usize, usize) {
         let tasks = &self.jobs[1..];
         (tasks.iter().filter(|task| task.state == "RUNNING").count(), tasks.len())

@@ -12,7 +12,8 @@ pub(crate) enum Cell<'a> {
 pub(crate) struct Csv(String);
 
 impl Csv {
-    /// Without the byte order mark Excel reads Hangul in the system's code page.
+    /// Starts a CSV file with a byte order mark, without which Excel reads Hangul in the system's
+    /// code page.
     pub(crate) fn new() -> Self {
         Self("\u{feff}".to_owned())
     }

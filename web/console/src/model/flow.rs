@@ -11,6 +11,8 @@ const NEIGHBOURS_MAX: usize = 10;
 /// Rates are averages over about this time.
 const RATE_MS: i64 = 15_000;
 
+/// A graph of the topics and of the producers, connectors, queries, groups and lake tables that
+/// write or read them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Flow {
     pub nodes: Vec<Node>,
@@ -50,7 +52,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Its name for people. A query's id, such as `CTAS_SALES_1`, is cut down to what it writes.
+    /// Returns the node's display name. A query's id, such as `CTAS_SALES_1`, is cut down to the
+    /// name of the stream or table that it writes.
     pub(crate) fn label(&self) -> String {
         let id = self.name.strip_prefix("CTAS_").or_else(|| self.name.strip_prefix("CSAS_"));
         let written = id.filter(|_| self.kind == Kind::Query).and_then(|id| id.rsplit_once('_'));
@@ -87,7 +90,8 @@ impl Flow {
         })
     }
 
-    /// `None` for a topic that the visitor may not see.
+    /// Returns the edge by which `node` writes or reads `topic`, adding it if it is new. Returns
+    /// `None` for a topic that is not in the graph, such as one that the user may not see.
     fn link(&mut self, node: usize, topic: &str, writes: bool) -> Option<&mut Edge> {
         let topic = self.find(Kind::Topic, topic)?;
         let (from, to) = if writes { (node, topic) } else { (topic, node) };
@@ -106,7 +110,7 @@ impl Flow {
         }
     }
 
-    /// The nodes next to one in a direction, the unhealthy ones first.
+    /// Returns the nodes directly downstream or upstream of `node`, the unhealthy ones first.
     pub(crate) fn neighbours(&self, node: usize, is_downstream: bool) -> Vec<usize> {
         let ends =
             self.edges.iter().map(|it| if is_downstream { (it.from, it.to) } else { (it.to, it.from) });
@@ -185,11 +189,12 @@ fn visit(
     }
 }
 
-/// The last samples of counters, by any name.
+/// The recent readings of named counters, from which their rates per second are computed.
 #[derive(Default)]
 pub(crate) struct Rates(BTreeMap<String, VecDeque<(i64, i64)>>);
 
 impl Rates {
+    /// Drops the counter readings that are older than `RATE_MS`.
     pub(crate) fn forget_old(&mut self, now_ms: i64) {
         self.0.retain(|_, samples| {
             samples.retain(|(at, _)| now_ms - at <= RATE_MS);
@@ -197,7 +202,8 @@ impl Rates {
         });
     }
 
-    /// `None` at the first sample.
+    /// Records a counter's value, and returns its growth per second since its oldest kept reading.
+    /// Returns `None` at the first reading.
     pub(crate) fn sample(&mut self, name: String, now_ms: i64, count: i64) -> Option<f64> {
         let samples = self.0.entry(name).or_default();
         samples.retain(|(_, earlier)| *earlier <= count);

@@ -4,7 +4,7 @@ use ottla_schema::json::{Json, Writer};
 
 use super::words::t;
 
-/// With commas between thousands.
+/// Formats an integer with commas between thousands.
 pub(crate) fn count(number: i64) -> String {
     let digits = number.unsigned_abs().to_string();
     let mut text = String::from(if number < 0 { "-" } else { "" });
@@ -23,7 +23,7 @@ pub(crate) fn counted(number: usize, korean: &str, english: &str) -> String {
     t!("{korean} {count}개", "{count} {english}{plural}")
 }
 
-/// A measurement: one decimal below 100.
+/// Formats a measurement with at most one decimal below 100, and otherwise as a whole number.
 pub(crate) fn measured(value: f64) -> String {
     let tenths = (value * 10.0).round() as i64;
     match tenths {
@@ -38,7 +38,7 @@ pub(crate) fn bytes(bytes: i64) -> String {
     format!("{} {}", measured(bytes as f64 / (1_u64 << (10 * power)) as f64), UNITS[power as usize])
 }
 
-/// A duration in its two largest units.
+/// Formats a duration in its two largest units, such as "2 h 5 min".
 pub(crate) fn seconds(seconds: i64) -> String {
     let units =
         [(86_400, t("일", " d")), (3_600, t("시간", " h")), (60, t("분", " min")), (1, t("초", " s"))];
@@ -50,7 +50,7 @@ pub(crate) fn seconds(seconds: i64) -> String {
     }
 }
 
-/// Indented, with every digit and the order of its fields.
+/// Formats JSON with indentation, keeping every digit and the order of its fields.
 pub(crate) fn pretty(json: &Json) -> String {
     let mut writer = Writer::text().indented();
     writer.json(json);

@@ -65,7 +65,8 @@ impl Storage {
 pub(crate) struct RemoteBytes(BTreeMap<String, BTreeMap<i32, i64>>);
 
 impl RemoteBytes {
-    /// Takes a leader's lines `PARTITION BYTES` for a topic.
+    /// Records the remote sizes of a topic's partitions, from a leader's lines of the form
+    /// `PARTITION BYTES`.
     pub(crate) fn add(&mut self, topic: &str, lines: &str) {
         for (partition, bytes) in lines.lines().filter_map(|line| line.split_once(' ')) {
             if let (Ok(partition), Ok(bytes)) = (partition.parse(), bytes.parse()) {
@@ -74,7 +75,7 @@ impl RemoteBytes {
         }
     }
 
-    /// `None` for a topic that is not tiered.
+    /// Sums a topic's bytes in the remote store. Returns `None` for a topic that is not tiered.
     pub(crate) fn topic_bytes(&self, topic: &str) -> Option<i64> {
         Some(self.0.get(topic)?.values().fold(0, |sum, size| sum.saturating_add(*size)))
     }
@@ -92,8 +93,9 @@ pub(crate) struct MoveProgress {
 }
 
 impl MoveProgress {
-    /// Takes what is left, and returns the moves in all and the share that is done. Many small
-    /// partitions take as long as a few large ones, so their count and their bytes weigh alike.
+    /// Records the partition moves and bytes that remain, and returns the total number of moves and
+    /// the fraction that is done. Many small partitions take as long as a few large ones, so their
+    /// count and their bytes weigh alike.
     pub(crate) fn sample(&mut self, moves: usize, bytes: i64) -> (usize, f64) {
         *self = match moves {
             0 => Self::default(),
@@ -128,7 +130,8 @@ impl Cluster {
 pub(crate) struct Samples(VecDeque<(i64, f64)>);
 
 impl Samples {
-    /// A time that is not later than the last one is left out.
+    /// Appends a value, and drops those older than `HISTORY_MS`. A value whose time is not later
+    /// than the last one's is ignored.
     pub(crate) fn push(&mut self, at_ms: i64, value: f64) {
         if self.0.back().is_none_or(|(last, _)| *last < at_ms) {
             self.0.push_back((at_ms, value));
@@ -149,7 +152,8 @@ pub(crate) struct Throughput {
 }
 
 impl Throughput {
-    /// Only partitions of both samples count: one that comes back brings no burst.
+    /// Records the log end offsets, and the rate at which they have grown since the last call. Only
+    /// partitions present both times count, so one that comes back causes no spike.
     pub(crate) fn sample(&mut self, at_ms: i64, ends: BTreeMap<(String, i32), i64>) {
         if let Some((before_ms, before)) = self.last.as_ref().filter(|(before_ms, _)| *before_ms < at_ms) {
             let grown =

@@ -12,7 +12,8 @@ pub(crate) fn entries(object: &Json) -> impl Iterator<Item = (&str, &Json)> + Cl
     object.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value))
 }
 
-/// A string without its quotes; nothing for null; any other value as JSON.
+/// Converts a JSON value to display text: a string without its quotes, nothing for null, and any
+/// other value as JSON.
 pub(crate) fn plain(value: &Json) -> String {
     match value {
         Json::Null => String::new(),

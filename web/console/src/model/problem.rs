@@ -56,7 +56,8 @@ impl Problem {
         Self::Kafka(error, message.unwrap_or(error.message()).to_owned())
     }
 
-    /// A refusal over HTTP. Ottla's servers name a missing ACL in a sentence of one form.
+    /// Converts an HTTP error response to a problem. A 403 whose message names a missing ACL, as
+    /// Ottla's servers do in a fixed form, becomes `Denied`.
     pub(crate) fn refused(status: u16, message: &str) -> Self {
         let acl = message.strip_prefix(ottla_auth::NEEDS_PERMISSION).and_then(Acl::parse);
         acl.filter(|_| status == 403).map_or_else(|| Self::Http(status, message.to_owned()), Self::Denied)
@@ -109,7 +110,7 @@ impl Acl {
         Self { operation, resource: Resource::Cluster }
     }
 
-    /// Reads `Read on the topic orders`.
+    /// Parses a permission from text such as `Read on the topic orders`.
     fn parse(words: &str) -> Option<Self> {
         let (operation, resource) = words.split_once(" on the ")?;
         let operation = OPERATIONS.into_iter().find(|known| *known == operation)?;
@@ -120,7 +121,8 @@ impl Acl {
         }
     }
 
-    /// The command with which an administrator gives it to the visitor.
+    /// Returns the `kafka-acls.sh` command with which an administrator grants this permission to
+    /// the current user.
     pub(crate) fn grant(&self) -> Command {
         let command = Command::tool("kafka-acls.sh").flag("--add").option("--allow-principal", principal());
         let command = command.option("--operation", self.operation);
@@ -147,6 +149,7 @@ impl fmt::Display for Acl {
     }
 }
 
+/// Returns the current user's principal, or `User:ANONYMOUS` without a login.
 fn principal() -> String {
     server().user.clone().unwrap_or_else(|| "User:ANONYMOUS".to_owned())
 }

@@ -32,7 +32,7 @@ impl Row {
         Self { partition, record: Record { key, value, headers, ..*record } }
     }
 
-    /// Unique in its topic.
+    /// Returns the record's partition and offset, which identify it in its topic.
     pub(crate) fn place(&self) -> (i32, i64) {
         (self.partition, self.record.offset)
     }

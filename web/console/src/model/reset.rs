@@ -12,7 +12,7 @@ pub(crate) enum Target {
     Shift(i64),
 }
 
-/// A partition before a reset.
+/// A partition's committed offset and log bounds, from which an offset reset is computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) committed: Option<i64>,
@@ -32,7 +32,8 @@ pub(crate) struct Move {
 }
 
 impl Target {
-    /// The new offset, within the log. `None` for a shift without a committed offset.
+    /// Returns the offset that a partition is reset to, clamped to its log. Returns `None` for a
+    /// shift without a committed offset.
     pub(crate) fn offset(self, position: Position) -> Option<i64> {
         let wanted = match self {
             Self::Earliest => position.log_start,
@@ -46,19 +47,21 @@ impl Target {
 }
 
 impl Move {
-    /// Positive if records are skipped, negative if they are read again.
+    /// Returns how far the reset moves the committed offset, if there is one: positive if records
+    /// are skipped, negative if they are read again.
     pub(crate) fn distance(&self) -> Option<i64> {
         self.from.map(|from| self.to - from)
     }
 }
 
-/// The offsets that are read again, and those that are skipped.
+/// Returns how many offsets a reset makes the group read again, and how many it skips.
 pub(crate) fn totals(moves: &[Move]) -> (i64, i64) {
     let distances = moves.iter().filter_map(Move::distance);
     distances.fold((0, 0), |(again, skipped), distance| (again - distance.min(0), skipped + distance.max(0)))
 }
 
-/// Reads `0,2, 5`. No numbers stand for all partitions.
+/// Parses a list of partition numbers such as `0,2, 5`, or returns `None` if one is invalid. An
+/// empty list stands for all partitions.
 pub(crate) fn partitions(text: &str) -> Option<Vec<i32>> {
     let words = text.split([',', ' ']).filter(|word| !word.is_empty());
     words.map(|word| word.parse().ok().filter(|index| *index >= 0)).collect()

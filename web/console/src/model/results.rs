@@ -46,7 +46,8 @@ pub(crate) struct Row {
 }
 
 impl Results {
-    /// Takes a line of `/query-stream`. The error is the sentence that ends the query.
+    /// Adds one line of a `/query-stream` response to the results. The error is the message that
+    /// ends the query.
     pub(crate) fn take(&mut self, kind: Kind, line: &str) -> Result<(), String> {
         if kind == Kind::Print && !line.starts_with('{') {
             self.columns = vec![("PRINT".to_owned(), String::new())];
@@ -106,8 +107,8 @@ impl Results {
         }
     }
 
-    /// Takes an entity of `/ksql`. Its first list of objects is the table, and its sentences and
-    /// plans are notes.
+    /// Adds one entity of a `/ksql` response to the results. Its first list of objects becomes the
+    /// table, and its messages and plans become notes.
     pub(crate) fn take_entity(&mut self, entity: &Json) {
         let inner = ["commandStatus", "sourceDescription", "queryDescription", "status"];
         let about = inner.iter().find_map(|name| entity.get(name)).unwrap_or(entity);
@@ -141,7 +142,7 @@ impl Results {
         }
     }
 
-    /// One object on each line, without loss.
+    /// Exports the rows as JSON Lines, one object for each row, without loss.
     pub(crate) fn json_lines(&self) -> String {
         let line = |row: &Rc<Row>| {
             let names = self.columns.iter().map(|(name, _)| name.as_str());
@@ -160,7 +161,8 @@ fn field(field: &Json) -> Json {
     ])
 }
 
-/// The depth is bounded by the parser of JSON.
+/// Formats a column's JSON schema as a SQL type, such as `ARRAY<STRING>`. The depth of the
+/// recursion is bounded by the JSON parser.
 fn type_of(schema: &Json) -> String {
     let (name, parameters) = (plain(&schema["type"]), &schema["parameters"]);
     let member = |field: &Json| format!("{} {}", plain(&field["name"]), type_of(&field["schema"]));

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+/// The address of a page below `/console/`: its path and its query parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Route {
     pub path: String,
@@ -9,23 +10,26 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// Creates a route to a page, without parameters.
     pub(crate) fn to(path: &str) -> Self {
         Self { path: path.to_owned(), parameters: Vec::new() }
     }
 
-    /// From the path and the query of a location.
+    /// Builds a route from a URL's path and query string. The last segment names the page, which
+    /// defaults to `cluster`.
     pub(crate) fn parse(path: &str, query: &str) -> Self {
         let parameters = form_urlencoded::parse(query.trim_start_matches('?').as_bytes());
         let path = path.rsplit('/').next().filter(|path| !["", "index.html"].contains(path));
         Self { parameters: parameters.into_owned().collect(), ..Self::to(path.unwrap_or("cluster")) }
     }
 
-    /// Empty if the parameter is absent.
+    /// Returns a query parameter's value, or an empty string if it is absent.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.parameters.iter().find(|(own, _)| own == name).map_or("", |(_, value)| value)
     }
 
-    /// An empty value removes the parameter.
+    /// Returns a copy of the route with a query parameter set. An empty value removes the
+    /// parameter.
     pub(crate) fn with(&self, name: &str, value: impl AsRef<str>) -> Self {
         let mut route = self.clone();
         route.parameters.retain(|(own, _)| own != name);

@@ -34,7 +34,7 @@ pub(crate) struct Session {
     variables: Config,
 }
 
-/// The last statement needs no semicolon.
+/// Splits a SQL script into its statements. The last one needs no semicolon.
 pub(crate) fn statements(script: &str) -> Vec<Statement> {
     let (mut all, mut tokens, mut start, mut at) = (Vec::new(), Vec::new(), 0, 0);
     let mut end = |tokens: Vec<String>, start: usize, end: usize| {
@@ -64,7 +64,8 @@ pub(crate) fn statements(script: &str) -> Vec<Statement> {
     all
 }
 
-/// An unclosed comment is sent, so that the server names it.
+/// Tells whether a token is a complete block comment. An unclosed one is not, so that it is sent
+/// and the server reports it.
 fn is_comment(token: &str) -> bool {
     token.len() >= 4 && token.starts_with("/*") && token.ends_with("*/")
 }
@@ -81,7 +82,8 @@ fn token_length(text: &str, first: char) -> usize {
     length.unwrap_or(text.len())
 }
 
-/// Two quotes stand for one.
+/// Returns the length in bytes of the quoted token that `text` begins with, or `None` if it is not
+/// closed. Two quotes inside it stand for one.
 fn quoted_length(text: &str, quote: char) -> Option<usize> {
     let mut length = 0;
     while text[length..].starts_with(quote) {
@@ -104,7 +106,8 @@ impl Statement {
         }
     }
 
-    /// The path and the body of its request.
+    /// Returns the path and the JSON body of the request that runs this statement on the SQL
+    /// server.
     pub(crate) fn request(&self, session: &Session) -> (&'static str, Json) {
         let (path, text, properties) = match self.kind() {
             Kind::Other => ("ksql", "ksql", "streamsProperties"),
@@ -137,7 +140,7 @@ impl Session {
     }
 }
 
-/// A name that stays one name in a statement.
+/// Quotes a SQL identifier with backticks, doubling any inside it.
 pub(crate) fn quoted_name(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }

@@ -9,7 +9,8 @@ thread_local! {
     static SERVER: RefCell<Rc<Server>> = RefCell::default();
 }
 
-/// The answer to `api/server`.
+/// The console's server as it describes itself in `api/server`: its version, mode, current user and
+/// services.
 #[derive(Debug, Default)]
 pub(crate) struct Server {
     /// The address of `api/`.
@@ -37,12 +38,13 @@ pub(crate) enum Part {
     Lake,
 }
 
+/// Returns the description of the console's server that `Server::install` has stored.
 pub(crate) fn server() -> Rc<Server> {
     SERVER.with_borrow(Rc::clone)
 }
 
 impl Server {
-    /// Stores the response, for [`server`] to return.
+    /// Parses the response of `api/server`, and stores it for [`server`] to return.
     pub(crate) fn install(api: String, answer: &Json) {
         let text = |key: &str| answer[key].as_str().map(str::to_owned);
         SERVER.set(Rc::new(Self {
@@ -66,7 +68,7 @@ impl Server {
         self.parts[part.path()]["url"].as_str()
     }
 
-    /// The command that starts a part, and the key that names its address.
+    /// Returns the command that starts a service, and the configuration key for its URL.
     pub(crate) fn start_of(&self, part: Part) -> (&str, &str) {
         let text = |key| self.parts[part.path()][key].as_str().unwrap_or_default();
         (text("command"), text("key"))
@@ -74,7 +76,7 @@ impl Server {
 }
 
 impl Part {
-    /// Its folder below `api/`.
+    /// Returns the path segment below `api/` at which the service is proxied.
     pub(crate) fn path(self) -> &'static str {
         match self {
             Self::Registry => "registry",

@@ -11,7 +11,8 @@ pub(crate) const CLASS: &str = "connector.class";
 /// Connect gives these keys low importance, but they cause most failures of first connectors.
 const CONVERTERS: [&str; 2] = ["key.converter", "value.converter"];
 
-/// Keys and values, in the order in which they were given.
+/// A connector's configuration or other properties, as keys and values in the order in which they
+/// were given.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Config(pub(crate) Vec<(String, String)>);
 
@@ -57,7 +58,7 @@ impl Config {
         self.0.iter().find(|(own, _)| own == key).map_or("", |(_, value)| value)
     }
 
-    /// An empty value removes the key, so that its default holds.
+    /// Sets a key's value. An empty value removes the key, so that its default holds.
     pub(crate) fn set(&mut self, key: &str, value: &str) {
         match self.0.iter().position(|(own, _)| own == key) {
             Some(at) if value.is_empty() => _ = self.0.remove(at),
@@ -71,7 +72,7 @@ impl Config {
         Json::object(self.0.iter().map(|(key, value)| (key.as_str(), value.as_str().into())))
     }
 
-    /// The configuration as it may be shown.
+    /// Returns a copy for display, with secret values replaced by `HIDDEN`.
     pub(crate) fn masked(&self, settings: &[Setting]) -> Self {
         let shown = |(key, value): &(String, String)| {
             (key.clone(), if is_secret(settings, key, value) { HIDDEN } else { value }.to_owned())
@@ -130,7 +131,8 @@ impl Setting {
         }
     }
 
-    /// Whether the form shows it at once.
+    /// Tells whether the connector's form shows this setting from the start: it is required, of
+    /// high importance, or a converter.
     pub(crate) fn is_essential(&self) -> bool {
         self.is_required || self.importance == "HIGH" || CONVERTERS.contains(&&*self.key)
     }

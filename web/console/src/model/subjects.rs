@@ -23,7 +23,8 @@ pub(crate) enum Line<'a> {
     Skipped(usize),
 }
 
-/// The lines that differ, each with some around it. `None` if the texts are too long.
+/// Computes a line diff of two texts, with some unchanged lines around each change. Returns `None`
+/// if the texts are too long.
 pub(crate) fn difference<'a>(old: &'a str, new: &'a str) -> Option<Vec<Line<'a>>> {
     let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
     if old.len() + new.len() > COMPARED_LINES_MAX {

@@ -6,7 +6,8 @@ use super::command::Command;
 use super::format;
 use super::words::t;
 
-/// Empty numbers are the cluster's defaults.
+/// The fields of the form for creating a topic, as typed. Empty numbers stand for the cluster's
+/// defaults.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct NewTopic {
     pub name: String,
@@ -16,7 +17,8 @@ pub(crate) struct NewTopic {
     pub settings: String,
 }
 
-/// A number of partitions or replicas; `None` for an empty field. The error is a sentence.
+/// Parses a positive number of partitions or replicas, or returns `None` for an empty field. The
+/// error is a message for the user.
 pub(crate) fn positive<T: TryFrom<i64>>(text: &str) -> Result<Option<T>, String> {
     let number =
         text.trim().parse().ok().filter(|number: &i64| *number > 0).and_then(|it| it.try_into().ok());
@@ -40,7 +42,8 @@ impl NewTopic {
             .collect()
     }
 
-    /// `None` while a field is wrong. The broker judges the name.
+    /// Builds the topic's entry in a CreateTopics request, or returns `None` while a field is
+    /// invalid. A name that is not empty is left for the broker to validate.
     pub(crate) fn request(&self) -> Option<CreatableTopic> {
         let config =
             |(key, value): (&str, &str)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) };
@@ -68,12 +71,14 @@ impl NewTopic {
     }
 }
 
-/// `kafka-topics.sh` takes a topic's name for a pattern: `a.b` would also delete `a-b`.
+/// Builds a `kafka-topics.sh` command for one topic, with the dots in its name escaped. The tool
+/// takes the name for a pattern, so `a.b` would also delete `a-b`.
 pub(crate) fn topics_command(action: &'static str, topic: &str) -> Command {
     Command::tool("kafka-topics.sh").flag(action).option("--topic", topic.replace('.', r"\."))
 }
 
-/// Sets a key, or with `None` gives it its default again.
+/// Builds the `kafka-configs.sh` command that sets a key, or with `None` restores its default.
+/// `option` and `name` select the entity.
 pub(crate) fn alter_command((option, name): (&str, &str), key: &str, value: Option<&str>) -> Command {
     let command = Command::tool("kafka-configs.sh").flag("--alter").option(option, name);
     match value {
@@ -84,7 +89,8 @@ pub(crate) fn alter_command((option, name): (&str, &str), key: &str, value: Opti
     }
 }
 
-/// A duration or a size in a larger unit.
+/// Formats the value of a `.ms` or `.bytes` setting in a larger unit, or an unlimited value as "no
+/// limit". Returns `None` if neither applies.
 pub(crate) fn in_words(key: &str, value: &str) -> Option<String> {
     match (key.rsplit('.').next()?, value.parse().ok()?) {
         ("ms" | "bytes", -1) | (_, i64::MAX) => Some(t("무제한", "no limit").to_owned()),

@@ -13,7 +13,7 @@ pub(crate) enum Piece<'a> {
     Escaped(String),
 }
 
-/// Control characters, and those that steer the direction of text or have no width.
+/// Tells whether a character is a control character, steers the direction of text or has no width.
 pub(crate) fn is_hidden(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
@@ -25,7 +25,8 @@ pub(crate) fn cut(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
-/// With `keeps_lines`, line feeds and tabs stay what they are.
+/// Splits text into plain runs and runs of escaped invisible characters. With `keeps_lines`, line
+/// feeds and tabs are not escaped.
 pub(crate) fn pieces(mut text: &str, keeps_lines: bool) -> Vec<Piece<'_>> {
     let is_escaped = |c: char| is_hidden(c) && !(keeps_lines && matches!(c, '\n' | '\t'));
     let mut pieces = Vec::new();
@@ -39,6 +40,7 @@ pub(crate) fn pieces(mut text: &str, keeps_lines: bool) -> Vec<Piece<'_>> {
     pieces
 }
 
+/// Spells every character as an escape sequence, such as `\n` or `\u200B`.
 fn escaped(hidden: &str) -> String {
     let mut text = String::new();
     for c in hidden.chars() {

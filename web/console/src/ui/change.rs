@@ -16,7 +16,7 @@ use crate::model::command::Command;
 use crate::model::problem::{Outcome, Problem};
 use crate::model::words::t;
 
-/// The requests of a change.
+/// The async operation that a dialog runs when the user confirms a change.
 #[derive(Clone)]
 pub(crate) struct Action(Rc<dyn Fn() -> LocalBoxFuture<'static, Outcome<()>>>);
 
@@ -105,7 +105,8 @@ pub(crate) struct DialogProps {
     pub children: Html,
 }
 
-/// It is open for as long as it is drawn, and then gives the focus back.
+/// Renders a modal dialog, which is open for as long as it is mounted and then gives the focus
+/// back.
 #[component]
 pub(crate) fn Dialog(props: &DialogProps) -> Html {
     let node = use_node_ref();

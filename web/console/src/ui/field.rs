@@ -79,7 +79,7 @@ impl Field {
         self.with(Control::Input("password"))
     }
 
-    /// Its value is for `clock::parse_local`.
+    /// Renders the field as a date and time input, whose value `clock::parse_local` reads.
     pub(crate) fn time(self) -> Html {
         self.with(Control::Input("datetime-local"))
     }
@@ -147,7 +147,8 @@ pub(crate) fn checkbox(label: impl AsRef<str>, is_on: bool, on_change: Callback<
     el("label", "check", [bare_checkbox(None, is_on, on_change), words(label.as_ref())])
 }
 
-/// Without a visible label, for a row of a table.
+/// Renders a checkbox without a visible label, as for a row of a table. `label` becomes its
+/// `aria-label`.
 pub(crate) fn bare_checkbox(label: Option<String>, is_on: bool, on_change: Callback<bool>) -> Html {
     // `change` comes after the click has been drawn, which would put the old state back.
     let onclick =

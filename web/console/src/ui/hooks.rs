@@ -143,7 +143,8 @@ impl Loader {
         });
     }
 
-    /// Keeps an outcome, and gives the pause before the next attempt.
+    /// Stores a load's value or error and redraws. Returns the pause in ms before the next load, or
+    /// `None` if there is to be none.
     fn take(&self, outcome: Outcome<Rc<dyn Any>>) -> Option<u32> {
         let is_passing = outcome.as_ref().is_err_and(Problem::is_passing);
         match &outcome {

@@ -17,7 +17,8 @@ pub(crate) enum Tone {
     Bad,
 }
 
-/// An element with a class. It makes a fraction of the code that `html!` makes.
+/// Creates an HTML element with a CSS class and children. It generates a fraction of the code that
+/// `html!` does.
 pub(crate) fn el(tag: &'static str, class: &'static str, children: impl Into<Vec<Html>>) -> Html {
     #[inline(never)]
     fn build(tag: &'static str, class: &'static str, children: Vec<Html>) -> Html {
@@ -40,7 +41,7 @@ pub(crate) fn all(children: impl Into<Vec<Html>>) -> Html {
     build(children.into())
 }
 
-/// The node, or nothing.
+/// Renders `node` if `is_shown`, and otherwise nothing.
 pub(crate) fn when(is_shown: bool, node: impl FnOnce() -> Html) -> Html {
     if is_shown { node() } else { Html::default() }
 }
@@ -55,7 +56,7 @@ pub(crate) fn muted(note: &str) -> Html {
     el("span", "muted", [words(note)])
 }
 
-/// A path in a square of 16.
+/// Renders SVG path data as an icon of 16 by 16 units.
 pub(crate) fn icon(data: &'static str) -> Html {
     html! { <svg class="icon" viewBox="0 0 16 16" aria-hidden="true"><path d={data}/></svg> }
 }
@@ -94,7 +95,8 @@ pub(crate) fn empty(sentence: impl AsRef<str>, how: Option<Command>) -> Html {
     el("div", "empty", [el("p", "", [text(sentence)]), how.as_ref().map(command).unwrap_or_default()])
 }
 
-/// Links that set one parameter of the address. An unknown value counts as the first.
+/// Renders `(value, label)` pairs as tabs, each a link that sets one parameter of the URL. An
+/// unknown value counts as the first.
 pub(crate) fn tabs(route: &Route, parameter: &str, tabs: &[(&str, &str)]) -> Html {
     let open = tabs.iter().position(|(value, _)| *value == route.get(parameter)).unwrap_or(0);
     let tabs = tabs.iter().enumerate();
@@ -129,7 +131,7 @@ pub(crate) fn button(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
     styled_button("button", label.as_ref(), on_click)
 }
 
-/// The one filled button of a page.
+/// Renders the filled button for a page's one main action.
 pub(crate) fn primary(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
     styled_button("button go", label.as_ref(), on_click)
 }
@@ -139,7 +141,7 @@ pub(crate) fn danger(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
     styled_button("button danger", label.as_ref(), on_click)
 }
 
-/// For a row of a table.
+/// Renders a small button, for a row of a table.
 pub(crate) fn small(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
     styled_button("button small", label.as_ref(), on_click)
 }

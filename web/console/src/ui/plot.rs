@@ -21,11 +21,12 @@ pub(crate) struct Series {
     pub points: Vec<(i64, f64)>,
 }
 
-/// Each series stands above the drawing with its last value.
+/// Renders time series as a line chart, below a legend with each one's last value.
 pub(crate) fn plot(label: impl AsRef<str>, unit: impl AsRef<str>, series: &[Series]) -> Html {
     draw(label.as_ref(), unit.as_ref(), series)
 }
 
+/// Renders the line chart and its legend; it is the non-generic body of `plot`.
 fn draw(label: &str, unit: &str, series: &[Series]) -> Html {
     let points = || series.iter().flat_map(|series| &series.points);
     let end = points().map(|(at, _)| *at).max().unwrap_or_else(clock::now_ms);
@@ -59,7 +60,8 @@ fn draw(label: &str, unit: &str, series: &[Series]) -> Html {
     el("figure", "plot", [el("figcaption", "", legend), scale, drawing, times])
 }
 
-/// The next round number whose half is round too.
+/// Rounds a value up to 2, 4, 6, 8 or 10 times a power of ten, so that the top of a chart's axis
+/// and its half are round.
 fn round_up(value: f64) -> f64 {
     let mut power = 1.0;
     while power * 10.0 < value && power < f64::MAX / 100.0 {

@@ -71,7 +71,7 @@ impl<T: 'static> Table<T> {
         self
     }
 
-    /// `None` is unknown.
+    /// Adds a sortable column of numbers. `None` is shown as a dash, for an unknown value.
     pub(crate) fn number(self, title: impl AsRef<str>, value: impl Fn(&T) -> Option<i64> + 'static) -> Self {
         self.formatted(title.as_ref(), Box::new(value), format::count)
     }
@@ -107,7 +107,7 @@ impl<T: 'static> Table<T> {
         self
     }
 
-    /// A class of the column's cells, such as `right` or `mono`.
+    /// Adds a CSS class, such as `right` or `mono`, to the cells of the last added column.
     pub(crate) fn class(mut self, class: &'static str) -> Self {
         self.layout.class(class);
         self
@@ -133,19 +133,20 @@ impl<T: 'static> Table<T> {
         self.class("wide")
     }
 
-    /// Adds a field that keeps the rows whose text contains its own.
+    /// Adds a search field, which keeps the rows whose `text` contains what is typed, ignoring
+    /// case.
     pub(crate) fn search(mut self, text: impl Fn(&T) -> String + 'static) -> Self {
         self.layout.search = Some(self.by_index(Box::new(text)));
         self
     }
 
-    /// Stands beside the field of [`Table::search`].
+    /// Sets the controls that are shown beside the field of [`Table::search`].
     pub(crate) fn tools(mut self, tools: Html) -> Self {
         self.layout.tools = tools;
         self
     }
 
-    /// Takes the table's place while it has no rows.
+    /// Sets the content that is shown instead of the table while it has no rows.
     pub(crate) fn empty(mut self, empty: Html) -> Self {
         self.layout.empty = empty;
         self
@@ -204,7 +205,8 @@ impl Layout {
         html! { <Drawn layout={Shared(Rc::new(self))}/> }
     }
 
-    /// The indexes of the rows that are shown, in their order.
+    /// Returns the indexes of the rows that match the search text `wanted`, in the order of
+    /// `sorting`.
     fn arrange(&self, wanted: &str, sorting: Option<Sorting>) -> Vec<usize> {
         let mut rows: Vec<usize> = (0..self.rows).collect();
         let wanted = wanted.trim().to_lowercase();
@@ -242,7 +244,8 @@ impl Layout {
         el("thead", "", [el("tr", "", cells.collect::<Vec<_>>())])
     }
 
-    /// `place` counts from 0 among the rows that are shown.
+    /// Renders the row with the index `row`. `place` is its position, from 0, among the rows that
+    /// are shown.
     fn row(&self, row: usize, place: usize) -> Html {
         let cell = |column: &Column| html! { <td class={column.class.clone()}>{ (column.cell)(row) }</td> };
         html! { <tr key={place} aria-rowindex={(place + 2).to_string()}>{ for self.columns.iter().map(cell) }</tr> }
@@ -317,7 +320,8 @@ fn Drawn(DrawnProps { layout }: &DrawnProps) -> Html {
     ])
 }
 
-/// The first row to draw of the table in the node, and how many.
+/// Tracks which rows of a table are near the viewport. Returns a reference to attach to the table,
+/// and the first index and the number of the rows to draw.
 #[hook]
 fn use_rows_in_sight() -> (NodeRef, (usize, usize)) {
     let node = use_node_ref();

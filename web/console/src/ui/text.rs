@@ -11,12 +11,13 @@ use crate::model::server::{Part, server};
 use crate::model::visible::{Piece, SHOWN_BYTES_MAX, cut, pieces};
 use crate::model::words::t;
 
-/// On one line, with its control characters spelled out.
+/// Renders untrusted text on one line, with its control characters spelt out.
 pub(crate) fn text(text: impl AsRef<str>) -> Html {
     el("bdi", "", visible(text.as_ref(), false))
 }
 
-/// With its lines, and a button that copies all of it.
+/// Renders untrusted text as a preformatted block that keeps its lines, with a button that copies
+/// all of it.
 pub(crate) fn block(text: impl AsRef<str>) -> Html {
     copyable("block", all(visible(text.as_ref(), true)), text.as_ref().to_owned())
 }
@@ -41,7 +42,8 @@ fn visible(text: &str, keeps_lines: bool) -> Vec<Html> {
     nodes
 }
 
-/// A line breaks between options, not between an option and its value.
+/// Renders a shell command with a button that copies it. A line breaks between options, not between
+/// an option and its value.
 pub(crate) fn command(command: &Command) -> Html {
     let pieces =
         command.pieces().iter().map(|piece| all([el("span", "", visible(piece, false)), words(" ")]));

@@ -9,6 +9,7 @@ use ottla_auth::scram::Scram;
 use super::dialogs::use_dialogs;
 use crate::prelude::*;
 
+/// Renders the page with the cluster's ACLs, SCRAM users and quotas.
 #[component]
 pub(super) fn Access() -> Html {
     let (route, dialogs) = (use_route(), use_dialogs());

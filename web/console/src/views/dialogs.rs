@@ -3,7 +3,8 @@
 use crate::prelude::*;
 use crate::ui::change::Action;
 
-/// Opens a page's dialogs. They stand outside of its loaded data, which may go while one is open.
+/// A handle on the one dialog that a page has open. It is kept apart from the page's loaded data,
+/// which may disappear while the dialog is open.
 #[derive(Clone)]
 pub(super) struct Dialogs(UseStateHandle<Html>);
 
@@ -13,7 +14,8 @@ pub(super) fn use_dialogs() -> Dialogs {
 }
 
 impl Dialogs {
-    /// `dialog` gets the callback that closes it.
+    /// Returns a callback that opens the dialog rendered by `dialog`, which gets the callback that
+    /// closes it.
     pub(super) fn opens(&self, dialog: impl Fn(Callback<()>) -> Html + 'static) -> Callback<()> {
         self.opens_boxed(Box::new(dialog))
     }
@@ -35,7 +37,8 @@ impl Dialogs {
     }
 }
 
-/// A change before it is drawn.
+/// A builder of the dialog that confirms a change, with its title, equivalent terminal command and
+/// action.
 #[derive(Clone)]
 pub(super) struct Request {
     title: String,
@@ -53,13 +56,14 @@ impl Request {
         Self { title, verb, command, run, note: "", typed: None, is_ready: true, then: None }
     }
 
-    /// One call of a part's REST API.
+    /// Creates the confirmation dialog for one call of a service's REST API, with the equivalent
+    /// `curl` command.
     pub(super) fn rest(title: String, verb: &'static str, call: Call) -> Self {
         let command = Command::curl(call.part, call.method, &call.path, call.body.as_ref());
         Self::new(title, verb, command, call.action())
     }
 
-    /// Says what will happen.
+    /// Sets the dialog's explanation of what the change will do.
     pub(super) fn note(self, note: &'static str) -> Self {
         Self { note, ..self }
     }
@@ -74,7 +78,7 @@ impl Request {
         Self { is_ready, ..self }
     }
 
-    /// The page that follows a success.
+    /// Sets the page to navigate to once the change has succeeded.
     pub(super) fn then(self, route: Route) -> Self {
         Self { then: Some(route), ..self }
     }
@@ -88,7 +92,7 @@ impl Request {
     }
 }
 
-/// A request to a part.
+/// A REST request to a service, such as Connect or the registry.
 #[derive(Clone)]
 pub(super) struct Call {
     part: Part,
@@ -111,7 +115,7 @@ impl Call {
     }
 }
 
-/// Adds options of which some have no value.
+/// Appends options to a command, each with its value or, for `None`, as a flag.
 pub(super) fn with_options(command: Command, options: Vec<(&'static str, Option<&str>)>) -> Command {
     options.into_iter().fold(command, |command, (name, value)| match value {
         Some(value) => command.option(name, value),
@@ -124,7 +128,7 @@ pub(super) fn link_button(class: &'static str, route: &Route, label: &str) -> Ht
     html! { <a {class} href={route.to_string()}>{ label }</a> }
 }
 
-/// A link to the page of a name.
+/// Renders `name` as a link to the page at `path` for that name, such as a topic's page.
 pub(super) fn named(path: &str, name: &str) -> Html {
     link(&Route::to(path).with("name", name), text(name))
 }

@@ -104,7 +104,8 @@ fn no_groups() -> Html {
     empty(sentence, Some(consumer.option("--group", "billing")))
 }
 
-/// Consumer groups are the usual kind, and go without a mark.
+/// Renders a tag with the type of a share or streams group. Consumer groups are the usual kind, and
+/// get none.
 fn kind_mark(group: &GroupStatus) -> Html {
     when(["share", "streams"].contains(&&*group.group_type), || {
         el("span", "kind", [words(&group.group_type)])

@@ -22,7 +22,7 @@ pub(crate) fn tone(status: Status) -> Tone {
     }
 }
 
-/// With Burrow's word.
+/// Renders a lag status as a badge with Burrow's name for it, such as `OK` or `WARN`.
 pub(crate) fn status_badge(status: Status) -> Html {
     badge(tone(status), status.name())
 }
@@ -36,7 +36,8 @@ pub(crate) fn group_route(id: &str) -> Route {
     Route::to("group").with("name", id)
 }
 
-/// A fault's figures are those of one partition, so it is named.
+/// Explains a group's status in the user's language. For a group in trouble it names the worst
+/// partition, since the figures are that partition's.
 pub(crate) fn reason(group: &GroupStatus) -> String {
     let worst = group.worst.as_ref().filter(|_| group.status > Status::Ok);
     worst.map(|it| format!("{} P{}: ", it.topic, it.partition)).unwrap_or_default() + &cause(&group.cause)

@@ -22,7 +22,8 @@ thread_local! {
     static THROUGHPUTS: RefCell<[(String, Throughput); 2]> = RefCell::default();
 }
 
-/// It fails only if no broker answers.
+/// Loads the brokers' log directories and partition sizes periodically. An unreachable broker is
+/// left out, and makes the load fail only if no broker answers.
 #[hook]
 pub(super) fn use_storage() -> Load<Storage> {
     use_load((), STORAGE_EVERY_MS, |()| async {
@@ -44,7 +45,8 @@ pub(super) fn use_storage() -> Load<Storage> {
     })
 }
 
-/// Asks the leaders of one topic, or with an empty name of all. Apache Kafka tells no such bytes.
+/// Loads from the partition leaders how many bytes a topic has in tiered storage; an empty name
+/// stands for all topics. Apache Kafka reports no such sizes.
 #[hook]
 pub(super) fn use_remote_bytes(topic: &str) -> Load<RemoteBytes> {
     use_load(topic.to_owned(), STORAGE_EVERY_MS, |topic| async move {
@@ -69,7 +71,8 @@ pub(super) fn use_remote_bytes(topic: &str) -> Load<RemoteBytes> {
     })
 }
 
-/// The offsets between each log's start and end: markers and the gaps of compaction count too.
+/// Estimates each topic's number of records from its logs' start and end offsets, or gives `None`
+/// if an offset is unknown. Transaction markers and the gaps of compaction count too.
 pub(super) async fn record_counts(topics: Vec<Topic>) -> BTreeMap<String, Option<i64>> {
     let (starts, ends) =
         (kafka::offsets(&topics, kafka::EARLIEST).await, kafka::offsets(&topics, kafka::LATEST).await);
@@ -81,7 +84,8 @@ pub(super) async fn record_counts(topics: Vec<Topic>) -> BTreeMap<String, Option
     topics.into_iter().map(count).collect()
 }
 
-/// The plot of one topic, or with an empty name of all that are not internal.
+/// Measures and plots the records written per second to a topic, or with an empty name to all
+/// topics that are not internal.
 #[hook]
 pub(super) fn use_throughput(topic: &str) -> Html {
     use_load(topic.to_owned(), EVERY_MS, |topic| async move {
@@ -106,6 +110,8 @@ async fn sample(topic: &str) -> Outcome<()> {
     Ok(())
 }
 
+/// Returns the measured records per second of a topic, or with an empty name of the cluster, each
+/// after its time in ms.
 fn rates(topic: &str) -> Vec<(i64, f64)> {
     with_throughput(topic, |throughput| throughput.rates.points())
 }

@@ -43,7 +43,8 @@ pub(super) fn Schemas() -> Html {
     page(t("스키마", "Schemas"), None, actions.unwrap_or_default(), all([body, dialogs.view()]))
 }
 
-/// Each with its latest version, as far as the registry's limit on that list reaches.
+/// Fetches all subjects, each with its latest version. Those beyond the registry's limit on listed
+/// schemas have only their name.
 async fn subjects() -> Outcome<Vec<Json>> {
     let names = http::get(Part::Registry, "subjects").await?;
     let latest = http::get(Part::Registry, "schemas?latestOnly=true").await.unwrap_or_default();
@@ -55,12 +56,13 @@ async fn subjects() -> Outcome<Vec<Json>> {
     Ok(items(&names).iter().map(row).collect())
 }
 
-/// Confluent's registry leaves the type out for Avro.
+/// Returns a schema version's `schemaType`. The default is `AVRO`, for which Confluent's registry
+/// leaves the type out.
 fn format_of(version: &Json) -> &str {
     version["schemaType"].as_str().unwrap_or("AVRO")
 }
 
-/// A version's schema, with one member on each line.
+/// Returns the text of a version's schema, pretty-printed if it is JSON.
 fn schema_text(version: &Json) -> String {
     let schema = plain(&version["schema"]);
     Json::parse(&schema).map_or(schema, |json| pretty(&json))
@@ -70,7 +72,8 @@ fn subject_path(name: &str) -> String {
     format!("subjects/{}", http::segment(name))
 }
 
-/// That of the whole registry, if `subject` is empty.
+/// Returns the REST path of a subject's configuration, or of the registry's global one if `subject`
+/// is empty.
 fn config_path(subject: &str) -> String {
     if subject.is_empty() { "config".to_owned() } else { format!("config/{}", http::segment(subject)) }
 }
@@ -81,6 +84,8 @@ async fn level(subject: String) -> Outcome<String> {
     Ok(plain(&config["compatibilityLevel"]))
 }
 
+/// Renders the dialog that sets a subject's compatibility level, or the global one if `subject` is
+/// empty.
 fn level_dialog(subject: &str, level: &str, on_close: Callback<()>) -> Html {
     html! { <Level subject={subject.to_owned()} level={level.to_owned()} {on_close}/> }
 }

@@ -18,6 +18,7 @@ const SET_IN_FILE: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
+/// The topic or broker whose configuration is shown, by Kafka's resource type and name.
 #[derive(Clone, PartialEq, Properties)]
 pub(super) struct Resource {
     pub kind: i8,
@@ -34,7 +35,8 @@ struct Setting {
 }
 
 impl Resource {
-    /// Only a broker itself knows its file.
+    /// Returns the broker to send requests to if the resource is a broker, since only that broker
+    /// knows its own configuration file.
     fn broker(&self) -> Option<To> {
         self.name.parse().ok().filter(|_| self.kind == BROKER).map(To::Broker)
     }
@@ -103,7 +105,7 @@ pub(super) fn Configuration(resource: &Resource) -> Html {
     all([table, dialogs.view()])
 }
 
-/// Defaults come last.
+/// Fetches the configuration of a topic or broker, with the default values last.
 async fn describe(resource: Resource) -> Outcome<Vec<Setting>> {
     let asked = DescribeConfigsResource {
         resource_type: resource.kind,

@@ -63,7 +63,8 @@ pub(super) fn TopicsPage() -> Html {
     )
 }
 
-/// Topics with a fault come first.
+/// Builds the rows of the topic list, with sizes and consumer groups. Topics with offline or
+/// under-replicated partitions come first.
 fn rows(
     cluster: &Cluster,
     has_internal: bool,

@@ -46,7 +46,8 @@ pub(super) fn Welcome() -> Html {
     el("div", "grid-2 welcome", [form("stack", start, demo), own_client()])
 }
 
-/// The addresses, which the header links to from every page.
+/// Renders the page with the addresses of Kafka and its services, and sample client code. The
+/// header links to it from every page.
 #[component]
 pub(super) fn AddressesPage() -> Html {
     page(t("주소", "Addresses"), None, Html::default(), el("div", "welcome", [own_client()]))

@@ -50,12 +50,13 @@ impl<'a> Picture<'a> {
         self.history.workers.values().filter(|known| !known.has_ended)
     }
 
-    /// Each with its group.
+    /// Returns all known connectors, each after the name of its Connect group.
     fn connectors(&self) -> impl Iterator<Item = (&'a str, &'a Connector)> + use<'a> {
         self.history.connectors.iter().flat_map(|(group, all)| all.iter().map(move |it| (group.as_str(), it)))
     }
 
-    /// The jobs that have run last on a worker that has ended.
+    /// Returns the connectors and tasks that last ran on the worker `id`, if it has ended and no
+    /// other worker has taken them over.
     fn orphans(&self, id: ProcessId) -> impl Iterator<Item = &'a Job> + use<'a> {
         let (history, has_ended) =
             (self.history, self.history.workers.get(&id).is_some_and(|it| it.has_ended));
@@ -91,6 +92,8 @@ impl<'a> Picture<'a> {
             .with(known.jobs.iter().take(JOBS_MAX).map(|job| self.job(&known.group, job)))
     }
 
+    /// Draws the card of a connector or task, with its state or the worker that it was taken over
+    /// from.
     fn job(&self, group: &str, overview: &JobOverview) -> Card {
         let (job, state) = (Job::of(group, overview), overview.state.as_str());
         match self.history.places.get(&job).and_then(|place| place.taken_from) {
@@ -104,7 +107,8 @@ impl<'a> Picture<'a> {
         }
     }
 
-    /// The sources of a topic, the topic, and its sinks.
+    /// Draws the way of records through a topic: its source connectors, the topic, and its sink
+    /// connectors.
     fn route(&self, topic: &String) -> Card {
         let side = |is_source: bool| {
             let users =
@@ -274,7 +278,7 @@ fn job_card(job: &Job, class: &str, state: Phrase) -> Card {
     }
 }
 
-/// Texts behind their numbers. The last is marked.
+/// Draws `(number, text)` pairs as the rows of a table, with the last one highlighted.
 fn listing(lines: Vec<(String, &str)>) -> Card {
     let rows = (1..).zip(&lines).map(|(at, (number, text))| {
         let mut row = tuple(if at == lines.len() { "fresh" } else { "" }, [number.as_str(), *text]);
@@ -284,7 +288,8 @@ fn listing(lines: Vec<(String, &str)>) -> Card {
     Card::group("rows", rows)
 }
 
-/// The line that copies a file through a topic.
+/// Returns a shell command that creates file source and sink connectors at the worker on `port`, to
+/// copy a sample file through a topic.
 fn example(port: u16) -> String {
     let put = |name: &str, config: &str| {
         format!("curl -X PUT {}/connectors/{name}/config --json '{{{config}}}'", address(port))

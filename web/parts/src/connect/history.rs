@@ -13,6 +13,8 @@ use super::running;
 /// The workers that have ended and are still shown.
 const ENDED_MAX: usize = 2;
 
+/// The Connect workers seen so far, their connectors, and the worker on which each connector or
+/// task last ran.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     pub(super) workers: BTreeMap<ProcessId, Known>,
@@ -123,7 +125,8 @@ impl History {
         self.workers.insert(id, known);
     }
 
-    /// Gives a line for the timeline about each task that has moved here.
+    /// Records which connectors and tasks now run on this worker, and returns a timeline entry for
+    /// each task that has moved to it.
     fn place_jobs(&mut self, id: ProcessId, known: &Known, process: &WorkerProcess) -> Vec<String> {
         let (group, port, mut moved) = (&known.group, known.port, Vec::new());
         let connectors = connectors_of(process);

@@ -22,7 +22,8 @@ pub(super) fn caught(output: &mut Output, work: impl FnOnce()) {
     output.stderr += &stderr;
 }
 
-/// The worker logs events with a message, and has no spans.
+/// A `tracing` subscriber that collects a Connect worker's log messages for its terminal. It
+/// ignores spans, since the worker has none.
 struct Catcher;
 
 impl Subscriber for Catcher {

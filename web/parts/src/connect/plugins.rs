@@ -14,11 +14,13 @@ use ottla_playground::parts::{FILES_BYTES_MAX, Files, absolute};
 use crate::locked;
 use crate::replayed::Deterministic;
 
+/// The host that runs a worker's connectors and tasks, on a copy of the playground's files.
 pub(super) struct Plugins {
     host: InlineHost,
     disk: Disk,
 }
 
+/// An input to a worker's connectors and tasks: a command, a round of work, or changes of files.
 pub(super) enum Input {
     Command(i64, InstanceId, Command),
     /// One round of the work that is due at this time.
@@ -26,6 +28,8 @@ pub(super) enum Input {
     Files(Vec<Change>),
 }
 
+/// The events, file writes and next deadline that a worker's connectors and tasks produce for an
+/// input.
 pub(super) struct Output {
     pub(super) events: Vec<(InstanceId, Event)>,
     /// By path; `None` is standard output.
@@ -33,7 +37,7 @@ pub(super) struct Output {
     pub(super) deadline_ms: Option<i64>,
 }
 
-/// The files at one instant.
+/// A copy of the playground's files at one instant, from which later changes are computed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Snapshot {
     texts: BTreeMap<String, Arc<str>>,
@@ -52,7 +56,7 @@ impl Snapshot {
         self.texts.get(path).map(|text| &**text)
     }
 
-    /// Catches up, and gives the difference.
+    /// Brings the snapshot up to date with `files`, and returns the changes.
     pub(super) fn update(&mut self, files: &Files) -> Vec<Change> {
         if std::mem::replace(&mut self.changes, files.changes()) == files.changes() {
             return Vec::new();
@@ -72,7 +76,8 @@ impl Snapshot {
 }
 
 impl Plugins {
-    /// Relative paths begin in `directory`.
+    /// Creates a host for the catalogue's plugins, with its own copy of `files`. Relative paths
+    /// begin in `directory`.
     pub(super) fn new(
         catalogue: Arc<Catalogue>,
         worker: Properties,
@@ -104,6 +109,7 @@ impl Deterministic for Plugins {
     }
 }
 
+/// The in-memory file system that a worker's connectors use, with their working directory.
 #[derive(Clone, Debug)]
 struct Disk {
     directory: String,

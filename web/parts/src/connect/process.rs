@@ -44,6 +44,8 @@ pub(super) struct WorkerProcess {
     exit_code: Option<i32>,
 }
 
+/// A message from the playground to a Connect worker: a REST request, the response to its own call,
+/// or news about files.
 #[derive(Clone, Debug)]
 pub(super) enum Incoming {
     Request(u64, Request),
@@ -54,6 +56,8 @@ pub(super) enum Incoming {
     DiskFull(String),
 }
 
+/// An action that a Connect worker asks of the playground: a REST response, a call to another
+/// worker, or a file write.
 #[derive(Clone, Debug)]
 pub(super) enum Outgoing {
     Response(u64, Response),
@@ -67,7 +71,8 @@ pub(super) enum Outgoing {
 struct Tab(u64);
 
 impl WorkerProcess {
-    /// Other workers listen on `ports`.
+    /// Creates a Connect worker from its command line, or returns the exit for `--help` or an
+    /// error. `ports` are those that other workers listen on.
     pub(super) fn new(
         command: &Command,
         ports: &[u16],
@@ -245,12 +250,13 @@ impl Surroundings for Tab {
     }
 }
 
-/// A worker's id.
+/// Returns `localhost:PORT`, which is also the id of the worker on that port.
 pub(super) fn address(port: u16) -> String {
     format!("localhost:{port}")
 }
 
-/// The worker's keys, and the names and texts of the connectors' files.
+/// Reads a worker's command line. Returns its properties with the overrides applied, and the name
+/// and text of each connector's file.
 fn read_arguments(command: &Command, mode: Mode) -> Result<(Keys, Vec<(&str, &str)>), String> {
     let (mut files, mut overrides) = (Vec::new(), Vec::new());
     let mut words = command.arguments.iter().filter(|word| *word != DAEMON);
@@ -284,7 +290,8 @@ fn read_arguments(command: &Command, mode: Mode) -> Result<(Keys, Vec<(&str, &st
     }
 }
 
-/// The port of its REST API, unless that is `taken`.
+/// Returns the worker's REST port from `listeners` or `rest.port`, or else the default. Fails if it
+/// is invalid or among `taken`.
 fn port(keys: &Keys, taken: &[u16]) -> Result<u16, String> {
     let (key, port) = match (keys.list("listeners").first(), keys.get("rest.port")) {
         (Some(url), _) if url.to_ascii_lowercase().starts_with("http://") => {

@@ -18,6 +18,8 @@ use super::scan::Offsets;
 
 const TIMEOUT_MS: i32 = 20_000;
 
+/// An admin client that keeps the metadata of all topics, and runs queued requests one after
+/// another.
 #[derive(Clone, Debug)]
 pub(super) struct Admin {
     requests: AdminLoop,
@@ -171,6 +173,7 @@ fn answer<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
     }
 }
 
+/// Returns the first non-zero error code, or `ErrorCode::None`, without a message.
 fn first_error(mut codes: impl Iterator<Item = i16>) -> (ErrorCode, Option<String>) {
     (ErrorCode::of(codes.find(|code| *code != 0).unwrap_or(0)), None)
 }

@@ -55,6 +55,7 @@ impl Queries {
 }
 
 impl Picture<'_> {
+    /// Draws the card of a topic, with its newest records and any stream or table declared over it.
     fn topic(&self, name: &str) -> Card {
         let declaration = self.declared.iter().find(|source| source.topic == name).map(|source| {
             let columns: Vec<_> = source.columns.iter().map(|it| format!("{} {}", it.name, it.ty)).collect();
@@ -273,7 +274,7 @@ fn code(statement: &str) -> Card {
     Card::new("code", "", words.join(" "))
 }
 
-/// Returns the first rows, or those of a push query that have come last.
+/// Draws a result table with its first `ROWS_MAX` rows or, for a push query, its latest ones.
 fn rows(table: &Table, is_pushed: bool) -> Card {
     let head = tuple("names", table.names.iter().take(COLUMNS_MAX).map(String::as_str));
     let hidden = table.rows.len().saturating_sub(ROWS_MAX);
@@ -287,7 +288,8 @@ fn rows(table: &Table, is_pushed: bool) -> Card {
     Card::group("rows", [head].into_iter().chain(shown).chain(more))
 }
 
-/// Returns the values of a JSON object without their names, which the declaration has.
+/// Shortens a JSON object to its values, separated by spaces, since the stream's declaration shows
+/// their names. Other text stays as it is.
 fn compact(value: &str) -> String {
     let json = Json::parse(value.as_bytes()).ok();
     let Some(members) = json.as_ref().and_then(Json::as_object) else { return value.to_owned() };

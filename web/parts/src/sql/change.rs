@@ -17,6 +17,7 @@ use super::scan::Scan;
 use super::statement::Context;
 use super::{News, QUERIES_MAX};
 
+/// A running SQL statement that changes the catalogue, such as `CREATE` or `DROP`.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     change: executor::Change,
@@ -25,6 +26,8 @@ pub(super) struct Change {
     step: Step,
 }
 
+/// A stage of a catalogue change: fixing a query's start offsets, creating topics, writing the
+/// command, waiting for the server, or deleting topics.
 #[derive(Clone, Debug)]
 enum Step {
     /// With `latest` a query begins at the offsets of its statement, and not when its group forms.

@@ -69,13 +69,15 @@ pub(super) fn command_topic() -> String {
     topics::of_commands(SERVICE_ID_DEFAULT)
 }
 
+/// Creates a client of the SQL command topic, which holds the changes of the catalogue.
 pub(super) fn open_commands(session: SessionConfig, is_read_only: bool, rng: Rng) -> StateTopic {
     let mut config = Config::new(session, &command_topic(), &COMMAND_SETTINGS);
     config.is_read_only = is_read_only;
     StateTopic::new(config, rng)
 }
 
-/// Replays the commands that have come.
+/// Applies the newly read records of the command topic to the catalogue. One that fails is skipped
+/// with a warning.
 pub(super) fn replay(cx: &mut ToolCx<'_>, commands: &mut StateTopic, catalog: &mut Arc<Catalog>) {
     commands.tick(cx.now, cx.compressors, |record| {
         let command = Command::from_bytes(&record.value.unwrap_or_default());

@@ -26,6 +26,7 @@ const INCIDENTS_MAX: usize = 5;
 /// The rows that the picture is given.
 const ROWS_KEPT: usize = 8;
 
+/// A running push query or `PRINT`, which keeps printing as new records arrive.
 #[derive(Clone, Debug)]
 pub(super) struct Follower {
     /// The records that were read and are not processed yet.
@@ -57,7 +58,7 @@ struct Task {
     outside: Arc<Outside>,
 }
 
-/// The outcome of some records.
+/// The rows, incidents and status that result from feeding records to a push query.
 struct Fed {
     /// The new rows, each with whether it is a tombstone.
     rows: Vec<(Vec<Cell>, bool)>,

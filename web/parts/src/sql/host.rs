@@ -21,6 +21,8 @@ use super::scan::Scan;
 use super::server::Outside;
 use super::statement::Context;
 
+/// The cluster as the SQL executor sees it in the playground: the prompt's metadata and the records
+/// scanned so far.
 pub(super) struct Snapshot<'a> {
     pub(super) cx: &'a Context,
     scan: &'a Scan,
@@ -29,7 +31,8 @@ pub(super) struct Snapshot<'a> {
 }
 
 impl Snapshot<'_> {
-    /// Returns the result of the work, or the topics that it needs.
+    /// Polls `work` once against the records scanned so far. Returns its result or, as the inner
+    /// error, the topics to scan before it is run again.
     pub(super) fn attempt<T>(
         cx: &mut Context,
         scan: &Scan,
@@ -43,7 +46,8 @@ impl Snapshot<'_> {
         }
     }
 
-    /// Goes on only if the scan has the records of these topics.
+    /// Completes at once if all these topics have been scanned. Otherwise it notes the missing ones
+    /// and never completes, so that the statement runs again once they are read.
     pub(super) async fn read(&self, topics: impl IntoIterator<Item = &str>) {
         let lacking: Vec<_> =
             topics.into_iter().map(String::from).filter(|it| !self.scan.topics.contains(it)).collect();

@@ -32,6 +32,7 @@ A statement ends with a semicolon, and Ctrl C ends a query.
   output table|csv|json    help    exit
 ";
 
+/// The playground's `ksql` or `ottla sql` process, which runs one statement after another.
 #[derive(Clone, Debug)]
 pub(super) struct Prompt {
     pub(super) cx: Context,
@@ -112,7 +113,8 @@ impl Prompt {
         self.exit_code = self.is_script.then_some(130);
     }
 
-    /// Goes on until a statement has to wait.
+    /// Runs the queued statements until one has to wait or fails, or none is left. A failure drops
+    /// the rest.
     fn work(&mut self, tool: &mut ToolCx<'_>) {
         loop {
             let next =

@@ -13,6 +13,7 @@ const RECORDS_MAX: usize = 100_000;
 
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
+/// A read of topics from their beginning up to the end offsets that they had when it started.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Scan {
     pub(super) topics: Vec<String>,

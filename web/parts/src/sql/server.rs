@@ -83,7 +83,7 @@ struct Run {
 #[derive(Debug)]
 struct Thread(StreamThread);
 
-/// The clock and the log of a query.
+/// The clock that a query reads and the incidents that it logs, both controlled by the simulation.
 #[derive(Debug, Default)]
 pub(super) struct Outside {
     now_ms: AtomicI64,
@@ -104,7 +104,7 @@ impl Outside {
         (outside, environment)
     }
 
-    /// Does some work of the query at this time, and gives the incidents of that.
+    /// Sets the query's clock to `now_ms`, runs `work`, and returns the incidents that were logged.
     pub(super) fn during(&self, now_ms: i64, work: impl FnOnce()) -> Vec<Incident> {
         self.now_ms.store(now_ms, Ordering::Relaxed);
         work();
@@ -213,7 +213,8 @@ impl Server {
         }
     }
 
-    /// Tells whether every query that still has a slot is in the catalogue.
+    /// Tells whether the server has finished stopping all queries that were removed from the
+    /// catalogue.
     fn is_in_line(&self) -> bool {
         self.slots.keys().all(|id| self.catalog.query(id).is_some())
     }

@@ -68,6 +68,7 @@ pub(super) struct Work {
     step: Step,
 }
 
+/// The stage that a SQL statement's execution has reached.
 #[derive(Clone, Debug)]
 enum Step {
     Begin,
@@ -83,7 +84,8 @@ enum Step {
     Done,
 }
 
-/// A statement that needs no more of the executor.
+/// The outcome of planning a statement: a result to print, or the insert, catalogue change or query
+/// still to run.
 enum Prepared {
     Entity(Json),
     Insert(ProducerRecord),
@@ -146,7 +148,7 @@ impl Context {
         self.commands.iter_mut().for_each(|commands| clients::replay(tool, commands, &mut self.catalog));
     }
 
-    /// Sends what a statement has asked for.
+    /// Ticks the prompt's Kafka clients, and queues their pending network effects for sending.
     pub(super) fn transmit(&mut self, tool: &mut ToolCx<'_>) {
         self.tick(tool);
         self.links.send(Client::Admin, self.admin.session().take_effects());
@@ -167,6 +169,8 @@ impl Context {
         ]
     }
 
+    /// Cleans up after a statement: unassigns the consumer, cancels the admin requests, and drops
+    /// any pending error and table rows.
     pub(super) fn end_statement(&mut self) {
         if self.consumer.assignment().next().is_some() {
             self.consumer.reassign(self.now.monotonic, &[]);
@@ -204,7 +208,7 @@ impl Work {
         matches!(self.step, Step::Follow(_))
     }
 
-    /// Returns the error with a mark under its place.
+    /// Formats an error with the statement's text and a mark under the position that caused it.
     pub(super) fn blame(&self, error: &Error) -> String {
         error.show(&self.text, self.line)
     }

@@ -63,7 +63,8 @@ impl Queries {
         }
     }
 
-    /// Tells whether a SQL goal, given as words, is met. An unknown goal is not.
+    /// Tells whether a lesson's SQL goal is met, such as `declared TOPIC` split into words. An
+    /// unknown goal is not.
     pub(crate) fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &[&str]) -> bool {
         let [verb, topic, rest @ ..] = goal else { return false };
         let over_topic = |kind| self.answer(kind).filter(|answer| answer.source.1 == *topic);

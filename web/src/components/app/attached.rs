@@ -14,7 +14,7 @@ use crate::playground::Event;
 use crate::{overview, quorum};
 
 impl App {
-    /// The name of the left column.
+    /// Returns the title of the left column: the lessons, or for a real cluster the overview.
     pub(super) fn steps_name(&self) -> Text {
         if self.settings.is_attached { Text::Overview } else { Text::Lessons }
     }
@@ -31,7 +31,8 @@ impl App {
         }
     }
 
-    /// Describes a real cluster's lag, unless there is a fault. Its clients are not visible.
+    /// Returns a caption about consumer lag when the page shows a real cluster, whose clients are
+    /// not visible. Returns `None` for a simulation, or while there is a fault to describe.
     pub(super) fn attached_caption(&self, event: Option<&Event>) -> Option<Caption> {
         let is_calm = event.is_none_or(|event| matches!(event, Event::Rebalanced { .. }))
             && quorum::lost(&self.view).is_none();

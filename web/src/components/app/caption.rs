@@ -108,7 +108,8 @@ impl App {
         )
     }
 
-    /// Kills one instance of several, or starts a second one.
+    /// Renders the Streams tab's suggested button, which starts the example, adds a second
+    /// instance, or kills one of several.
     fn streams_action(&self) -> Html {
         let Some(application) = self.view.applications.first() else {
             return button("next go", self.text(Text::StartExample), self.click(Msg::Setup(Setup::Streams)));
@@ -152,7 +153,8 @@ impl App {
         Some(button("next slowly", self.text(Text::Slowly), self.click(Msg::Slowly(fault.at_us))))
     }
 
-    /// The end of a lesson: its goals, the commands that it took, the ways on, and its last event.
+    /// Renders the summary of a solved lesson: its goals, the commands that it took, buttons for
+    /// what to do next, and its last event.
     fn ending(&self, lesson: &Lesson, event: String) -> Html {
         let (lang, number) = (self.settings.lang, self.settings.lesson);
         let title = lang.fill(if number == OWN_LESSON { Text::OwnSolved } else { Text::Solved }, &[&number]);

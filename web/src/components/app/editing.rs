@@ -18,6 +18,8 @@ const PROGRAMS: &str = "/opt/kafka";
 /// The most unsaved files that one question names.
 const ASKED_FILES_MAX: usize = 4;
 
+/// The state of the page's file editor: the open file, the terminal that waits for it, and any
+/// notice.
 #[derive(Debug, Default)]
 pub struct Editing {
     file: Option<OpenFile>,
@@ -69,7 +71,8 @@ impl App {
         })
     }
 
-    /// Shows a notice about the store, or asks whether to save the changes of a link's world.
+    /// Renders a notice about the browser's stored files, or asks whether to save the file changes
+    /// made in a cluster that came from a link.
     pub(super) fn file_notice(&self) -> Option<Html> {
         let lang = self.settings.lang;
         let mut parts = Vec::new();
@@ -103,7 +106,8 @@ impl App {
         }
     }
 
-    /// Opens the sample producer, or the visitor's version of it.
+    /// Returns a click handler that opens the sample Python producer, or the user's version of it,
+    /// in the editor.
     pub(super) fn write_python(&self) -> Callback<MouseEvent> {
         self.click(Msg::Edit(Edit::Open(SAMPLES[0].0.to_owned())))
     }
@@ -354,7 +358,8 @@ impl App {
         }
     }
 
-    /// Whether the editor shows a file of the store. Only a terminal opens those of a lesson.
+    /// Tells whether changes to the open file are saved in the browser's storage. They are not for
+    /// a lesson's file, which only a terminal opens.
     fn stores_open_file(&self) -> bool {
         self.editing.file.as_ref().is_some_and(|file| file.terminal.is_none() || self.is_own(&file.path))
     }

@@ -38,7 +38,7 @@ impl App {
         element("header", "top", vec![name, lessons])
     }
 
-    /// On a projector one menu holds the starts and the lessons.
+    /// Renders the one menu of scenarios and lessons that presentation mode shows.
     fn chooser(&self) -> Html {
         let Settings { lang, lesson, setup, .. } = self.settings;
         let option = |value: String, text: &str, selected: bool| html! { <option {value} {selected}>{ text }</option> };
@@ -61,7 +61,8 @@ impl App {
         html! { <select key={lesson} class="choose" aria-label={lang.text(Text::Lessons)} {onchange}>{ for options }</select> }
     }
 
-    /// Beside the goals on a projector: the way to the timeline and the tabs.
+    /// Renders the button beside the goals in presentation mode, which shows or hides the timeline
+    /// and the tabs.
     pub(super) fn remote(&self) -> Html {
         let (name, pane) =
             if self.pane == Pane::More { (Text::Close, Pane::Stage) } else { (Text::More, Pane::More) };
@@ -162,6 +163,8 @@ impl App {
         )
     }
 
+    /// Renders a button that copies a link to this session. With `reruns`, the link plays the
+    /// session again from its start.
     pub(super) fn copy_button(&self, class: &'static str, name: Text, reruns: bool) -> Html {
         let has_copied = self.has_copied && self.settings.reruns == reruns;
         button(

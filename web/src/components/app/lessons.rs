@@ -13,7 +13,7 @@ use crate::lessons::{self, Step};
 use crate::playground::{Lesson, LessonText, ProgressView};
 use crate::setups::Setup;
 
-/// The page that the left column shows. Turning it leaves the world as it is.
+/// The content that the left column shows. Changing it does not affect the simulation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Leaf {
     /// The lesson while one is unsolved, else the list.
@@ -212,7 +212,8 @@ impl App {
         html! { <ul class="goals" aria-live="polite">{ for items }</ul> }
     }
 
-    /// The first hint is a thought, the second the commands for the next goal.
+    /// Renders the two hints for the next goal: first an idea, then the commands. After a broken
+    /// rule it renders an undo button instead.
     fn hints(&self, lesson: &Lesson, text: &LessonText, progress: &ProgressView) -> Vec<Html> {
         let help = self.help;
         let Some(thought) = text.hints.get(help.goal).filter(|_| progress.broken.is_none()) else {
@@ -248,7 +249,8 @@ impl App {
         ]
     }
 
-    /// Steps as buttons that type into their terminals. A hint keeps its place among them.
+    /// Renders a solution's steps as buttons that type into their terminals. With `is_hint`, a
+    /// click also records how many steps are done.
     fn script(&self, steps: &[Step], is_hint: bool) -> Vec<Html> {
         let (lang, done) = (self.settings.lang, self.help.steps);
         let next = steps.iter().skip(done).position(|step| step.wait().is_none()).map(|at| done + at);

@@ -18,8 +18,8 @@ pub struct Quiz {
 }
 
 impl App {
-    /// Returns the lesson's question with this `after` position in the user's language, if there is
-    /// one.
+    /// Returns the lesson's question that is asked once `after` goals are reached, in the user's
+    /// language, if there is one.
     pub(super) fn prediction(&self, after: usize) -> Option<&Prediction> {
         lessons::spoken(self.lesson.as_ref()?, self.settings.lang)?
             .predictions
@@ -32,7 +32,8 @@ impl App {
         self.lesson.as_ref()?.about.iter().find(|about| Some(about.after) == self.quiz.open).cloned()
     }
 
-    /// Opens the question that is due. A replay passes its questions by.
+    /// Opens the lesson's question that is due, and pauses the simulation. No question is asked
+    /// during a replay.
     pub(super) fn ask(&mut self) {
         let Some(reached) = self.view.progress.as_ref().map(|progress| progress.done_us.len()) else {
             return;

@@ -116,7 +116,7 @@ impl App {
         ))
     }
 
-    /// One line for each terminal that is put away.
+    /// Renders the list of minimised terminals, each as a button with its running program.
     fn programs(&self) -> Html {
         let mut rows = vec![words("b", "", self.text(Text::Running))];
         for id in
@@ -176,7 +176,7 @@ impl App {
         self.send(&Command::Input(input));
     }
 
-    /// Buttons type into this terminal from now on. It is opened if need be.
+    /// Makes this the terminal that buttons type into, opening or restoring it if necessary.
     pub(super) fn activate(&mut self, terminal: u8) {
         self.active = terminal;
         self.minimized.retain(|id| *id != terminal);

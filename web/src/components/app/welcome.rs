@@ -21,7 +21,8 @@ impl App {
         is_free && self.settings.setup == Setup::Group && self.recording.is_none()
     }
 
-    /// Whether the visitor has gone beyond the first screen's buttons, whose answers are short.
+    /// Tells whether the user has run a command in the opening scenario other than those of its
+    /// kill and start buttons, whose output is short.
     pub(super) fn types_own_commands(&self) -> bool {
         let mut inputs = self.kept.iter().flat_map(|kept| kept.inputs.iter().skip(self.setup_inputs));
         self.is_first_screen()
@@ -43,7 +44,7 @@ impl App {
         })
     }
 
-    /// The two ways on besides killing a broker.
+    /// Renders the welcome screen's buttons that start the first lesson and open the Python sample.
     pub(super) fn ways_on(&self) -> [Html; 2] {
         let lang = self.settings.lang;
         [
@@ -60,7 +61,8 @@ impl App {
         element("p", "about", vec![self.text(Text::About).into(), self.get_link()])
     }
 
-    /// Nothing, unless the build was given the address of a repository.
+    /// Renders a link to Ottla's repository, or nothing if `OTTLA_REPOSITORY` was not set for the
+    /// build.
     pub(super) fn get_link(&self) -> Html {
         let address = option_env!("OTTLA_REPOSITORY").filter(|address| !address.is_empty());
         address.map(|href| html! { <a {href}>{ self.text(Text::GetIt) }</a> }).unwrap_or_default()
@@ -71,7 +73,8 @@ impl App {
         button("next acks", self.text(name), self.click(Msg::Setup(Setup::Acks)))
     }
 
-    /// The caption and the buttons of the comparison, until the visitor changes its world.
+    /// Returns the caption and buttons of the scenario that compares `acks` settings. Returns
+    /// `None` in any other scenario, or once the user has changed this one.
     pub(super) fn acks(&self) -> Option<(Caption, Vec<Html>)> {
         let is_own = self.kept.as_ref()?.at_us == self.begun_us;
         (is_own && (self.settings.lesson, self.settings.setup) == (0, Setup::Acks)).then_some(())?;

@@ -96,7 +96,7 @@ impl App {
         self.send(&Command::Look(Look { has_history, has_groups, subject: self.selected.clone() }));
     }
 
-    /// Says for which language and width the engine is to draw.
+    /// Tells the engine the language and the width for which it is to draw.
     pub(super) fn send_sheet(&self) {
         let width = self.room.width;
         let width = if width < NARROW { width - 32.0 } else { (width - 60.0) / sketch::ZOOM };
@@ -242,7 +242,8 @@ impl App {
         true
     }
 
-    /// Stores the work, up to its last input or to `until_us`.
+    /// Saves the session's recording in the browser, up to its last input or to `until_us` if that
+    /// is later.
     fn keep_work(&self, until_us: u64) {
         let Some(mut kept) = self.kept.clone() else { return };
         kept.at_us = kept.at_us.max(until_us);
@@ -264,7 +265,8 @@ impl App {
         self.focus_prompt();
     }
 
-    /// Gives the engine this page's world.
+    /// Resets the page's state, and has the engine start the chosen scenario or lesson, or replay a
+    /// recording.
     pub(super) fn begin(&mut self, ctx: &Context<Self>) {
         self.forget();
         // First, since a new speed ends a replay.
@@ -326,7 +328,8 @@ impl App {
         self.annotations.last_topic.as_deref().filter(|_| self.has_acted())
     }
 
-    /// Puts that topic at the top of the picture. A lesson keeps its order, and is only scrolled.
+    /// Puts the topic that the user has used last at the top of the picture. A lesson keeps its
+    /// order, and is only scrolled.
     fn follow_topic(&mut self, view: &mut View) {
         let at = view.topics.iter().position(|topic| Some(topic.name.as_str()) == self.last_topic());
         let name = at.map(|at| view.topics[at].name.clone());
@@ -338,7 +341,8 @@ impl App {
         }
     }
 
-    /// `view` is without frames.
+    /// Makes a new view from the engine the displayed one. `view` must come without its frames in
+    /// flight, which are kept separately.
     pub(super) fn show(&mut self, ctx: &Context<Self>, mut view: View) {
         (self.waiting, self.is_awaited) = (None, false);
         if self.settings.is_attached {

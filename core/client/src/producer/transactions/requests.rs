@@ -270,7 +270,8 @@ impl Transactions {
         }
     }
 
-    /// Records the end of the transaction. A new epoch keeps its stray writes out of the next one.
+    /// Ends the open transaction and records its outcome. If abandoned writes may still reach a
+    /// broker, a new producer epoch keeps them out of the next transaction.
     fn close(&mut self) {
         let Some(open) = self.open.take() else { return };
         self.needs_epoch = open.has_strays && self.is_implicit != Some(true);
@@ -308,6 +309,8 @@ fn commit_of(offsets: &GroupOffsets) -> TxnOffsetCommitRequest {
     }
 }
 
+/// Decodes a reply's response. Any failure other than an unsupported version becomes
+/// `NetworkException`.
 fn decode<R: Response>(reply: &Reply) -> Result<R, ErrorCode> {
     reply.decode().map_err(|failure| match failure {
         Failure::UnsupportedVersion { .. } => ErrorCode::UnsupportedVersion,
@@ -315,7 +318,8 @@ fn decode<R: Response>(reply: &Reply) -> Result<R, ErrorCode> {
     })
 }
 
-/// Fails with the first error that is a cause, and not the consequence of another one.
+/// Fails with the first error among `codes`, ignoring `OperationNotAttempted`, which only follows
+/// from another error.
 fn check(codes: impl IntoIterator<Item = i16>) -> Result<(), ErrorCode> {
     let mut errors = codes.into_iter().map(ErrorCode::of);
     errors

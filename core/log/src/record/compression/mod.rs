@@ -27,7 +27,7 @@ pub type Compress = fn(input: &[u8], level: Option<i32>, output: &mut Vec<u8>);
 pub type Decompress =
     fn(input: &[u8], output_max: usize, output: &mut Vec<u8>) -> Result<(), DecompressError>;
 
-/// One codec: two functions without state.
+/// A compression codec: a pair of stateless functions that compress and decompress.
 #[derive(Clone, Copy, Debug)]
 pub struct Codec {
     pub compress: Compress,
@@ -84,7 +84,8 @@ impl fmt::Display for DecompressError {
 
 impl std::error::Error for DecompressError {}
 
-/// The codecs that the shell lends, and the bounds on what they may produce.
+/// The gzip, snappy, lz4 and zstd implementations to use for record batches, and the limits on
+/// decompressed size.
 #[derive(Clone, Copy, Debug)]
 pub struct Compressors {
     pub gzip: Codec,

@@ -35,6 +35,8 @@ impl Bound {
         Self { end: output.len().saturating_add(bytes_max), bytes_max }
     }
 
+    /// Converts a block decoder's failure into a `DecompressError`, which names this limit if the
+    /// output was too large.
     pub fn error(&self, stop: Stop) -> DecompressError {
         match stop {
             Stop::Corrupt => DecompressError::Corrupt,

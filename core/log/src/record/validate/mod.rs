@@ -74,7 +74,8 @@ pub enum AppendOrigin {
     Coordinator,
 }
 
-/// A batch that may be appended once it is stamped.
+/// A produced batch that has passed validation, and may be appended once it is given its base
+/// offset and leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidatedBatch {
     header: BatchHeader,
@@ -121,9 +122,9 @@ pub fn validate(
     validate_walked((records, None), origin, (rules, i32::MAX), now_ms, compressors)
 }
 
-/// Validates produced records like [`validate`], and reuses their [`Walk`] if one is given.
-/// `record_bytes_max` is `max.decompressed.message.bytes`, which bounds each record of a compressed
-/// batch.
+/// Validates produced records like [`validate`], and reuses a summary of them made in advance, if
+/// one is given. `record_bytes_max` is `max.decompressed.message.bytes`, which bounds each record
+/// of a compressed batch.
 pub fn validate_walked(
     (records, walk): (&Bytes, Option<Walk>),
     origin: AppendOrigin,
@@ -171,6 +172,8 @@ fn check_envelope(batch: &Batch, origin: AppendOrigin, rules: &BatchRules) -> Re
     attributes.compression().map(drop).ok_or(ValidationError::UnknownCompression)
 }
 
+/// Checks that a batch has records, as many as its last offset delta implies. From a client it also
+/// refuses control batches, and a producer id with a negative sequence.
 fn check_header(header: &BatchHeader, origin: AppendOrigin) -> Result<(), ValidationError> {
     let &BatchHeader { records_count, last_offset_delta, base_sequence, .. } = header;
     if records_count <= 0 || i64::from(last_offset_delta).saturating_add(1) != i64::from(records_count) {

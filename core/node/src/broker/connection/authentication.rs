@@ -117,6 +117,8 @@ impl Authentication {
         Ok(Verdict::Answer(answer))
     }
 
+    /// Handles the client's next message after the SASL handshake: a SaslAuthenticate request, or
+    /// raw bytes after a handshake of version 0.
     fn authenticate<L>(
         &mut self,
         around: &mut LoginContext<'_>,
@@ -207,6 +209,7 @@ fn unexpected<L>(frame: &[u8], stage: &str) -> Verdict<L> {
     Verdict::Fail(None, format!("Unexpected Kafka request of type {api} during SASL {stage}."))
 }
 
+/// Parses a frame into its request header and its body of type `M`.
 fn read<M: ottla_protocol::Request>(context: &RequestContext, frame: &Bytes) -> Result<(Request, M), String> {
     match request::parse(frame.clone(), 0, context, api::SUPPORTED) {
         Parsed::Request(request, body) => request.decode(body).map(|asked| (request, asked)),

@@ -56,12 +56,13 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
     }
     /// Passes new metadata to the coordinator.
     fn metadata_changed(&mut self, _now: Instant, _published: &Arc<Published>) {}
-    /// Tells whether a planted bug acknowledges a write that begins with this record without
-    /// appending it.
+    /// Tells whether a write that begins with this record is acknowledged without being appended,
+    /// by a bug that a simulation has deliberately enabled.
     fn is_lost(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
-    /// Tells whether a planted bug skips this record during loading.
+    /// Tells whether loading skips this record, by a bug that a simulation has deliberately
+    /// enabled.
     fn is_overlooked(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
@@ -106,6 +107,7 @@ pub struct PartitionCoordinators<C: PartitionCoordinator> {
     grown: Vec<TopicIdPartition>,
 }
 
+/// The state of one partition's coordinator: waiting for its log to open, replaying it, or active.
 #[derive(Clone, Debug)]
 enum Phase<C: PartitionCoordinator> {
     /// The partition is not open yet.
@@ -196,7 +198,8 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
         })
     }
 
-    /// Returns the partition of the coordinator on `index`, if requests must wait for it to open.
+    /// Returns the id of the internal topic's partition `index`, if its coordinator is still
+    /// waiting for that log to open.
     pub fn waits_for(&self, index: i32) -> Option<TopicIdPartition> {
         self.by_partition.get(&index).filter(|(_, phase)| matches!(phase, Phase::Waiting)).map(|(id, _)| *id)
     }

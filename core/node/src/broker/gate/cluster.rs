@@ -11,7 +11,8 @@ use crate::authorizer::Resource::{self, Cluster, Group, Topic};
 use crate::metadata::{ConfigResource, ConfigResourceType};
 use crate::security::decides_logins;
 
-/// Returns the rule of an API that needs one permission on the cluster.
+/// Returns the authorisation check for an API that requires permission for `operation` on the
+/// cluster.
 pub fn needs<M: Request>(operation: Operation) -> impl FnOnce(&mut Check<'_, M::Response>, &mut M) -> Ruling {
     move |check, _| check.access.need(operation, Cluster).map_err(Denied::spoken)
 }
@@ -138,6 +139,7 @@ pub fn incremental_alter_configs(
     Ok(())
 }
 
+/// Requires Alter permission on the cluster.
 pub fn alter_replica_log_dirs(
     check: &mut Check<'_, AlterReplicaLogDirsResponse>,
     asked: &mut AlterReplicaLogDirsRequest,
@@ -157,8 +159,8 @@ pub fn elect_leaders(check: &mut Check<'_, ElectLeadersResponse>, asked: &mut El
     })
 }
 
-/// Requires Alter permission on the cluster, or ClusterAction if the request carries a
-/// `store_tokens` order.
+/// Requires Alter permission on the cluster, or ClusterAction if a broker uses the request to add
+/// an ownership token for the cluster's remote store.
 pub fn alter_partition_reassignments(
     check: &mut Check<'_, AlterPartitionReassignmentsResponse>,
     asked: &mut AlterPartitionReassignmentsRequest,
@@ -181,6 +183,7 @@ pub fn list_partition_reassignments(
     })
 }
 
+/// Requires DescribeConfigs permission on the cluster.
 pub fn describe_client_quotas(
     check: &mut Check<'_, DescribeClientQuotasResponse>,
     _: &mut DescribeClientQuotasRequest,
@@ -189,6 +192,7 @@ pub fn describe_client_quotas(
     ruling.inspect_err(|_| check.amend(|_, answer| answer.entries = None))
 }
 
+/// Requires AlterConfigs permission on the cluster.
 pub fn alter_client_quotas(
     check: &mut Check<'_, AlterClientQuotasResponse>,
     asked: &mut AlterClientQuotasRequest,
@@ -202,6 +206,7 @@ pub fn alter_client_quotas(
     })
 }
 
+/// Requires Describe permission on the cluster.
 pub fn describe_user_scram_credentials(
     check: &mut Check<'_, DescribeUserScramCredentialsResponse>,
     asked: &mut DescribeUserScramCredentialsRequest,
@@ -212,6 +217,7 @@ pub fn describe_user_scram_credentials(
     })
 }
 
+/// Requires Alter permission on the cluster.
 pub fn alter_user_scram_credentials(
     check: &mut Check<'_, AlterUserScramCredentialsResponse>,
     asked: &mut AlterUserScramCredentialsRequest,

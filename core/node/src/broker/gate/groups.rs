@@ -113,6 +113,8 @@ pub fn offset_delete(check: &mut Check<'_, OffsetDeleteResponse>, asked: &mut Of
     Ok(())
 }
 
+/// Requires Describe permission on each group, and limits the reported authorised operations to the
+/// principal's.
 pub fn describe_groups(
     check: &mut Check<'_, DescribeGroupsResponse>,
     asked: &mut DescribeGroupsRequest,
@@ -134,6 +136,7 @@ pub fn list_groups(check: &mut Check<'_, ListGroupsResponse>, _: &mut ListGroups
     Ok(())
 }
 
+/// Requires Delete permission on each group.
 pub fn delete_groups(check: &mut Check<'_, DeleteGroupsResponse>, asked: &mut DeleteGroupsRequest) -> Ruling {
     check.part(&mut asked.groups_names, |it| &mut it.results, |access, id| access.need(Delete, Group(id)));
     Ok(())

@@ -52,6 +52,7 @@ pub fn offset_for_leader_epoch(
     Ok(())
 }
 
+/// Requires Delete permission on each topic.
 pub fn delete_records(
     check: &mut Check<'_, DeleteRecordsResponse>,
     asked: &mut DeleteRecordsRequest,

@@ -17,7 +17,8 @@ use crate::controller::{ControllerRequest, describe_acls};
 const SENTENCE: &str = "No Authorizer is configured.";
 
 impl<S: LogStore> Env<'_, '_, S> {
-    /// Starts a request on a node that keeps ACLs.
+    /// Handles a request on a node that stores ACLs: answers DescribeAcls, forwards CreateAcls and
+    /// DeleteAcls to the controller, and passes any other to its usual handler.
     pub fn handle_with_acls(&mut self, request: &Request, body: Bytes) -> Handled<S> {
         let asked = match request.api {
             ApiKey::CreateAcls => ControllerRequest::CreateAcls(request.decode(body)?),

@@ -90,8 +90,8 @@ pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body
     Ok(ask(env, request, own, ControllerRequest::AlterConfigs(asked)))
 }
 
-/// Removes the resources that this broker decides from a request. A resource named twice is always
-/// left to the controller.
+/// Removes from `resources` those that `decide` settles on this broker, and returns their outcomes.
+/// A resource named twice is always left to the controller.
 fn part<R>(
     resources: &mut Vec<R>,
     name: fn(&R) -> (i8, Str),
@@ -111,7 +111,8 @@ fn part<R>(
     PendingAlterations(own)
 }
 
-/// Forwards the remaining resources to the controller.
+/// Forwards a configuration change to the controller, and keeps `own`, the outcomes that this
+/// broker decided itself, to merge into the response.
 fn ask<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -154,7 +155,8 @@ fn unknown_directory<S: LogStore>(env: &Env<'_, '_, S>, resource: &AlterConfigsR
     Some(ApiError::new(ErrorCode::InvalidRequest, env.config.check_cordoned(list).err()?.to_string()))
 }
 
-/// Returns an error if a tool at ZooKeeper's port alters a resource type that has no znode.
+/// Returns an error if a request on the listener for ZooKeeper-based tools alters anything but a
+/// topic or a broker, since other resource types have no znode.
 fn without_znode(request: &Request, resource_type: i8) -> Option<ApiError> {
     let has_znode =
         [ConfigResourceType::Topic.code(), ConfigResourceType::Broker.code()].contains(&resource_type);

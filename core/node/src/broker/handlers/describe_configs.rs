@@ -74,7 +74,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(answer(env, request, &asked, &Levels::default()))
 }
 
-/// Responds with each topic's producer metrics as the value of the `PRODUCERS` key.
+/// Responds to DescribeConfigs with each topic's producer metrics, as the value of a single
+/// read-only key.
 pub(super) fn producers<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -176,8 +177,8 @@ pub fn answer<S: LogStore>(
     Outcome::Reply(request.respond(&response, []))
 }
 
-/// Returns the configuration of one resource. `defaults` counts the resources that [`DEFAULTS_MAX`]
-/// bounds.
+/// Returns the configuration of one resource. `defaults` counts the request's groups and client
+/// metrics resources that have no settings of their own; those beyond [`DEFAULTS_MAX`] are refused.
 fn describe<S: LogStore>(
     env: &Env<'_, '_, S>,
     broker: &BrokerConfig,
@@ -249,9 +250,9 @@ fn describe<S: LogStore>(
     }
 }
 
-/// Returns what znodes would show to a tool at ZooKeeper's port: the dynamic settings of any
-/// broker, running or not, and nothing for groups, loggers and client metrics. `None` means that
-/// the resource is described as usual.
+/// Describes a resource as ZooKeeper would store it, on the listener for ZooKeeper-based tools: the
+/// dynamic settings of any broker, running or not, and nothing for groups, loggers and client
+/// metrics. `None` means that the resource is described as usual.
 fn as_in_znode<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

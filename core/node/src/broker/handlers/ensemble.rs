@@ -9,6 +9,8 @@ use crate::broker::request::Request;
 use crate::broker::{Message, envelope};
 use crate::zookeeper::ZooKeeperEvent;
 
+/// Passes a message from another server of the ZooKeeper ensemble to this node's ZooKeeper state
+/// machine, or refuses it if the node does not serve ZooKeeper.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, data: Bytes) -> Handled<S> {
     if !env.config.serves_zookeeper() {
         return Ok(Outcome::Reply(request.close_envelope(Err(envelope::UNREADABLE))));

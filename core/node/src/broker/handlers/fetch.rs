@@ -70,6 +70,8 @@ struct PartState<S: LogStore> {
     read: Option<Result<Fetched<S>, ErrorCode>>,
 }
 
+/// The stage of a pending Fetch: waiting for enough bytes, reading from all shards at once, or
+/// reading in request order.
 #[derive(Clone, Debug)]
 enum FetchStage {
     /// The wait for every shard's first report, and then for enough readable bytes.
@@ -151,7 +153,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(partial.read_or_wait(env, request))
 }
 
-/// Ends all of the connection's watches.
+/// Tells the shards to stop notifying this connection of changes in the partitions that it has
+/// fetched.
 pub fn unwatch<S: LogStore>(env: &mut Env<'_, '_, S>) {
     let token = Token { connection: env.connection, request: 0 };
     for shard in std::mem::take(&mut env.sessions.watched_shards) {
@@ -178,7 +181,8 @@ impl<S: LogStore> PartState<S> {
         Self { index, wanted, id: located.ok(), seen: None, read: located.err().map(Err) }
     }
 
-    /// Returns the part for its shard, unless it has its result already.
+    /// Returns this partition's fetch parameters to send to its shard, or `None` if it already has
+    /// a result or an error.
     fn unread(&self) -> Option<WatchPart> {
         Some(WatchPart {
             index: self.index,
@@ -201,6 +205,8 @@ impl<S: LogStore> PartState<S> {
     }
 }
 
+/// Tells whether the ACLs deny fetching a partition: a broker needs ClusterAction on the cluster,
+/// and a consumer Read on the topic.
 fn is_forbidden(access: Access<'_>, reader: &Reader, wanted: &RequestedPartition, version: i16) -> bool {
     let name = match version {
         _ if reader.is_broker() => return !access.allows(Operation::ClusterAction, Resource::Cluster),
@@ -340,7 +346,8 @@ impl<S: LogStore> PendingFetch<S> {
         }
     }
 
-    /// Tells whether the fetch can complete before its deadline, by Kafka's completion cases.
+    /// Tells whether the fetch can complete before its deadline: `min_bytes` are readable, or a
+    /// partition has an error or needs an immediate response.
     fn enough(&self) -> bool {
         let at_once = |part: &PartState<S>| match &part.seen {
             Some(Ok(readable)) => readable.at_once,
@@ -397,7 +404,8 @@ impl<S: LogStore> PendingFetch<S> {
         env.cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
     }
 
-    /// Reads the next run of partitions that one shard owns.
+    /// Requests the next consecutive unread partitions that belong to one shard, within the
+    /// remaining byte limit, or responds if none is left.
     fn go_on_in_order(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
         let FetchStage::ReadingInOrder { next, left } = self.phase else { return self.finish(env, request) };
         let mut run: Vec<WatchPart> = Vec::new();

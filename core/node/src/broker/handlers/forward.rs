@@ -11,6 +11,7 @@ use crate::broker::quotas::throttle_time;
 use crate::broker::request::Request;
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
 
+/// Decodes a request and forwards it to the controller, or refuses it if it has already timed out.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked = ControllerRequest::decode(request.key, request, body)?;
     if asked.is_late() {

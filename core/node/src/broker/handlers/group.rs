@@ -27,7 +27,8 @@ use crate::coordinator::group::{
 };
 use crate::request::repeats::{Mentions, drop_repeats};
 
-/// The parts of a response collected so far.
+/// A group request that waits for its coordinators, with the parts of the response collected so
+/// far.
 #[derive(Clone, Debug)]
 pub enum PendingGroupAnswer {
     /// A request whose response comes whole from one coordinator.
@@ -54,6 +55,7 @@ pub enum PendingGroupAnswer {
 /// The results of each group, in order; a group that is named twice has two.
 type ByGroup<T> = BTreeMap<Str, VecDeque<T>>;
 
+/// Handles a request of the classic group APIs by sending it to the coordinators of its groups.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let version = request.version;
     match request.api {
@@ -282,7 +284,7 @@ pub fn resume<S: LogStore>(
 }
 
 impl PendingGroupAnswer {
-    /// Takes one coordinator's part.
+    /// Merges one group coordinator's response into the results collected so far.
     fn take(&mut self, response: GroupResponse) {
         match (self, response) {
             (Self::Fetch { answers, waiting, .. }, GroupResponse::OffsetFetch(answer)) => {

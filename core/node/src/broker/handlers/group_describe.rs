@@ -32,6 +32,8 @@ pub struct PendingDescriptions {
     found: BTreeMap<Str, Result<ModernGroup, ApiError>>,
 }
 
+/// Handles ConsumerGroupDescribe, ShareGroupDescribe or StreamsGroupDescribe, as `kind` says, by
+/// asking the groups' coordinators.
 pub fn handle<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,

@@ -157,7 +157,8 @@ pub(super) fn create_internal_topics<S: LogStore>(
     Outcome::Wait(Box::new(Pending::InternalTopics(PendingHeartbeat { answer, until })))
 }
 
-/// Adds the controller's refusals to the status, which the application logs.
+/// Sends a StreamsGroupHeartbeat response that waited for internal topics to be created. Any
+/// failures are added to its status, which the application logs.
 pub fn resume<S: LogStore>(
     request: &Request,
     mut partial: PendingHeartbeat,

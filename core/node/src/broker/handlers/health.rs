@@ -11,13 +11,15 @@ use crate::partition::api::DescribedLogs;
 /// names them all.
 const SENTENCES_MAX: usize = 20;
 
-/// The report so far, and the number of shards that have yet to respond.
+/// A request for this broker's health, with the problems collected so far and the number of shards
+/// that have yet to respond.
 #[derive(Clone, Debug)]
 pub struct PendingHealth {
     report: BrokerHealth,
     waiting: u16,
 }
 
+/// Handles the health request of `ottla status` by asking every shard for its problems.
 pub(super) fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
     super::describe_log_dirs::ask_shards(env, request);
     Outcome::Wait(Box::new(Pending::Health(PendingHealth {

@@ -150,8 +150,8 @@ fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataRes
     described.collect()
 }
 
-/// Returns the time until which a lost leader of these topics may be replaced; `None` if no leader
-/// is lost.
+/// Returns the time until which a Metadata response may wait for new leaders, if this node has lost
+/// contact with a leader of these topics.
 fn awaited(published: &Published, topics: &[MetadataResponseTopic]) -> Option<Instant> {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions.filter(|partition| partition.error_code == 0);

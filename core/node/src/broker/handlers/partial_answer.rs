@@ -39,7 +39,8 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         Self { response: R::default(), places: Places(Vec::new()), waiting: 0 }
     }
 
-    /// Asks the shards, each for its parts, and waits for all of them.
+    /// Sends each shard the request that `ask` builds from its partitions, and suspends the
+    /// client's request as `wait` wraps it. Responds at once if no shard is involved.
     pub fn ask<S: LogStore, Part>(
         mut self,
         env: &mut Env<'_, '_, S>,

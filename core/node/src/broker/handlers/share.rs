@@ -25,7 +25,7 @@ use crate::broker::{Answer, Message, ShardEvent};
 use crate::coordinator::share::{Operation, StateApi, StateResponse};
 use crate::request::repeats::Mentions;
 
-/// A request of a share group that waits.
+/// The state of a share group request that waits for shards or coordinators.
 #[derive(Clone, Debug)]
 pub enum Waiting<S: LogStore> {
     Delivery(delivery::Delivery<S>),
@@ -43,11 +43,14 @@ impl<S: LogStore> Waiting<S> {
         if let Self::Delivery(delivery) = self { delivery.deadline() } else { None }
     }
 
+    /// Returns the handler outcome that suspends the request in this state.
     fn wait(self) -> Outcome<S> {
         Outcome::Wait(Box::new(Pending::Share(Box::new(self))))
     }
 }
 
+/// Passes a share group request, such as ShareFetch or one about offsets or state, to the handler
+/// of its API.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     match request.api {
         ApiKey::ShareFetch => Ok(delivery::begin(env, request, &request.decode(body)?)),

@@ -25,6 +25,8 @@ pub struct Gathered {
     waiting: usize,
 }
 
+/// Handles a request of the transaction APIs by sending it to the coordinators of its transactional
+/// ids. An InitProducerId without such an id goes to the controller.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut gathered = Gathered { body: body.clone(), answers: Vec::new(), waiting: 0 };
     let asked = match request.api {

@@ -35,6 +35,8 @@ pub(super) struct Stalls {
     due: Option<Instant>,
 }
 
+/// A log directory whose file operations take too long, with the replicas that have left their ISRs
+/// because of it.
 #[derive(Clone, Debug, Default)]
 struct StalledDirectory {
     id: Uuid,
@@ -61,7 +63,9 @@ impl Stalls {
 }
 
 impl StalledDirectory {
-    /// Returns the directory to report for a replica of `me`, if it has to leave or return.
+    /// Decides whether broker `me`'s replica on a stalled disk leaves or rejoins its ISR. Returns
+    /// the directory id to report to the controller: `DIRECTORY_LOST` to leave, the real one to
+    /// rejoin, or `None` for no change.
     fn review(
         &mut self,
         now: Instant,
@@ -158,6 +162,7 @@ impl Lifecycle {
         self.paths.iter().find(|(online, _)| online == path).cloned()
     }
 
+    /// Sends every shard the current set of log directories whose disks are stalled.
     fn announce_stalls<S: LogStore>(&self, cx: &mut Cx<'_, S>) {
         for shard in (0..self.shards).map(ShardId) {
             let stalled = self.stalls.directories.keys().copied().collect();

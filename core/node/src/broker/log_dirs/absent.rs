@@ -11,7 +11,8 @@ use super::Checkpoints;
 use crate::config::BrokerConfig;
 use crate::quorum::{LOST_KEY, is_given_up};
 
-/// The traces of replicas without a folder.
+/// The evidence of replicas whose folders were missing at startup: their lines in checkpoint files,
+/// and `-stray` folders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Absent {
     /// The partitions that a directory's checkpoints show to have records, with their topic's id

@@ -23,7 +23,8 @@ pub(super) const ALL_CHECKPOINTS: [&str; 5] = [
     TOPIC_ID_CHECKPOINT,
 ];
 
-/// Files written beside the ones that they are to replace.
+/// A log directory's checkpoint write in progress: temporary files that are synced and then renamed
+/// over the old ones.
 #[derive(Clone, Debug)]
 pub(super) struct Pending<S: LogStore> {
     directory: usize,
@@ -119,7 +120,8 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Writes files beside the ones that they replace, and has them synced.
+    /// Writes each text to a temporary file in the log directory at `index`, and requests a sync,
+    /// after which they replace the named files.
     pub(super) fn write(&mut self, cx: &mut Cx<'_, S>, index: usize, texts: Vec<(&'static str, String)>) {
         let Some(directory) = self.directories.get(index).filter(|_| !texts.is_empty()) else { return };
         let path = directory.path.clone();

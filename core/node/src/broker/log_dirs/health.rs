@@ -36,7 +36,8 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Marks a directory as full and releases its reserve, so that work which frees space can run.
+    /// Marks a log directory as full and deletes its file of reserved space, so that work which
+    /// frees space can run.
     pub(super) fn mark_full(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {
@@ -52,7 +53,8 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Tries to allocate a directory's reserve, and marks it as online or full by the result.
+    /// Tries to create a log directory's file of reserved space, and marks the directory as online
+    /// or full by the result.
     pub(super) fn look_for_room(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {

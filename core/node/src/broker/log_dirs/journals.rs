@@ -7,7 +7,7 @@ use super::LogDirs;
 use crate::incidents::IncidentKind;
 use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 
-/// The directory whose replay waits for a sync.
+/// A log directory's journal replay at startup that is waiting for a sync.
 #[derive(Clone, Debug)]
 pub(super) struct Replay {
     directory: usize,
@@ -17,7 +17,8 @@ pub(super) struct Replay {
     kept_path: Option<String>,
 }
 
-/// Replays a directory's journal, and gives up its reserve if the disk is full.
+/// Restores the batches in a log directory's journal to their segments. If the disk is full,
+/// deletes the file of reserved space and tries once more.
 pub(super) fn replay<S: LogStore>(
     store: &mut S,
     dir: &str,
@@ -64,6 +65,8 @@ impl<S: LogStore> LogDirs<S> {
         self.sync_replay(cx, targets, Replay { directory, is_removed: false, kept_path });
     }
 
+    /// Requests a sync of `targets` for a journal's replay, and keeps `replay` until the result
+    /// arrives.
     fn sync_replay(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, replay: Replay) {
         let token = self.next_token;
         self.next_token = token.wrapping_add(1);

@@ -236,7 +236,8 @@ impl<S: LogStore> LogDirs<S> {
         self.held = Some(Held { checkpoints, rng, is_broker, published: None });
     }
 
-    /// Notes the newest metadata, for which the held checkpoints may be waiting.
+    /// Takes new metadata during startup, and sends the checkpoints found on disk to the shards
+    /// once it has this broker's registration.
     pub(super) fn metadata(&mut self, cx: &mut Cx<'_, S>, published: &Arc<Published>) {
         if let Some(held) = &mut self.held {
             held.published = Some(Arc::clone(published));

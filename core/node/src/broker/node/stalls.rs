@@ -11,6 +11,8 @@ use crate::broker::stall::{PAUSE_MIN_MS, REPEAT_MS, Stall, is_refusable};
 use crate::broker::{Message, ShardEvent};
 use crate::machine::Cx;
 
+/// A simulated shard that is blocked on a slow log directory, with the events queued until it
+/// resumes.
 #[derive(Clone, Debug)]
 pub(super) struct StalledShard {
     log_dir: LogDirId,
@@ -28,7 +30,7 @@ impl StalledShard {
 }
 
 impl<S: LogStore> Node<S> {
-    /// Has the shards with replicas in a log directory wait for it, as in a slow file operation.
+    /// Simulates a slow disk: blocks every shard with a replica in `log_dir` until `until`.
     #[doc(hidden)]
     pub fn stall(&mut self, now: Instant, log_dir: LogDirId, until: Instant) {
         let next_report = now.plus_ms(self.config.ottla_log_stall_timeout_ms);
@@ -52,8 +54,8 @@ impl<S: LogStore> Node<S> {
         !self.stalled.is_empty()
     }
 
-    /// Queues an event for a stalled shard, or refuses it if it is refusable and the stall was
-    /// reported.
+    /// Queues an event for a shard that is blocked on a simulated slow disk. Once the stall has
+    /// been reported, requests that may be refused get an error instead.
     pub(super) fn queue_or_refuse(&mut self, cx: &mut Cx<'_, S>, id: ShardId, event: ShardEvent) {
         let Some(stalled) = self.stalled.get_mut(&id) else { return };
         match stalled.reported.filter(|_| is_refusable(&event)) {
@@ -62,7 +64,8 @@ impl<S: LogStore> Node<S> {
         }
     }
 
-    /// Returns the messages of the stalls that end or are due for a report.
+    /// Ends the simulated disk stalls that are over, and returns the messages to deliver: their
+    /// shards' queued events, and the reports due for stalls that continue.
     pub(super) fn tick_stalls(&mut self, now: Instant) -> VecDeque<Message<S>> {
         let mut messages = VecDeque::new();
         for (id, stalled) in self.stalled.take_if(|_, stalled| stalled.until <= now) {

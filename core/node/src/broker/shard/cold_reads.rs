@@ -15,7 +15,8 @@ const POLL_MS: i64 = 1;
 /// Where memory is short, pages may be evicted as fast as they are loaded.
 const POLLS_MAX: u32 = 1_000;
 
-/// The waiting reads, in the order of their next polls.
+/// The reads that are deferred while their data is loaded from disk, in the order of their next
+/// checks.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ColdReads(VecDeque<ColdRead>);
 
@@ -50,6 +51,7 @@ impl<S: LogStore> Shard<S> {
         self.cold_reads.0.push_back(ColdRead { token, request, polls: polls.saturating_add(1), due });
     }
 
+    /// Retries the due reads that were deferred while their data was loaded from disk.
     pub(super) fn poll_cold_reads(&mut self, cx: &mut Cx<'_, S>) {
         while let Some(read) = self.cold_reads.0.pop_front_if(|read| read.due <= cx.now.monotonic) {
             self.serve_or_wait(cx, read.token, read.request, read.polls);

@@ -22,11 +22,12 @@ use crate::partition::api::{DataRequest, ProducePart};
 
 pub const PARTITION: TopicIdPartition = TopicIdPartition { topic_id: Uuid([7; 16]), partition: 0 };
 
+/// Returns the token that tests send requests with: request 1 on connection 1.
 pub fn token() -> Token {
     Token { connection: ConnectionId(1), request: 1 }
 }
 
-/// Broker 1, with one shard.
+/// Returns the test configuration: broker 1, with one shard and one log directory.
 pub fn config() -> Arc<BrokerConfig> {
     Arc::new(BrokerConfig {
         node_id: 1,
@@ -37,12 +38,14 @@ pub fn config() -> Arc<BrokerConfig> {
     })
 }
 
-/// Broker 1 leads all partitions of a topic. No other of the `replicas` is in sync.
+/// Builds test metadata in which broker 1 leads all partitions of `topic`, and no other of the
+/// `replicas` is in sync.
 pub fn published(topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Published> {
     published_as(PARTITION.topic_id, topic, partitions, replicas)
 }
 
-/// The same for a topic with this id.
+/// Builds test metadata in which broker 1 leads all partitions of a topic with the id `topic_id`,
+/// and no other of the `replicas` is in sync.
 pub fn published_as(topic_id: Uuid, topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Published> {
     let mut image = MetadataImage::default();
     for &broker_id in replicas.iter().filter(|id| **id != 1) {
@@ -65,7 +68,8 @@ pub fn published_as(topic_id: Uuid, topic: &str, partitions: i32, replicas: &[i3
     Published::first(image, 1, 1, 0)
 }
 
-/// The shard leads a partition of one record.
+/// Runs `test` on a shard with a simulated disk, which leads one partition that has these
+/// `replicas` and holds one record.
 pub fn with_shard(replicas: &[i32], test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>)) {
     let config = config();
     let (mut disk, compressors) = (SimDisk::with_directory("data"), Compressors::default());
@@ -84,7 +88,7 @@ pub fn with_shard(replicas: &[i32], test: impl FnOnce(&mut Shard<SimDisk>, &mut 
     test(&mut shard, &mut cx);
 }
 
-/// One record.
+/// Produces one record to the test partition, with `acks=all`.
 pub fn produce(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>) {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(0, None, Some(b"job".as_slice()), &[]);

@@ -6,7 +6,8 @@ use ottla_log::LogStore;
 use super::Shard;
 
 impl<S: LogStore> Shard<S> {
-    /// Returns each problem's cause and sentence. Several shards may report the same one.
+    /// Returns the shard's health problems, such as stalled disks and damaged records, each as a
+    /// keyword and a message for the operator. Several shards may report the same one.
     pub(super) fn problems(&self) -> Vec<(&'static str, String)> {
         let broker = self.config.node_id;
         let stalled =

@@ -27,7 +27,8 @@ use crate::partition::api::{DataRequest, MarkerPart, ProducePart, TxnEnd};
 /// The token for a notification to a coordinator, which gets no response.
 const UNANSWERED: Token = Token { connection: ConnectionId::BROKER, request: 0 };
 
-/// The internal requests under way, by number.
+/// A shard's own requests to other shards, brokers or the controller that await a response, by
+/// request number.
 #[derive(Clone, Debug)]
 pub(super) struct InternalRequests {
     shard: ShardId,

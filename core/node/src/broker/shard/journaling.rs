@@ -11,7 +11,8 @@ use crate::machine::Cx;
 use crate::partition::Partition;
 
 impl<S: LogStore> Shard<S> {
-    /// Queues an append for the journal, or a release for `None`.
+    /// Queues a request for the log directory's journal to make `append` durable or, with `None`,
+    /// to void the partition's earlier entries.
     pub(super) fn journal(
         &mut self,
         log_dir: LogDirId,
@@ -30,7 +31,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Keeps a removed replica's syncs and entries from counting for a later one.
+    /// Marks a removed replica's running syncs as abandoned and voids its journal entries, so that
+    /// neither counts for a later replica of the same partition.
     pub(super) fn abandon_syncs(&mut self, partition: &Partition<S>) {
         let id = partition.id();
         for purpose in self.syncs.values_mut() {
@@ -47,6 +49,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Tells whether a sync is still running for a removed replica of this partition.
     pub(super) fn has_abandoned_syncs(&self, id: TopicIdPartition) -> bool {
         self.syncs
             .values()

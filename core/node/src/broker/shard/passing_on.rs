@@ -89,7 +89,8 @@ impl<S: LogStore> Shard<S> {
         address(image, leader, &config.inter_broker_listener_name).filter(|_| leader != config.node_id)
     }
 
-    /// Queues a batch for forwarding. Returns the condition that the client's response waits for.
+    /// Queues a produced batch to be forwarded to its partition's new leader during a controlled
+    /// shutdown. Returns the condition that the client's response waits for.
     pub(super) fn pass_on(&mut self, now: Instant, acks: i16, timeout_ms: i32, part: ProducePart) -> Awaited {
         let ProducePart { index, partition, records, .. } = part;
         let passed_on = &mut self.replicas.passed_on;
@@ -101,7 +102,8 @@ impl<S: LogStore> Shard<S> {
         Awaited { partition, until: AckCondition::PassedOn, up_to: number, index }
     }
 
-    /// Forwards the batches that are due.
+    /// Forwards the produced batches that are due to their partitions' new leaders, or fails those
+    /// that have no such leader.
     pub(super) fn send_passed_on(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         let is_due =

@@ -29,8 +29,8 @@ use crate::replication::fetcher::{
 };
 use crate::replication::{FetchPosition, Fetcher, IsrAnswer, IsrProposal};
 
-/// A leader's log directory. Each has its own fetcher and links, since a fetch waits for the
-/// slowest disk among its partitions.
+/// A leader's log directory that this shard's followers fetch from. Each has its own fetcher and
+/// connections, since a fetch waits for the slowest disk among its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Source {
     broker: i32,
@@ -115,7 +115,8 @@ impl Replicas {
         }
     }
 
-    /// Moves a replica between its leader's two fetchers, if a response of `bytes` calls for that.
+    /// Records that a follower has fetched `bytes`, and moves it between its leader's normal and
+    /// bulk fetchers if the size of its responses calls for that.
     fn sort_by_size(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) {
         if self.bulk.record(now, id, bytes) {
             let is_bulk = self.bulk.contains(id);
@@ -136,7 +137,7 @@ impl Replicas {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Emits the queued ISR proposals, and the queued effects on links to other brokers.
+    /// Emits the queued ISR proposals, and the queued I/O on the connections to other brokers.
     pub(super) fn flush_links(&mut self, cx: &mut Cx<'_, S>) {
         if !self.replicas.proposals.is_empty() {
             let proposals = std::mem::take(&mut self.replicas.proposals);

@@ -18,7 +18,8 @@ use crate::partition::api::{
 };
 
 impl<S: LogStore> Shard<S> {
-    /// Serves a request to the shard's partitions, responding now or once its wait is over.
+    /// Serves a produce, fetch or other request to the shard's partitions, responding now or once
+    /// its wait is over.
     pub(super) fn data(&mut self, cx: &mut Cx<'_, S>, token: Token, request: DataRequest) {
         if !self.openings.is_empty() {
             self.open_first(cx, &request.partitions());
@@ -245,7 +246,8 @@ impl<S: LogStore> Shard<S> {
         open.into_iter().chain(waiting).chain(self.copies()).collect()
     }
 
-    /// Appends a transaction marker to the partition, and tells any coordinator on it.
+    /// Appends a transaction marker to the partition, and notifies the coordinator that keeps its
+    /// state in that partition, if there is one.
     pub(super) fn end_transaction(&mut self, cx: &mut Cx<'_, S>, part: &MarkerPart) -> Result<(), ErrorCode> {
         let absent = self.absent(part.partition);
         let partition = self.partitions.get_mut(&part.partition).ok_or(absent)?;
@@ -300,6 +302,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Sends `response` to the connection or shard whose request `token` identifies.
     pub(super) fn reply(&self, cx: &mut Cx<'_, S>, token: Token, response: DataResponse<S>) {
         if token.connection.shard().is_some()
             && let Some(answer) = answer_to_shard(cx, &response)
@@ -359,7 +362,8 @@ impl<S: LogStore> Shard<S> {
         self.send_answers(cx);
     }
 
-    /// Fails the partition's part of each response that waits for it.
+    /// Reports `error` for the partition in every pending response that waits on it, and sends the
+    /// responses that are then complete.
     pub(super) fn refuse_unsynced(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, error: ErrorCode) {
         for (token, response) in self.acknowledgements.failed(id, error) {
             self.reply(cx, token, response);
@@ -367,8 +371,9 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// Converts a response for a shard's internal request; `None` for a kind that shards do not
-/// request. Such requests name one partition each, except for markers.
+/// Converts `response` into the answer to a request that a shard made, not a client; `None` for a
+/// kind that shards do not request. Such requests name one partition each, except for transaction
+/// markers.
 fn answer_to_shard<S: LogStore>(cx: &mut Cx<'_, S>, response: &DataResponse<S>) -> Option<Answer> {
     Some(match response {
         DataResponse::Marked(parts) => {

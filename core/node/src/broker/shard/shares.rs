@@ -172,7 +172,8 @@ impl SharePartition {
             || (self.has_sessions && self.window.iter().flatten().any(InFlight::is_new))
     }
 
-    /// Tells whether the share coordinator has the window's whole state.
+    /// Tells whether the share coordinator has the share-partition's whole delivery state, with no
+    /// lock, write or dead letter pending.
     fn is_stored(&self) -> bool {
         let is_at_rest = |window: &InFlight| !window.is_new() && window.deadline().is_none();
         self.asked.is_none() && !self.is_archiving() && self.window.iter().flatten().any(is_at_rest)
@@ -342,7 +343,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Begins the read or write that a share-partition needs, or drops it if it is not used.
+    /// Begins loading a share-partition's state from the share coordinator or saving its changes
+    /// there, or drops the share-partition if it is not used.
     fn save_share(&mut self, cx: &mut Cx<'_, S>, key: &ShareKey) {
         self.send_dead_letters(cx, key);
         let Some(share) = self.shares.partitions.get_mut(key) else { return };
@@ -433,6 +435,7 @@ impl<S: LogStore> Shard<S> {
         self.end_members(cx, |_, _, connection| connection == closed);
     }
 
+    /// Notifies every shard that the group's last share session on this broker has ended.
     fn tell_group_gone(&self, cx: &mut Cx<'_, S>, connection: ConnectionId, group: &Str) {
         let token = Token { connection, request: 0 };
         for shard in 0..self.shards {
@@ -465,6 +468,8 @@ impl<S: LogStore> Shard<S> {
         changed.iter().for_each(|key| self.save_share(cx, key));
     }
 
+    /// Runs the share-partitions' due timers: releases expired acquisition locks, wakes waiting
+    /// fetches, and retries dead letters and share coordinator requests.
     pub(super) fn tick_shares(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         while let Some(key) = self.shares.locks.take_due(now) {
@@ -484,6 +489,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Answers the request `token` with a partition's high watermark, asking the leader if that is
+    /// another broker.
     fn ask_high_watermark(&mut self, cx: &mut Cx<'_, S>, token: Token, partition: TopicIdPartition) {
         let topic = self.published.image.topic_by_id(partition.topic_id);
         let end = match topic

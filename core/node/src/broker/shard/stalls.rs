@@ -21,14 +21,15 @@ impl<S: LogStore> Shard<S> {
         Self::new(id, shard_count(config), Arc::clone(config), None, now, Rng::from_seed(0))
     }
 
-    /// Takes a pause out of the shard's clock. Followers and members could not reach the shard
-    /// meanwhile, so that time must not count against them.
+    /// Discounts a stall of `paused_ms` from the shard's clock. Followers and group members could
+    /// not reach the shard meanwhile, so that time must not count towards their timeouts.
     pub(super) fn resumed(&mut self, paused_ms: i64) {
         // The rest keeps timers running on a disk that is slow all the time.
         self.paused_us += (paused_ms - PAUSE_MIN_MS / 2).max(0).unsigned_abs() * 1_000;
     }
 
-    /// Ends all waiting fetches, since the reads that end them may have been refused.
+    /// Ends all waiting fetches with NOT_LEADER_OR_FOLLOWER, since the reads that normally end them
+    /// may have been refused during a disk stall.
     pub(super) fn end_watches(&mut self, cx: &mut Cx<'_, S>) {
         for watcher in std::mem::take(&mut self.watches).into_all() {
             let errors =

@@ -13,7 +13,7 @@ use crate::broker::log_dirs::LogDirsEvent;
 use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 use crate::partition::Partition;
 
-/// The state of a log that a sync under way makes durable.
+/// A partition's sync to disk in progress, with the offsets that are durable once it completes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flush {
     pub partition: TopicIdPartition,
@@ -41,6 +41,8 @@ impl<S: LogStore> Shard<S> {
         );
     }
 
+    /// Handles the outcome of a partition's sync to disk: responds to the requests that waited for
+    /// it, and starts any sync that was deferred meanwhile.
     fn end_flush(&mut self, cx: &mut Cx<'_, S>, flush: Flush, outcome: &SyncOutcome) {
         let id = flush.partition;
         self.made_durable(cx, id, outcome, |partition, cx| {
@@ -53,6 +55,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Starts syncing `targets` to disk. `purpose` says which work continues when the sync
+    /// completes.
     pub(super) fn sync(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, purpose: Purpose) {
         cx.effects.push(Effect::Sync { targets, then: self.completion_of(purpose) });
     }
@@ -147,7 +151,9 @@ impl<S: LogStore> Shard<S> {
         self.stopped_when_synced(cx);
     }
 
-    /// Completes a sync of records. `record` tells the partition, and returns whether it commits.
+    /// Handles the outcome of syncing a partition's records, and responds to the requests that
+    /// waited for it. On success it calls `record`, which updates the partition and returns whether
+    /// the high watermark advanced.
     fn made_durable(
         &mut self,
         cx: &mut Cx<'_, S>,

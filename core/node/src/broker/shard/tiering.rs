@@ -64,7 +64,8 @@ impl<S: LogStore> Tiering<S> {
         self.round_at.into_iter().chain(self.retry_at).min()
     }
 
-    /// Iterates over the error messages of the remote store's check and of its jobs.
+    /// Iterates over the current remote store errors: that of the last check of the store, and one
+    /// that a running job has met.
     pub fn failures(&self) -> impl Iterator<Item = &String> {
         self.failed_check.iter().chain(self.jobs.failure())
     }
@@ -88,6 +89,9 @@ impl<S: LogStore> Tiering<S> {
         self.schedule(now, id);
     }
 
+    /// Applies new cluster metadata: forgets all remote segments and jobs if
+    /// `__remote_log_metadata` is a different topic now, and brings the periodic tiering work
+    /// forward if the change may affect it.
     pub fn metadata_changed(&mut self, now: Instant, Published { image, delta, .. }: &Published) {
         let topic = image.topic(METADATA_TOPIC).map(|it| (it.id, it.partitions.size() as i32));
         if self.metadata.set_topic(topic) {
@@ -106,6 +110,7 @@ impl<S: LogStore> Tiering<S> {
         self.lookups.retain(|it| it.token.connection != connection);
     }
 
+    /// Schedules the next retry of pending tiering work for `at` at the latest.
     fn retry_by(&mut self, at: Instant) {
         self.retry_at = self.retry_at.into_iter().chain([at]).min();
     }
@@ -125,8 +130,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Drops unused state, and queues the tiered partitions to wait for a read of the remote log
-    /// metadata.
+    /// Starts the periodic tiering work: drops unused state, and queues the tiered partitions to
+    /// wait for a read of the remote log metadata.
     fn begin_round(&mut self, cx: &mut Cx<'_, S>) {
         let (now, image, tiering) = (cx.now.monotonic, &self.published.image, &mut self.tiering);
         tiering.cache.drop_idle(now);
@@ -204,6 +209,7 @@ impl<S: LogStore> Shard<S> {
         cx.effects.push(Effect::Remote { shard: self.id, request: Box::new(request), bytes_per_second });
     }
 
+    /// Iterates over the shard's tiered partitions, each with its tiered storage metrics.
     pub(super) fn remote_meters(
         &self,
         cx: &Cx<'_, S>,

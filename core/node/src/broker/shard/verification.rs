@@ -224,8 +224,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Returns the error for a batch, if any: `refusal`, or else one for a fenced epoch or for
-    /// overtaking its producer's first batch.
+    /// Checks that a transactional batch neither has a fenced epoch nor overtakes its producer's
+    /// first batch. Returns the error to refuse it with, if any; an existing `refusal` takes
+    /// precedence.
     fn keep_order(
         &mut self,
         producer: Producer,
@@ -259,8 +260,8 @@ impl<S: LogStore> Shard<S> {
 }
 
 impl Dialect {
-    /// Returns the dialect of a request at `version`, in an API that has TRANSACTION_ABORTABLE from
-    /// version `abortable` on.
+    /// Returns the level of KIP-890 support that a request at `version` implies, in an API that has
+    /// TRANSACTION_ABORTABLE from version `abortable` on.
     pub fn of(version: i16, abortable: i16) -> Self {
         match version.cmp(&abortable) {
             std::cmp::Ordering::Less => Self::Original,

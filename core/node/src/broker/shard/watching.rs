@@ -12,7 +12,8 @@ use crate::machine::Cx;
 use crate::partition::api::{DataResponse, Readable, Reader, WatchPart};
 
 impl<S: LogStore> Shard<S> {
-    /// Adds watches, and sends their first report. A follower's fetch first updates its progress.
+    /// Registers a fetch as waiting on `parts`, and replies with how much it can read from each
+    /// now. A follower's fetch first updates that follower's progress.
     pub(super) fn watch(&mut self, cx: &mut Cx<'_, S>, token: Token, parts: Vec<WatchPart>, reader: &Reader) {
         let mut report = Vec::with_capacity(parts.len());
         let mut committed = Vec::new();
@@ -34,6 +35,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Stops notifying a connection's fetch of changes to this shard's partitions.
     pub(super) fn unwatch(&mut self, connection: ConnectionId) {
         let Some(watcher) = self.watches.remove_connection(connection) else { return };
         let has_records = |part: &WatchPart| {
@@ -48,7 +50,8 @@ impl<S: LogStore> Shard<S> {
         );
     }
 
-    /// Sends each connection one report of what the current event has changed for its watches.
+    /// Tells each waiting fetch, in one message per connection, how much it can now read from the
+    /// partitions that the current event has changed.
     pub(super) fn report_changes(&mut self, cx: &mut Cx<'_, S>) {
         let mut reports = SmallMap::<Token, Vec<_>>::new();
         while let Some(id) = self.watches.pop_changed() {

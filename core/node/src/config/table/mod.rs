@@ -121,12 +121,13 @@ pub fn keys(scope: Scope) -> impl Iterator<Item = &'static ConfigKey> + Clone {
     areas.iter().copied().flatten()
 }
 
-/// The row of one key.
+/// Looks up the declaration of the configuration key `name` in `scope`.
 pub fn key(scope: Scope, name: &str) -> Option<&'static ConfigKey> {
     keys(scope).find(|key| key.name == name)
 }
 
-/// The key that `name` was probably meant to be: the closest within two or three slips of the pen.
+/// Returns the key that a misspelt `name` probably means: the closest one within an edit distance
+/// of two, or three for a long name.
 pub(super) fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
     // Hostile names are not worth the work.
     const NAME_BYTES_MAX: usize = 100;
@@ -144,7 +145,7 @@ pub(super) fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
         .map(|(_, n)| n)
 }
 
-/// Levenshtein's.
+/// Returns the Levenshtein distance between two byte strings.
 fn edit_distance(a: &[u8], b: &[u8]) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.iter().enumerate() {

@@ -21,7 +21,8 @@ const RECORDS_MAX: usize = 1_000;
 /// The cap on a disk's reserve: its last twentieth, which no move may use.
 const RESERVE_BYTES_MAX: i64 = 1 << 30;
 
-/// The inputs of the planner.
+/// The inputs from which the balancer plans its moves: cluster metadata, goals, lost brokers and
+/// disk usage.
 #[derive(Clone)]
 pub(super) struct Facts<'a> {
     pub cluster: Cluster<'a>,
@@ -104,7 +105,8 @@ pub(super) struct Layout<'a> {
 }
 
 impl Plan {
-    /// Counts one occurrence of `cause`, and keeps the subject's name if it is the first.
+    /// Counts one more partition, topic or broker as affected by `cause`, for the balancer's
+    /// report. `subject` returns its name, which is kept only for the first.
     pub(super) fn note(&mut self, cause: Cause, subject: impl FnOnce() -> String) {
         self.causes.or_insert_with(cause, || (0, subject())).0 += 1;
     }
@@ -187,7 +189,8 @@ impl<'a> Layout<'a> {
         self.facts.disks.get(&broker).is_some_and(|disk| disk.stuck.contains(&(topic.id, index)))
     }
 
-    /// Counts a copy to a broker. Returns false if the broker has too many already.
+    /// Counts partition `at` among the replicas that are being copied to a broker. Returns false if
+    /// that exceeds the broker's limit of concurrent copies.
     fn take_turn(&mut self, at: usize, broker: usize) -> bool {
         let Broker { incoming, incoming_tiered, .. } = &mut self.plan.brokers[broker];
         let tiered = incoming_tiered
@@ -198,7 +201,8 @@ impl<'a> Layout<'a> {
         *count <= INCOMING_MAX
     }
 
-    /// Returns a broker's position. Adds an unregistered broker, which a partition may still name.
+    /// Returns the index of broker `id` among the plan's brokers. Adds an entry for an unregistered
+    /// broker, which a partition may still name.
     pub(super) fn position(&mut self, id: i32) -> usize {
         let brokers = &mut self.plan.brokers;
         let guess = brokers.first().map_or(0, |first| first.id.abs_diff(id) as usize);
@@ -265,7 +269,7 @@ impl<'a> Layout<'a> {
         !self.shares_rack(at, to, Some(from)) || self.shares_rack(at, from, None)
     }
 
-    /// Counts partition `at` as affected by `cause`.
+    /// Counts the partition at index `at` under `cause` in the balancer's status report.
     pub(super) fn note(&mut self, cause: Cause, at: usize) {
         let Partition { topic, index, .. } = self.partitions[at];
         self.plan.note(cause, || format!("{}-{index}", topic.name));
@@ -314,7 +318,8 @@ impl<'a> Layout<'a> {
         });
     }
 
-    /// Writes a change of a partition, which then gets no other in this step.
+    /// Adds to the plan the record that applies `edit` to partition `at`, unless the plan is at its
+    /// limit of records. The partition gets no other change in this balancer run.
     pub(super) fn change(&mut self, at: usize, edit: impl FnOnce(&mut PartitionChange<'_>)) {
         let (Partition { topic, index, state, .. }, cluster) = (&self.partitions[at], self.facts.cluster);
         if self.plan.records.len() < RECORDS_MAX {

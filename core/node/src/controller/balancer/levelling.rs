@@ -53,8 +53,8 @@ impl Counts {
         self.topic = topic;
     }
 
-    /// Returns the replicas per broker of a partition's topic. Until the next call, only that
-    /// partition may change.
+    /// Returns how many replicas each broker has of the topic that partition `at` belongs to. The
+    /// counts are cached, so only that partition may change until the next call.
     pub(super) fn of_topic_with(&mut self, layout: &Layout<'_>, at: usize) -> &[i64] {
         let (last, before) = std::mem::replace(&mut self.last, (at, layout.replicas(at).to_vec()));
         if self.topic.contains(&at) {
@@ -108,8 +108,9 @@ impl Layout<'_> {
         2 - i64::from(stage.is_of_leaders && self.facts.cluster.planted.is(Mutation::LevelsGapOfOne))
     }
 
-    /// Plans moves until none helps or the budget is spent. Each move crosses the widest gap, or
-    /// the first that is wide `enough`.
+    /// Plans moves that even out the brokers' replicas or preferred leaders of `topics`, until none
+    /// helps or `budget` partitions have been examined. Each move is between the brokers whose
+    /// counts differ most, or the first found to differ by `enough`.
     fn narrow(
         &mut self,
         stage: Stage,
@@ -139,7 +140,8 @@ impl Layout<'_> {
         }
     }
 
-    /// Looks for a better move in one topic.
+    /// Searches the topic of `counts` for a move that evens out the brokers' load more than `best`
+    /// does, and stores it in `best`.
     fn search(&self, stage: Stage, counts: &Counts, best: &mut Option<Move>) {
         let (brokers, least) = (&self.plan.brokers, self.least_gap(stage));
         let load = |it: usize| {

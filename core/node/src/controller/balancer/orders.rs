@@ -13,7 +13,9 @@ use crate::metadata::goals::{self, COPIES, ENABLE, LIST_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::quorum::raft::Quorum;
 
-/// Turns an order into goals. Returns the records to write, and the message of the response.
+/// Turns a command to the balancer, such as adding or removing a node, into its stored goals.
+/// Returns the records to write and the message of the response, or an error if the command cannot
+/// succeed.
 pub(super) fn decide<S: LogStore>(
     mut facts: Facts<'_>,
     quorum: &Quorum<S>,
@@ -137,7 +139,8 @@ fn replicate(facts: &mut Facts<'_>, name: &str, factor: i32) -> Result<String, S
     Ok(String::new())
 }
 
-/// Checks that the removals can succeed, by planning them without the obstacles of healing.
+/// Checks that the leaving brokers can be drained, by planning the moves as if no broker were lost.
+/// The error describes the obstacle.
 fn check(facts: &Facts<'_>) -> Result<(), String> {
     let plan = planner::plan(&Facts { lost: Vec::new(), ..facts.clone() });
     let obstacle = plan

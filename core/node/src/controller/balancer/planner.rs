@@ -16,6 +16,8 @@ use crate::metadata::goals::{COPIES, is_internal};
 pub(super) const FULL_PERCENT: i64 = 80;
 const ROOMY_PERCENT: i64 = 75;
 
+/// Plans the balancer's next reassignments, the most urgent first: emptying lost and leaving
+/// brokers, changing replication factors, then any automatic balancing.
 pub(super) fn plan(facts: &Facts<'_>) -> Plan {
     let mut layout = Layout::new(facts);
     (0..layout.partitions.len()).for_each(|at| layout.follow(at));
@@ -41,12 +43,15 @@ pub(super) fn plan(facts: &Facts<'_>) -> Plan {
 }
 
 impl Layout<'_> {
+    /// Calls `plan` with the index of each partition, and a shared cache of one topic's replica
+    /// counts per broker.
     fn each_partition(&mut self, mut plan: impl FnMut(&mut Self, usize, &mut Counts)) {
         let mut counts = Counts::default();
         (0..self.partitions.len()).for_each(|at| plan(self, at, &mut counts));
     }
 
-    /// Notes what a partition waits for, and cancels a move that can never end.
+    /// Records for the balancer's report why partition `at` is not fully in sync, and cancels its
+    /// reassignment if that can never complete.
     fn follow(&mut self, at: usize) {
         let Partition { state, is_free, .. } = self.partitions[at];
         if is_free && state.isr.len() == state.replicas.len() {

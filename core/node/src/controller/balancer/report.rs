@@ -37,7 +37,8 @@ pub(super) enum Cause {
 }
 
 impl Cause {
-    /// Returns the cause's keyword and its message, which names the first of `count` subjects.
+    /// Returns the cause's keyword and message for the balancer's report. The message names the
+    /// `first` of the `count` affected partitions, topics or brokers.
     #[rustfmt::skip]
     pub(super) fn reason(self, (count, first): &(usize, String)) -> (String, String) {
         let (word, sentence) = match self {

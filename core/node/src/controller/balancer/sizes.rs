@@ -32,7 +32,8 @@ pub(in crate::controller) struct Sizes {
     asked: SmallMap<RequestId, i32>,
 }
 
-/// All log directories of a broker together.
+/// A broker's disk usage and replica sizes over all its log directories, as the balancer last
+/// learnt them by DescribeLogDirs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk {
     pub total_bytes: i64,
@@ -99,7 +100,9 @@ impl Sizes {
         }
     }
 
-    /// Returns the brokers that do not respond; `None` while that is open for a new one.
+    /// Returns the unfenced brokers, other than `me`, that this controller cannot reach; none if it
+    /// reaches no broker at all. Returns `None` while a new broker has neither responded nor timed
+    /// out.
     pub(super) fn unreachable(&self, now: Instant, image: &MetadataImage, me: i32) -> Option<Vec<i32>> {
         let mut silent = Vec::new();
         // Many nodes cannot reach their own advertised address.

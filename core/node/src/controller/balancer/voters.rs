@@ -15,7 +15,8 @@ pub(super) const STATIC: &str = "The voters are fixed by controller.quorum.voter
 /// A voter that has not fetched for so long counts as lost.
 const SILENCE_MS: i64 = 10_000;
 
-/// Returns a warning if the loss of one voter would stop other nodes too. Only the leader knows.
+/// Returns a warning if losing one voter would cost the quorum its majority, in a cluster of
+/// several nodes. Returns `None` on any node but the leader, which alone knows which voters run.
 pub(crate) fn fragility<S: LogStore>(quorum: &Quorum<S>, now: Now, image: &MetadataImage) -> Option<String> {
     let voters = quorum.describe(now)?.voters;
     let running = voters

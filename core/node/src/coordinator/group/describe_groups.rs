@@ -69,8 +69,9 @@ impl GroupCoordinator {
     }
 }
 
-/// Reduces the filters to distinct, known names without changing the result. This bounds the work:
-/// every coordinator compares each of its groups with the filters.
+/// Reduces a ListGroups request's state and type filters to distinct, known names without changing
+/// its result. This bounds the work: every coordinator compares each of its groups with the
+/// filters.
 pub(crate) fn with_short_filters(mut request: ListGroupsRequest) -> ListGroupsRequest {
     let shorten = |filter: &mut Vec<Str>, known: &[&str]| {
         let is_known = |name: &&Str| known.iter().any(|known| known.eq_ignore_ascii_case(name.trim()));

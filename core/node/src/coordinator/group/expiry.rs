@@ -18,7 +18,8 @@ const TOMBSTONES_MAX: usize = 1_000;
 /// Groups looked at in one turn.
 const GROUPS_PER_TURN_MAX: usize = 1_000;
 
-/// The progress of a sweep over all groups.
+/// The progress of an incremental scan of all groups, which deletes expired offsets or those of
+/// deleted topics.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sweep {
     /// The last group that was finished.
@@ -55,14 +56,16 @@ impl GroupCoordinator {
         }
     }
 
-    /// Starts from the first group, also if a sweep is under way.
+    /// Schedules a scan of all groups for offsets of deleted topics. A scan that is under way
+    /// starts again from the first group.
     fn begin_topic_sweep(&mut self, now: Instant) {
         self.topic_sweep.is_needed = true;
         self.topic_sweep.after = None;
         self.timers.set(Timer::DeletedTopics, now);
     }
 
-    /// Looks for expired offsets and abandoned groups.
+    /// Scans the next batch of groups, and returns tombstones for expired offsets and for groups
+    /// left without offsets or members.
     pub(super) fn expire(&mut self, cx: &Cx<'_>) -> Decided {
         let mut records = Vec::new();
         for _ in 0..GROUPS_PER_TURN_MAX {
@@ -112,7 +115,8 @@ impl GroupCoordinator {
         self.swept(records)
     }
 
-    /// Restarts the sweeps after the check interval, because a write failed.
+    /// Restarts the scans for expired offsets and for offsets of deleted topics after
+    /// `offsets.retention.check.interval.ms`, because a write failed.
     pub(super) fn postpone_sweeps(&mut self, now: Instant) {
         self.expiry_sweep.after = None;
         self.topic_sweep.after = None;
@@ -123,7 +127,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Turns a sweep's tombstones into a decision; a failed append restarts the sweep.
+    /// Returns the decision to append the tombstones that a scan for expired or obsolete offsets
+    /// has produced. If the append fails, the scan starts again.
     fn swept(&mut self, records: Vec<GroupRecord>) -> Decided {
         if !records.is_empty() {
             self.undo = Some(Undo::Sweep);
@@ -132,7 +137,7 @@ impl GroupCoordinator {
     }
 
     /// Adds tombstones for a group's expired offsets, and for the group if it is left unused.
-    /// Returns false if the write is full before the group is finished.
+    /// Returns false if `records` reaches the limit of one write before the group is finished.
     fn expire_group(&mut self, cx: &Cx<'_>, id: &Str, records: &mut Vec<GroupRecord>) -> bool {
         if let Some(group) = cx.tip.modern_group(id) {
             return self.expire_modern_group(cx, id, group, records);
@@ -156,8 +161,9 @@ impl GroupCoordinator {
         true
     }
 
-    /// Expires the offsets of a consumer, share or streams group; false if the write is full. A
-    /// share group itself stays until it is deleted, since its progress is not in offsets.
+    /// Adds tombstones for the expired offsets of a consumer, share or streams group; returns false
+    /// if `records` reaches the limit of one write first. A share group itself stays until it is
+    /// deleted, since its progress is not in offsets.
     fn expire_modern_group(
         &self,
         cx: &Cx<'_>,
@@ -210,7 +216,8 @@ enum Base {
 }
 
 impl Base {
-    /// Returns the base for a group, or `None` if its offsets do not expire in its current state.
+    /// Returns the moment from which the retention of a group's offsets counts, or `None` if they
+    /// do not expire in its current state.
     fn of(group: &ClassicGroup) -> Option<Self> {
         if group.protocol_type.is_none() {
             return Some(Self::Commit);

@@ -9,7 +9,8 @@ use ottla_protocol::records::group::group_metadata_value::MemberMetadata;
 
 use crate::coordinator::Token;
 
-/// A parked request and its API version.
+/// A JoinGroup or SyncGroup request that waits for the rebalance to progress: its reply token and
+/// API version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Waiting {
     pub token: Token,
@@ -111,7 +112,7 @@ impl ClassicGroupMember {
         self.protocols.iter().map(|protocol| &protocol.name).collect()
     }
 
-    /// Tells whether a join repeats exactly what the member said before.
+    /// Tells whether `protocols` equal the member's stored ones in names, metadata and order.
     pub fn matches(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
         self.protocols.len() == protocols.len()
             && std::iter::zip(&self.protocols, protocols)

@@ -93,7 +93,8 @@ const TRACES_MAX: usize = 10_000;
 /// A deadline whose records could not be written comes again after this time.
 const DEADLINE_RETRY_MS: i64 = 500;
 
-/// The soft state of a group coordinator.
+/// The group coordinator for one partition of `__consumer_offsets`. It holds the state that is not
+/// in the log, such as sessions, timers and rebalances in progress.
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
     config: GroupConfig,
@@ -110,7 +111,8 @@ pub struct GroupCoordinator {
     traces: Vec<TraceEvent>,
 }
 
-/// A change of soft state that a failed append must revert.
+/// A change of the group coordinator's in-memory state that must be reverted if its records cannot
+/// be appended.
 #[derive(Clone, Debug)]
 enum Undo {
     /// A group that did not exist.
@@ -155,7 +157,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Returns Kafka's name for the state of a classic group that is held in soft state.
+    /// Returns Kafka's name for a classic group's state, such as `Stable`; `None` if the
+    /// coordinator does not hold the group in memory.
     pub fn state_of(&self, group: &str) -> Option<&'static str> {
         self.groups.get(group).map(|group| group.state().name())
     }
@@ -248,8 +251,8 @@ impl GroupCoordinator {
         Some(group)
     }
 
-    /// Prepares for a decision: clears the last undo, and drops the traces if too many are
-    /// uncollected.
+    /// Prepares for the next request or timer: forgets how to revert the last one, and drops the
+    /// trace events if too many are uncollected.
     fn begin(&mut self) {
         self.undo = None;
         if self.traces.len() > TRACES_MAX {
@@ -427,7 +430,8 @@ fn empty_group_record(id: &Str, now: Timestamp) -> GroupRecord {
     GroupRecord::GroupMetadata { group: id.clone(), value: Some(value.into()) }
 }
 
-/// Answers every parked request of a group.
+/// Fails every waiting JoinGroup and SyncGroup request of a group with `error`, adding the
+/// responses to `replies`.
 fn refuse_parked(group: &mut ClassicGroup, error: ErrorCode, replies: &mut Vec<(Token, GroupResponse)>) {
     for member_id in group.member_ids() {
         if let Some(waiting) = group.take_awaiting_join(&member_id) {

@@ -115,6 +115,8 @@ pub(super) fn offset_fetch(
     Decided { is_read: !require_stable, ..Decided::reply(token, GroupResponse::OffsetFetch(response)) }
 }
 
+/// Builds the OffsetFetch response entry with a group's committed offsets in the requested
+/// partitions of one topic. Partitions in `unstable` get UNSTABLE_OFFSET_COMMIT.
 fn fetch_topic(
     state: &GroupState,
     published: &Published,
@@ -136,6 +138,8 @@ fn fetch_topic(
     }
 }
 
+/// Builds the OffsetFetch response entries for all of a group's committed offsets, except those of
+/// deleted topics. Partitions in `unstable` get UNSTABLE_OFFSET_COMMIT.
 fn fetch_all(
     state: &GroupState,
     published: &Published,

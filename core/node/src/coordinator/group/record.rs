@@ -17,8 +17,8 @@ const OFFSET_COMMIT_VALUE_VERSION: i16 = 4;
 /// The only version that knows `expireTimestamp`, which old clients set with their commit.
 const OFFSET_COMMIT_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 
-/// An entry of the group coordinator's log. It holds no slice of a frame or of a log: decisions and
-/// [`GroupRecord::decode`] copy.
+/// A record of `__consumer_offsets`, the group coordinator's log. It keeps no request or log buffer
+/// alive, since request handlers and [`GroupRecord::decode`] copy its data.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupRecord {
     /// A committed offset, or its deletion.

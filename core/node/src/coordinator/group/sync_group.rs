@@ -50,6 +50,8 @@ impl GroupCoordinator {
 }
 
 impl Turn<'_> {
+    /// Handles a member's SyncGroup request: responds with its assignment or an error, or keeps it
+    /// waiting for the leader's assignment.
     fn sync(&mut self, waiting: Waiting, request: &SyncGroupRequest) {
         let refuse = |error| GroupResponse::SyncGroup(refusal(error));
         if let Err(error) = self.validate_sync(request) {

@@ -28,12 +28,14 @@ pub(super) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Adds a response to the decision.
+    /// Queues the response to the request `token`, to be sent once the records written for this
+    /// event are committed.
     pub fn reply(&mut self, token: Token, response: GroupResponse) {
         self.decided.replies.push((token, response));
     }
 
-    /// Writes the group as it stands.
+    /// Queues a record with the classic group's current generation and members, to be appended to
+    /// `__consumer_offsets`.
     pub fn write_group(&mut self) {
         let mut value = self.group.to_record();
         if self.config.planted.is(Mutation::GenerationNotPersisted) {
@@ -65,7 +67,7 @@ impl Turn<'_> {
         self.extend_session_by(member_id, member.session_timeout_ms);
     }
 
-    /// Begins a session of `timeout_ms`.
+    /// Sets a member's session to expire `timeout_ms` from now.
     pub fn extend_session_by(&mut self, member_id: &Str, timeout_ms: i32) {
         let timer = Timer::Session { group: self.id.clone(), member: member_id.clone() };
         self.timers.set(timer, self.now.monotonic.plus_ms(i64::from(timeout_ms)));
@@ -76,7 +78,8 @@ impl Turn<'_> {
         self.timers.cancel(&Timer::Session { group: self.id.clone(), member: member_id.clone() });
     }
 
-    /// Sets when the join phase ends, and how.
+    /// Sets the rebalance's join phase to time out in `in_ms`. `phase` says whether it then
+    /// completes or may be extended for new members.
     pub fn set_join_deadline(&mut self, phase: JoinPhase, in_ms: i32) {
         self.group.join_phase = phase;
         self.timers.set(Timer::Join { group: self.id.clone() }, self.now.monotonic.plus_ms(i64::from(in_ms)));

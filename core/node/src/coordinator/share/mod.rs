@@ -24,7 +24,8 @@ use crate::request::ApiError;
 /// The content of one partition of `__share_group_state`.
 pub type ShareStates = RedBlackTreeMapSync<ShareKey, Stored>;
 
-/// One operation on one share-partition.
+/// A request to the share coordinator to initialise, read, write or delete one share-partition's
+/// state.
 #[derive(Clone, Debug)]
 pub struct StateRequest {
     pub key: ShareKey,
@@ -59,7 +60,8 @@ impl StateResponse {
     }
 }
 
-/// The soft state beside [`ShareStates`].
+/// The share coordinator for one partition of `__share_group_state` (KIP-932). It holds only
+/// settings and in-memory state; the share-partitions' stored state is in [`ShareStates`].
 #[derive(Clone, Debug)]
 pub struct ShareCoordinator {
     /// The cluster metadata, used to check which partitions exist.

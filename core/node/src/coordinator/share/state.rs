@@ -28,7 +28,8 @@ impl std::fmt::Display for ShareKey {
     }
 }
 
-/// The whole state, or a change of it. In a change, −1 leaves an epoch or the offset as it is.
+/// A share group's durable delivery state in one partition, or a change of that state. In a change,
+/// −1 leaves an epoch or the start offset as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareState {
     /// Rises when an administrator sets the start offset.
@@ -75,7 +76,8 @@ macro_rules! batches {
 }
 pub(super) use batches;
 
-/// A state with its place in the log.
+/// A share-partition's state as replayed from `__share_group_state`, with the offset and epoch of
+/// its latest snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
     pub state: ShareState,

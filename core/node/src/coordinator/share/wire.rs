@@ -7,7 +7,8 @@ use super::state::batches;
 use super::{Operation, ShareKey, ShareState, StateBatch, StateRequest, StateResponse};
 use crate::request::ApiError;
 
-/// Converts one API's messages, for the broker that asks and for the one that answers.
+/// A request type of the share coordinator's APIs, with the conversions between its wire messages
+/// and per-partition requests and results. Both the sending and the answering broker use it.
 pub(crate) trait StateApi: Request + Send + Sync + 'static {
     /// Adds one partition's entry to this request.
     fn add(&mut self, request: &StateRequest);

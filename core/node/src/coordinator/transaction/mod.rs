@@ -49,7 +49,8 @@ const WAITING_MAX: usize = 1_000;
 type Cx<'a> = DecideCx<'a, Transactions>;
 type Decided = Decision<TransactionCoordinator>;
 
-/// The soft state beside [`Transactions`].
+/// The transaction coordinator for one partition of `__transaction_state`. It holds the state that
+/// is not in the log, such as timers and waiting requests; the rest is in [`Transactions`].
 #[derive(Clone, Debug)]
 pub struct TransactionCoordinator {
     /// How long a step waits for the markers of the transaction before it.
@@ -96,7 +97,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Returns NOT_COORDINATOR responses for all waiting steps, after leadership is lost.
+    /// Returns NOT_COORDINATOR responses for all waiting producer requests, after leadership is
+    /// lost.
     pub fn unloaded(&mut self) -> Vec<(Token, TransactionResponse)> {
         let refusals = std::mem::take(&mut self.sessions).into_iter().flat_map(|(id, session)| {
             let waiting = session.waiting.into_iter();
@@ -105,7 +107,8 @@ impl TransactionCoordinator {
         refusals.collect()
     }
 
-    /// Makes the next decision for a transactional id, or sets its timer.
+    /// Does the next piece of work for a transactional id: answers its first waiting request, or
+    /// else writes markers or handles a timeout. Sets its timer if nothing can be done yet.
     fn advance(&mut self, cx: &mut Cx<'_>, id: &Str) -> Decided {
         let mut session = self.sessions.remove(id).unwrap_or_default();
         if !cx.tip.get(id).is_some_and(|transaction| transaction.state.is_ending()) {
@@ -134,8 +137,9 @@ impl TransactionCoordinator {
         advanced.unwrap_or_else(|_| Decided::none())
     }
 
-    /// Decides on the first waiting step. While markers are being written, the step waits briefly;
-    /// Apache Kafka refuses it at once, which costs most transactions a client's retry backoff.
+    /// Handles the oldest waiting producer request of a transactional id. While markers are being
+    /// written, the request waits briefly; Apache Kafka refuses it at once, which costs most
+    /// transactions a client's retry backoff.
     fn answer_first(&mut self, now: Instant, turn: &mut Turn<'_>) -> Advanced {
         let first = turn.session.waiting.pop_front().ok_or(None)?;
         let (wait_ms, error, obstacle) = match turn.take(&first.step, first.token.connection) {

@@ -9,7 +9,8 @@ use ottla_protocol::{ErrorCode, Str};
 use super::{Transaction, Transactions};
 use crate::coordinator::Producer;
 
-/// A request that the broker has checked: its partitions exist, and its timeout is allowed.
+/// A request to the transaction coordinator, or the outcome of one of its actions. The broker has
+/// already checked that its partitions exist and its timeout is allowed.
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
     /// A producer takes a step under a transactional id.
@@ -47,7 +48,8 @@ pub enum Step {
     },
 }
 
-/// AddPartitionsToTxn and AddOffsetsToTxn.
+/// A request to add partitions to a producer's transaction, or to verify that it has them, from
+/// AddPartitionsToTxn or AddOffsetsToTxn.
 #[derive(Clone, Debug)]
 pub struct AddPartitions {
     pub producer: Producer,

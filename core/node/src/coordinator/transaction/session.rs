@@ -23,7 +23,8 @@ pub(super) struct Session {
     pub retry_at: Instant,
 }
 
-/// A queued step, with its request's token and time of arrival.
+/// A producer's request that is queued at the transaction coordinator, with its reply token and
+/// time of arrival.
 #[derive(Clone, Debug)]
 pub(super) struct Waiting {
     pub token: Token,

@@ -10,7 +10,8 @@ use super::state::{EPOCH_BUMP_VERSION, EPOCH_LAST, NO_TIMEOUT};
 use super::{AddMode, AddPartitions, Step, Transaction, TransactionResponse, TransactionState};
 use crate::coordinator::Producer;
 
-/// The transaction and session of one transactional id, borrowed for one decision.
+/// The stored transaction and in-memory state of one transactional id, borrowed to handle one
+/// request or timer.
 #[derive(Debug)]
 pub(super) struct Turn<'a> {
     pub id: &'a Str,
@@ -23,7 +24,7 @@ pub(super) struct Turn<'a> {
     pub planted: Planted,
 }
 
-/// The reason why a step is refused or has to wait.
+/// The reason why a producer's request to the transaction coordinator is refused or has to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Obstacle {
     Refused(ErrorCode),
@@ -44,7 +45,8 @@ const UNKNOWN_PRODUCER: Obstacle = Obstacle::Refused(ErrorCode::InvalidProducerI
 const INVALID_STATE: Obstacle = Obstacle::Refused(ErrorCode::InvalidTxnState);
 
 impl Turn<'_> {
-    /// Decides on a step: returns the state to write and the response, or an obstacle.
+    /// Handles a producer's InitProducerId, AddPartitionsToTxn or EndTxn. Returns any new state to
+    /// write and the response, or why the request is refused or has to wait.
     pub fn take(&mut self, step: &Step, connection: ConnectionId) -> Taken {
         match *step {
             Step::Init { timeout_ms, current } => self.init(timeout_ms.unwrap_or(NO_TIMEOUT), current),
@@ -54,8 +56,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Tells whether a step has an older epoch than the known one, which no later state can make
-    /// valid.
+    /// Tells whether a request has the known producer's id but an older epoch, which no later state
+    /// can make valid.
     pub fn is_outdated(&self, step: &Step) -> bool {
         let producer = match step {
             Step::Init { current, .. } => *current,
@@ -171,7 +173,7 @@ impl Turn<'_> {
         goes_on(self.prepare(known, is_commit, 0)?)
     }
 
-    /// Aborts an open transaction with an epoch that its producer does not have.
+    /// Returns the open transaction in PrepareAbort with a bumped epoch, which fences its producer.
     pub fn fence(&mut self, known: &Transaction) -> Result<Transaction, Obstacle> {
         if self.cluster_version >= EPOCH_BUMP_VERSION {
             return self.prepare(known, false, EPOCH_BUMP_VERSION);

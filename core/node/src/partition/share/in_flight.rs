@@ -56,8 +56,8 @@ pub(super) enum Cause {
 pub type Acknowledgements = Vec<(Range<i64>, AcknowledgeType)>;
 
 impl InFlight {
-    /// Builds the window from the stored state. Starts at `reset_offset` if the state has no start
-    /// offset.
+    /// Builds a share-partition's in-flight records from the state that the share coordinator
+    /// stored. Starts at `reset_offset` if that has no start offset.
     pub fn new(state: &ShareState, reset_offset: i64) -> Self {
         let is_new = state.start_offset < 0;
         let start_offset = if is_new { reset_offset } else { state.start_offset };
@@ -77,17 +77,21 @@ impl InFlight {
         window
     }
 
-    /// Tells whether the start offset is known only here, because no record was delivered yet.
+    /// Tells whether the start offset has yet to be written to the share coordinator, because no
+    /// record was delivered yet.
     pub(crate) fn is_new(&self) -> bool {
         self.is_new
     }
 
+    /// Returns the offset after the last record that is tracked as in flight, or the start offset
+    /// if there is none.
     fn end_offset(&self) -> i64 {
         self.runs.last().map_or(self.start_offset, |run| run.offsets.end)
     }
 
-    /// Returns the first range at or after `from` that may be acquired, and its delivery count so
-    /// far. New records count as far as the window has room.
+    /// Returns the first range of offsets at or after `from` that may be acquired, and its delivery
+    /// count so far. Records that were never delivered count up to
+    /// `share.partition.max.record.locks` past the start offset.
     pub(super) fn available(&self, from: i64, config: &ShareGroupConfig) -> Option<(Range<i64>, i16)> {
         let later = self.runs.iter().skip(self.runs.partition_point(|run| run.offsets.end <= from));
         let again = later
@@ -216,8 +220,9 @@ impl InFlight {
         self.runs.iter().filter_map(until).min()
     }
 
-    /// Takes the changes since the last call, if any; the caller fills in the epochs. The first
-    /// acquisition counts as a change, so that a later leader does not begin at a later log end.
+    /// Takes the changes of delivery state since the last call, if any, for a write to the share
+    /// coordinator; the caller fills in the epochs. The first acquisition counts as a change, so
+    /// that a later leader does not begin at a later log end.
     pub fn take_changes(&mut self) -> Option<ShareState> {
         self.runs.dedup_by(|next, run| {
             let is_alike = (&run.state, run.deliveries, run.is_changed)
@@ -253,8 +258,8 @@ impl InFlight {
             self.runs.drain(..done).next_back().map_or(self.start_offset, |run| run.offsets.end);
     }
 
-    /// Returns the runs that cover exactly these offsets, splitting or adding runs as needed.
-    /// Offsets below the window are left out.
+    /// Returns the runs of records with equal delivery state that cover exactly `offsets`,
+    /// splitting or adding runs as needed. Offsets below the start offset are left out.
     fn runs_of(&mut self, offsets: Range<i64>) -> &mut [Run] {
         if offsets.is_empty() {
             return &mut [];

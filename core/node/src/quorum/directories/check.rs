@@ -30,7 +30,8 @@ pub(crate) enum Purpose<'a> {
     Format(&'a FirstVoters),
 }
 
-/// The findings of a check that the directories have passed.
+/// The result of a successful check of a node's log directories: where the metadata log is, whether
+/// replicas were lost, and which directories may be outdated.
 #[derive(Debug)]
 pub(crate) struct Checked {
     /// Where the metadata log is. Disks may have traded places since it was begun.
@@ -51,7 +52,8 @@ impl Checked {
     }
 }
 
-/// The directories that could be read.
+/// The contents of a node's readable log directories, gathered to check them before a start or
+/// before formatting.
 struct Directories<'a> {
     config: &'a BrokerConfig,
     purpose: Purpose<'a>,
@@ -358,9 +360,9 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// Refuses a directory with a partition's only replica that has missed a run of the broker.
-    /// Returns the doubtful ones, each with a reason: a power loss, a failed partition or a run
-    /// without them would explain those too.
+    /// Refuses an outdated log directory: one that holds a partition's only replica and has missed
+    /// a run of the broker. Returns those that only may be outdated, each with a reason, since a
+    /// power loss, a failed partition or a run without them would explain them too.
     fn check_ages(
         &self,
         replicas: &[Replica],

@@ -7,7 +7,8 @@ use ottla_protocol::Uuid;
 
 use crate::quorum::{METADATA_DIR, OpenError, SnapshotId, join};
 
-/// A directory of `log.dirs`, or `metadata.log.dir`.
+/// The contents of a directory of `log.dirs` or `metadata.log.dir`: its `meta.properties`, the
+/// epoch of its last clean stop and its partition folders.
 #[derive(Debug)]
 pub(super) struct Listing {
     pub path: String,

@@ -11,7 +11,8 @@ use crate::quorum::control::{self, Control};
 use crate::quorum::open::read_checkpoint;
 use crate::quorum::{SnapshotId, Voter, join, quorum_state, records};
 
-/// The newest snapshot and the records after it, committed or not.
+/// The cluster metadata and voters on this node's disk, replayed from the newest snapshot and the
+/// records after it, committed or not.
 #[derive(Debug)]
 pub(crate) struct StoredMetadata {
     pub image: MetadataImage,
@@ -31,7 +32,8 @@ pub(crate) struct StoredMetadata {
 }
 
 impl StoredMetadata {
-    /// Reads up to a torn tail. `None` if the log cannot be understood: opening it says why.
+    /// Reads the metadata from the snapshot and log in `dir`, up to any partly written last batch,
+    /// without changing them. Returns `None` if the log cannot be understood: opening it says why.
     pub fn read<S: LogStore>(store: &mut S, dir: &str) -> Option<Self> {
         let entries = match store.list(dir) {
             Err(StoreError::NotFound) => Vec::new(),

@@ -78,7 +78,8 @@ impl<S: LogStore> Quorum<S> {
         fetch.into_iter().chain(update).chain(role.stands_at).min()
     }
 
-    /// Updates this voter's entry at the leader, or asks to join. True if a request was sent.
+    /// Asks the leader to update this replica's entry in the voter set if it is outdated, or to
+    /// make it a voter if auto-join is on. Returns true if a request was sent.
     fn settle_membership(&mut self, cx: &mut QuorumCx<'_, S>) -> bool {
         let pause = self.config.fetch_timeout_ms;
         let has_versions = self.kraft_version() > 0;
@@ -281,6 +282,8 @@ impl<S: LogStore> Quorum<S> {
         join(&self.config.dir, &format!("{}{PART_SUFFIX}", id.file_name()))
     }
 
+    /// Starts downloading the leader's snapshot `id` by creating its temporary file, unless this
+    /// replica has it already or is writing a snapshot.
     fn begin_download(&mut self, cx: &mut QuorumCx<'_, S>, id: SnapshotId) -> Result<(), QuorumError> {
         if self.log.snapshots().contains(&id) || self.writing.is_some() {
             return Ok(());
@@ -296,6 +299,7 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
+    /// Cancels any download of a snapshot from the leader, and removes its temporary file.
     pub(super) fn drop_download(&mut self, cx: &mut QuorumCx<'_, S>) {
         if let Some(download) = self.download.take() {
             // A file that cannot be removed now is removed at the next start.

@@ -346,7 +346,7 @@ impl<S: LogStore> QuorumLog<S> {
         self.log.tick(store, now)
     }
 
-    /// Returns the deadline of the underlying log.
+    /// Returns when the next delayed deletion of the log's files is due, if any.
     pub fn deadline(&self) -> Option<ottla_base::time::Instant> {
         self.log.deadline()
     }

@@ -33,6 +33,7 @@ pub(super) struct Change {
     pub until: Instant,
 }
 
+/// The kind of a pending voter change: an addition or a removal.
 #[derive(Clone, Debug)]
 enum Kind {
     Add { voter: Voter, ack_when_committed: bool },
@@ -257,6 +258,8 @@ impl<S: LogStore> Quorum<S> {
         self.poll(cx)
     }
 
+    /// Validates an UpdateRaftVoter request: its cluster id and leader epoch, and the voter's key,
+    /// endpoint and supported `kraft.version` range.
     fn check_update(
         &self,
         cx: &QuorumCx<'_, S>,

@@ -178,7 +178,8 @@ pub enum QuorumEffect<S: LogStore> {
     },
 }
 
-/// All that a replica may touch while it handles one event.
+/// The context in which a Raft replica handles one event: clocks, storage and the queue for its
+/// effects.
 #[derive(Debug)]
 pub struct QuorumCx<'a, S: LogStore> {
     /// The clocks.
@@ -246,6 +247,7 @@ pub struct Quorum<S: LogStore> {
     has_ended: bool,
 }
 
+/// A Raft request or response that waits to be sent until `quorum-state` is durable.
 #[derive(Clone, Debug)]
 enum Outgoing {
     Send(Peer, u64, Request),
@@ -448,6 +450,8 @@ impl<S: LogStore> Quorum<S> {
         LeaderView { leader_id: leader_id.unwrap_or(-1), epoch: self.epoch, endpoints }
     }
 
+    /// Dispatches one event, such as a request, a response or a completed sync, to its handler. An
+    /// error is fatal to the replica.
     fn try_handle(&mut self, cx: &mut QuorumCx<'_, S>, event: QuorumEvent) -> Result<(), QuorumError> {
         match event {
             QuorumEvent::Request { from, version, request } => {
@@ -579,8 +583,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Handles the error and the leader that every response carries. Returns `None` if the caller
-    /// has to handle the rest, and otherwise whether the peer may be asked again without a backoff.
+    /// Applies the error code, leader and epoch that every Raft response carries, which may change
+    /// this replica's role. Returns `None` if the caller has to handle the rest of the response,
+    /// and otherwise whether the peer may be asked again without a backoff.
     fn handle_answer(&mut self, cx: &mut QuorumCx<'_, S>, answer: &Answer) -> Option<bool> {
         let Answer { error, leader } = answer;
         let mut leader = leader.clone();
@@ -640,7 +645,8 @@ impl<S: LogStore> Quorum<S> {
         true
     }
 
-    /// Runs due work until none is left.
+    /// Advances the Raft state machine after an event: does the current role's due work, requests
+    /// disk syncs and sends the messages that are ready. Completes a shutdown if one is due.
     fn poll(&mut self, cx: &mut QuorumCx<'_, S>) -> Result<(), QuorumError> {
         if let Some(timeout) = self.stopping
             && (timeout <= cx.now.monotonic || self.may_stop())

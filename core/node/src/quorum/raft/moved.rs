@@ -25,6 +25,8 @@ pub(crate) struct MovedVoters {
 impl MovedVoters {
     pub const FILE: &str = "ottla-moved-voters-v1";
 
+    /// Reads the file of new voter addresses that `ottla recover` leaves in `dir`. Returns an empty
+    /// value if there is none.
     pub fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<Self, QuorumError> {
         let path = join(dir, Self::FILE);
         match store.read(&path) {
@@ -35,7 +37,8 @@ impl MovedVoters {
         }
     }
 
-    /// Reads the file, and removes it if the log has no old address left.
+    /// Reads the new voter addresses that `ottla recover` left beside the log. Once `voters` has
+    /// none of the old addresses, it deletes their file and returns an empty value.
     pub(super) fn open<S: LogStore>(
         store: &mut S,
         config: &QuorumConfig,

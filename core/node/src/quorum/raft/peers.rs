@@ -108,7 +108,8 @@ impl Links {
         self.by_id.iter().find(|(_, link)| is_it(link)).map(|(id, _)| *id)
     }
 
-    /// Completes a request. Starts the peer's backoff unless `well` is true.
+    /// Marks the request with this correlation id as completed. `well` says whether it succeeded;
+    /// if not, the peer's retry backoff starts.
     pub fn answered(&mut self, correlation: u64, well: bool, now: Instant) {
         let Some(id) = self.expected_from(correlation, now) else { return };
         if well {

@@ -19,7 +19,7 @@ const STORES: [(i8, &str); 2] = [(LITERAL, LITERAL_ROOT), (PREFIXED, "/kafka-acl
 /// Kafka's tables begin with UNKNOWN and ANY, which no entry may have.
 const FIRST_CONCRETE: i8 = 2;
 
-/// The resource of one znode.
+/// A Kafka ACL resource pattern, whose entries are all stored in one znode.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Resource {
     resource_type: i8,
@@ -36,7 +36,8 @@ struct Entry {
     host: Str,
 }
 
-/// Updates the znodes of all resources whose entries differ between two images.
+/// Returns the changes to the znodes of all resources whose ACLs differ between two metadata
+/// images.
 pub fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Change> {
     let changed = [(before, after), (after, before)].into_iter().flat_map(|(one, other)| {
         one.acls
@@ -69,8 +70,9 @@ impl Resource {
         Some(Self { resource_type, pattern_type, name: name.into() })
     }
 
-    /// The requests that leave this resource with the entries of `data`; `None` if it is malformed.
-    /// New entries come first, so that the resource is never without its ACLs in between.
+    /// Returns the controller requests that replace this resource's ACLs with those in the JSON
+    /// `data`; `None` if it is malformed. New entries come first, so that the resource is never
+    /// without its ACLs in between.
     pub fn replace(&self, image: &MetadataImage, data: &[u8]) -> Option<Vec<ControllerRequest>> {
         let (current, wanted) = (self.entries(image), parse(data)?);
         let creations: Vec<_> = wanted.difference(&current).map(|entry| self.creation(entry)).collect();
@@ -123,6 +125,7 @@ impl Resource {
         Some(Change::Put { path, data: format!(r#"{{"version":1,"acls":[{}]}}"#, entries.join(",")).into() })
     }
 
+    /// Builds the CreateAcls item that adds this entry to the resource.
     fn creation(&self, entry: &Entry) -> AclCreation {
         AclCreation {
             resource_type: self.resource_type,
@@ -186,13 +189,15 @@ fn parse(data: &[u8]) -> Option<BTreeSet<Entry>> {
     }
 }
 
-/// Returns a number's name in PascalCase: `ClusterAction` for `CLUSTER_ACTION`.
+/// Looks up an ACL enum's code in `names`, and returns its name in PascalCase: `ClusterAction` for
+/// `CLUSTER_ACTION`.
 fn pascal_case(names: &[&'static str], number: i8) -> String {
     let words = named(names, number).split('_').filter_map(|word| word.split_at_checked(1));
     words.flat_map(|(first, rest)| [first.to_owned(), rest.to_ascii_lowercase()]).collect()
 }
 
-/// Returns the number of a PascalCase name, ignoring case.
+/// Returns the code of an ACL enum's PascalCase name, which is its index in `names`. Case is
+/// ignored.
 fn number(names: &[&'static str], name: &str) -> Option<i8> {
     let end = i8::try_from(names.len()).ok()?;
     (FIRST_CONCRETE..end).find(|number| pascal_case(names, *number).eq_ignore_ascii_case(name))

@@ -88,13 +88,15 @@ const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 pub const NOTIFICATIONS: [&str; 3] = ["/config/changes", "/kafka-acl-changes", "/kafka-acl-extended-changes"];
 pub const NOTIFICATION_MS: i64 = 15 * 60_000;
 
-/// Tells whether a write to this path is for [`verdict`] to judge.
+/// Tells whether the path is one of Kafka's own znodes, whose writes `verdict` may refuse or turn
+/// into controller requests.
 pub fn is_kafkas(path: &str) -> bool {
     let mut roots = MIRRORED.iter().chain(&unapplied::MIRRORED_LATER).chain(ASKING);
     roots.any(|root| is_below(path, root)) || is_of_brokers(path) || path == unapplied::MARK
 }
 
-/// Returns whether the path is one that only brokers wrote, and that does not mirror the metadata.
+/// Tells whether the path is a znode that ZooKeeper-based Kafka brokers wrote for internal use, and
+/// that is not generated from the metadata here.
 fn is_of_brokers(path: &str) -> bool {
     OF_BROKERS.iter().any(|root| is_below(path, root)) || [FEATURE, PRODUCER_ID_BLOCK].contains(&path)
 }

@@ -121,6 +121,7 @@ fn items(value: &Json) -> Option<&[Json]> {
     Some(items)
 }
 
+/// Parses a JSON array of broker ids.
 fn ids(value: &Json) -> Option<Vec<i32>> {
     items(value)?.iter().map(number).collect()
 }
@@ -194,7 +195,9 @@ fn config(data: &[u8]) -> Option<Vec<(Str, Str)>> {
     members.iter().map(|(key, value)| Some((key.as_str().into(), text(value)?))).collect()
 }
 
-/// Replaces all settings of a topic or broker: omitted keys are unset.
+/// Turns a write to a config znode into an AlterConfigs request that replaces all settings of the
+/// topic or broker: omitted keys are unset. Returns `None` for malformed data or encrypted
+/// passwords.
 fn configs(kind: ConfigResourceType, name: &str, data: &[u8]) -> Option<Verdict> {
     let configs = config(data)?;
     // Kafka's tool encodes a broker's passwords with `password.encoder.secret`, which is not here.
@@ -242,8 +245,8 @@ fn client_settings<'a>(
     Some(Verdict::Ask(requests))
 }
 
-/// Removes the credentials from `wanted` and returns one request per change, as the controller
-/// requires. Only users have credentials.
+/// Takes the SCRAM credentials out of the settings in `wanted`, and returns one request per changed
+/// credential, as the controller requires. Returns `None` if one is malformed or is not for a user.
 fn credentials(
     image: &MetadataImage,
     entity: &QuotaEntity,

@@ -93,6 +93,7 @@ fn has_moved(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelt
         || deleted.flat_map(|topic| topic.partitions.values()).any(PartitionRegistration::is_reassigning)
 }
 
+/// Builds the change that creates a znode or sets its data.
 fn put(path: impl Into<String>, data: String) -> Change {
     Change::Put { path: path.into(), data: data.into() }
 }
@@ -199,6 +200,7 @@ fn config(image: &MetadataImage, resource: ConfigResource) -> Change {
     put(config_path(&resource), config_text(&values))
 }
 
+/// Formats settings as the JSON of a config znode.
 fn config_text(values: &BTreeMap<String, String>) -> String {
     let values = values.iter().map(|(key, value)| format!("{}:{}", quoted(key), quoted(value)));
     format!(r#"{{"version":1,"config":{{{}}}}}"#, values.collect::<Vec<_>>().join(","))

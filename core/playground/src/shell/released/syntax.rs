@@ -70,7 +70,8 @@ pub fn parse(line: &str, dialect: Dialect) -> Result<VecDeque<Pipeline>, SyntaxE
     Ok(all)
 }
 
-/// A command that is copied from a manual or a terminal often brings its prompt.
+/// Strips a leading shell prompt, which often comes along when a command is copied from a manual or
+/// a terminal.
 fn without_prompt(line: &str) -> &str {
     match line.trim_start().split_once(' ') {
         Some((prompt, rest)) if prompt.ends_with('$') || prompt == "%" => rest,
@@ -80,6 +81,8 @@ fn without_prompt(line: &str) -> &str {
     }
 }
 
+/// Rejects a command name that is a shell keyword or an assignment, which earlier releases did not
+/// support.
 fn check_name(name: &str) -> Result<(), SyntaxError> {
     let assignment = name.contains('=').then_some("NAME=VALUE");
     let refused = KEYWORDS.into_iter().find(|keyword| *keyword == name).or(assignment);
@@ -141,7 +144,8 @@ fn document(after: &str) -> Result<(String, &str), SyntaxError> {
     }
 }
 
-/// Reads up to the closing quote. In a `weak` one `$`, backquotes and backslashes stay special.
+/// Appends the text up to the closing `quote` to `word`. With `is_weak`, as in double quotes,
+/// backslashes escape, and `$` expansions and backquotes are rejected.
 fn quoted(rest: &mut &str, quote: char, is_weak: bool, word: &mut String) -> Result<(), SyntaxError> {
     loop {
         match take_letter(rest).ok_or(SyntaxError::Unfinished)? {

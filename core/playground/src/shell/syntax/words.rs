@@ -41,7 +41,7 @@ impl Word {
         Self(vec![Part::Quoted(text)])
     }
 
-    /// Whether it is this text, without quotes.
+    /// Tells whether the word is unquoted and exactly equal to `text`.
     pub fn is(&self, text: &str) -> bool {
         matches!(&self.0[..], [Part::Bare(bare)] if bare == text)
     }
@@ -205,7 +205,8 @@ impl Parser {
     }
 }
 
-/// The error of a text that has ended already, which no further line can finish.
+/// Turns an `Unfinished` error into an unexpected newline, for text that no further input line can
+/// complete.
 fn without_more_lines(error: SyntaxError) -> SyntaxError {
     if error == SyntaxError::Unfinished { SyntaxError::Unexpected("newline") } else { error }
 }
@@ -215,7 +216,8 @@ fn is_windows_path(word: &Word) -> bool {
     matches!(&word.0[..], [Part::Bare(text)] if text.get(1..2) == Some(":") || text.starts_with("./"))
 }
 
-/// Blanks include the invisible letters that a web page brings along.
+/// Tells whether a character separates words: any whitespace but a newline, or a zero-width space
+/// copied from a web page.
 pub fn is_blank(letter: char) -> bool {
     (letter.is_whitespace() && letter != '\n') || matches!(letter, '\u{200b}' | '\u{feff}')
 }
@@ -226,7 +228,8 @@ pub fn is_option(text: &str) -> bool {
     name.is_some_and(|name| name.starts_with(|it: char| it.is_ascii_lowercase()))
 }
 
-/// The text between `<` and `>` at the start, if it cannot be meant as two redirections.
+/// Returns the inside of a leading placeholder such as `<topic>`; `None` if there is none, or it
+/// could be meant as two redirections.
 pub fn bracketed(text: &str) -> Option<&str> {
     let (inside, after) = text.strip_prefix('<')?.split_once('>')?;
     let is_tight = inside.trim() == inside && !inside.is_empty() && !inside.contains(['<', '\n', '(']);

@@ -69,7 +69,8 @@ pub enum Fate {
     Aborted,
 }
 
-/// The most removal that a topic's settings have ever allowed, since nodes learn of changes late.
+/// The most aggressive retention and compaction settings that a topic has ever had. Checks use
+/// these, since nodes learn of changes late.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Policy {
     pub compacts: bool,
@@ -80,7 +81,8 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Adds what these settings allow. The default retentions are longer than any run.
+    /// Merges in a topic's settings, keeping the lowest retention limits and any compaction seen so
+    /// far. Defaults are ignored, since they are longer than any run.
     pub fn widen(&mut self, settings: &BTreeMap<Str, Str>) {
         let number = |key: &str| settings.get(key).and_then(|value| value.parse::<u64>().ok());
         let lower = |limit: &mut Option<u64>, key| *limit = number(key).into_iter().chain(*limit).min();
@@ -111,6 +113,7 @@ impl History {
         }
     }
 
+    /// Returns the offset after the last committed record.
     pub fn end(&self) -> i64 {
         self.entries.len() as i64
     }
@@ -129,7 +132,8 @@ impl History {
         self.open.values().flatten().copied().filter(|offset| *offset >= self.removable_below).min()
     }
 
-    /// Finds the first record of an open transaction without a known verdict.
+    /// Returns the first offset of an open transaction whose commit or abort marker has not been
+    /// seen on any replica. Records that may have been removed are ignored.
     pub fn first_undecided(&self) -> Option<i64> {
         let undecided = self.open.iter().filter(|(producer_id, _)| !self.verdicts.contains_key(producer_id));
         undecided
@@ -153,7 +157,8 @@ impl History {
         }
     }
 
-    /// Returns a record's fate, counting a marker that is known but not committed yet.
+    /// Returns whether a record's transaction is open, committed or aborted, also counting a marker
+    /// that is written but not yet below the high watermark.
     pub fn decided_fate(&self, entry: &Entry) -> Fate {
         match (entry.fate, self.verdicts.get(&entry.producer_id)) {
             (Fate::Open, Some(true)) => Fate::Committed,

@@ -123,11 +123,14 @@ impl Copiers {
     }
 }
 
+/// Tells whether workload record `number` is in a log, outside any open or aborted transaction.
 fn is_committed(model: &Model, number: usize) -> bool {
     model.records[number].places.iter().any(|place| model.entry(*place).fate == Fate::Committed)
 }
 
 impl Worker {
+    /// Starts a copy worker's consumer and its producer with transactional id `id`. `slot` names
+    /// the worker's position, from which its group instance id is derived.
     fn start(run: &mut Scenario, slot: &'static str, id: Str) -> Self {
         Self {
             slot,
@@ -236,8 +239,8 @@ fn join(run: &mut Scenario, slot: &str) -> Reader {
     Reader::start(run, Consumer::subscribe(config, vec![INPUT.into()]), true)
 }
 
-/// Leaves the transactional ids only a few epochs, by writing their state into the log and
-/// restarting the brokers.
+/// Sets the copy workers' producer epochs close to `i16::MAX`, to test epoch exhaustion. It writes
+/// their state to the transaction log and restarts the brokers.
 pub fn use_up_epochs(run: &mut Scenario) {
     let mut config = Sender::config(run);
     config.session.client_id = "__admin_client".into();

@@ -15,6 +15,8 @@ use crate::workload::{GROUPS, STATIC_GROUP};
 /// The time that members get to leave a group that is to be deleted, µs.
 const LEAVING_US: u64 = 300_000;
 
+/// A simulated consumer group that reads all topics, with its members and the records that they
+/// have read.
 #[derive(Clone, Debug)]
 pub struct Group {
     pub id: &'static str,
@@ -62,6 +64,8 @@ impl Group {
         GROUPS.map(group).into()
     }
 
+    /// Polls the group's members, replaces missing ones, and requests the group's deletion if that
+    /// is due.
     pub fn poll(&mut self, run: &mut Scenario) {
         let deletion = Operation::DeleteGroup(self.id);
         if self.deletion_at_us.take_if(|at| *at <= run.now_us()).is_some() {

@@ -40,6 +40,8 @@ impl Reader {
         Self { process, reads_committed, next: BTreeMap::new(), blocked: Vec::new() }
     }
 
+    /// Takes the consumer's events. Resets the expected offsets after a rebalance, and checks that
+    /// any reported corruption was injected.
     pub fn take_events(&mut self, run: &mut Scenario) -> Vec<ConsumerEvent> {
         let events = run.world.consumer(self.process).take_events();
         for event in &events {
@@ -59,7 +61,8 @@ impl Reader {
         events
     }
 
-    /// Takes records, and returns each with its place in the model.
+    /// Polls up to `limit` records and checks them against the committed history. Returns each with
+    /// its topic id, partition and offset.
     pub fn poll(&mut self, run: &mut Scenario, limit: usize) -> Vec<(Place, ConsumerRecord)> {
         let consumer = run.world.consumer(self.process);
         let records = consumer.poll(limit);
@@ -156,12 +159,12 @@ impl Auditor {
     }
 }
 
-/// Returns the record's number in the model, which its value or first header carries.
+/// Returns the unique number that the workload put into the record's value or first header.
 pub fn number(record: &ConsumerRecord) -> Option<usize> {
     number_of(record.value.as_ref(), record.headers.first().and_then(|(_, value)| value.as_ref()))
 }
 
-/// Names a partition as clients do.
+/// Returns a partition's topic name and index, by which clients identify it.
 fn client_name(history: &History) -> (Str, i32) {
     (history.name.topic.clone(), history.name.partition)
 }

@@ -82,7 +82,8 @@ impl Sender {
         }
     }
 
-    /// Sends a record with a drawn key, and returns its number.
+    /// Sends a generated record with `padding` filler bytes, and returns its unique number in the
+    /// workload. If the run has tombstones, keys repeat and some records are tombstones.
     pub fn send(&mut self, run: &mut Scenario, to: &TopicPartition, padding: usize) -> usize {
         let number = run.model.records.len();
         let repeats_keys = run.plan.has(Feature::Tombstones);
@@ -160,6 +161,8 @@ impl Sender {
         }
     }
 
+    /// Checks that an acknowledged record is committed at the reported offset and, for an
+    /// idempotent producer, in order.
     fn check_acknowledgement(&mut self, run: &mut Scenario, number: usize, metadata: RecordMetadata) {
         let sent = &run.model.records[number];
         let place = run.model.place_of(number, metadata.partition, metadata.offset);
@@ -186,6 +189,7 @@ impl Sender {
     }
 }
 
+/// Picks a random partition of the workloads' topics; `None` if there is none.
 pub fn draw_partition(run: &mut Scenario) -> Option<TopicPartition> {
     let histories: Vec<_> = run.model.partitions().collect();
     pick(&mut run.rng, &histories).map(|history| history.name.clone())

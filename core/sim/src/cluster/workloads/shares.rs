@@ -70,7 +70,8 @@ impl Queue {
         }
     }
 
-    /// Starts another worker. A zombie keeps its connections, and never acknowledges its records.
+    /// Replaces a random share consumer. Unless `is_killed`, the old one stays as a zombie that
+    /// keeps its connections and never acknowledges its records.
     pub fn replace_worker(&mut self, run: &mut Scenario, is_killed: bool) {
         let index = run.rng.below(WORKERS as u64) as usize;
         let old = std::mem::replace(&mut self.workers[index], Worker::start(run));
@@ -119,7 +120,7 @@ impl Queue {
     }
 }
 
-/// Lists the numbers of the records that have a dead letter.
+/// Returns the workload's unique numbers of the records that were written to the dead-letter topic.
 fn dead_letters(model: &Model) -> BTreeSet<usize> {
     model
         .partitions_of(DEAD_LETTERS)
@@ -156,6 +157,8 @@ impl Worker {
         Self { process: run.world.spawn(Client::Share(consumer)), held: Vec::new() }
     }
 
+    /// Handles the share consumer's acknowledgement results and fatal errors, and updates the
+    /// records' histories in `jobs`.
     fn take_events(&mut self, run: &mut Scenario, jobs: &mut BTreeMap<Place, Job>) {
         use AcknowledgeType::{Accept, Reject};
         for event in run.world.share_consumer(self.process).take_events() {
@@ -186,6 +189,8 @@ impl Worker {
         }
     }
 
+    /// Polls the acquired records and holds them, checking that each is committed and within the
+    /// delivery limit.
     fn take_records(&mut self, run: &mut Scenario) {
         while let Some(shared) = run.world.share_consumer(self.process).poll() {
             let receipt = shared.receipt;

@@ -12,6 +12,7 @@ use crate::cluster::{Promise, Scenario};
 
 pub const TRANSACTION_TIMEOUT_MS: i32 = 4_000;
 
+/// The workload of transactional producers, with every transaction attempted in the run.
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {
     producers: Vec<Transactor>,
@@ -130,7 +131,8 @@ impl Transactor {
         *self = Self::start(run, id);
     }
 
-    /// Draws the next producer's id. Under a new one, only a time-out ends the open transaction.
+    /// Picks the transactional id of this producer's replacement at random: the same or a new one.
+    /// Under a new one, only a time-out ends the open transaction.
     pub fn draw_successor(&self, run: &mut Scenario) -> Str {
         if run.rng.chance(1, 2) { self.id.clone() } else { format!("after-{}", self.sender.process.0).into() }
     }

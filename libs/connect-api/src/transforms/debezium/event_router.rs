@@ -59,6 +59,8 @@ pub(super) fn definition() -> ConfigDef {
         .not_built(&["tracing."])
 }
 
+/// Debezium's outbox event router, which turns a row inserted into an outbox table into the message
+/// that it holds.
 pub(super) struct EventRouter {
     config: Config,
     additional: Vec<Additional>,
@@ -69,7 +71,8 @@ pub(super) struct EventRouter {
     envelopes: SchemaCache,
 }
 
-/// An item of `table.fields.additional.placement`.
+/// An item of `table.fields.additional.placement`: an outbox column to use as a header, as a field
+/// of the output value or as the partition.
 struct Additional {
     column: String,
     place: Place,
@@ -85,6 +88,8 @@ enum Place {
 }
 
 impl Additional {
+    /// Parses `COLUMN:PLACE` or `COLUMN:PLACE:NAME`, where the place is `header`, `envelope` or
+    /// `partition`.
     fn new(item: &str) -> Result<Self, String> {
         let parts: Vec<_> = colon_parts(item).into_iter().map(str::trim).collect();
         let ([column @ name, place] | [column, place, name]) = parts[..] else {
@@ -139,6 +144,8 @@ impl EventRouter {
         row.column(self.config.string(key), key)
     }
 
+    /// Returns the outbox row's event timestamp in milliseconds, or `None` if no timestamp column
+    /// is configured or its value is null.
     fn timestamp(&self, row: &Row) -> Result<Option<i64>> {
         if !self.config.has(TIMESTAMP) {
             return Ok(None);
@@ -157,7 +164,8 @@ impl EventRouter {
         }
     }
 
-    /// Adds headers and the partition to the record, and returns the columns for the envelope.
+    /// Applies `table.fields.additional.placement`: sets the record's headers and partition from
+    /// the row's columns, and returns the columns that go into the output value.
     fn place_additional(&self, row: &Row, record: &mut Record) -> Result<Vec<(Arc<str>, SchemaAndValue)>> {
         let mut of_envelope = Vec::new();
         let may_lack = self.config.string(MISSING) == "ignore";

@@ -23,6 +23,8 @@ pub(super) struct Expansion {
 struct Mixed;
 
 impl Expansion {
+    /// Defines the configuration keys that enable the expansion of JSON payloads and decide how
+    /// nulls and empty arrays are handled.
     pub(super) fn keys() -> [ConfigKey; 3] {
         let choice =
             |key: &str, other: &str| ConfigKey::string(key).default("ignore").one_of(&["ignore", other]);

@@ -121,7 +121,8 @@ impl ExtractNewRecordState {
         })
     }
 
-    /// Extends the row with the fields of `add.fields`, and with `__deleted` in rewrite mode.
+    /// Builds the output value from a change event's row, adding the fields of `add.fields`, and
+    /// `__deleted` in rewrite mode. `rest` holds the envelope's field values.
     fn row(
         &mut self,
         envelope: &Schema,
@@ -232,7 +233,8 @@ impl Transform for ExtractNewRecordState {
     }
 }
 
-/// An item of `add.fields` or `add.headers`.
+/// An item of `add.fields` or `add.headers`: a field of the change event's envelope, and the name
+/// under which it is added to the record.
 struct Reference {
     /// The struct of the envelope in which the field is looked for first.
     parent: Option<String>,
@@ -242,6 +244,8 @@ struct Reference {
 }
 
 impl Reference {
+    /// Parses an item such as `op` or `source.ts_ms:NAME`. `prefix` is prepended to the name of the
+    /// added field or header.
     fn new(prefix: &str, item: &str) -> Self {
         let parts = colon_parts(item);
         let (parent, field, name) = match parts[0].split('.').collect::<Vec<_>>()[..] {

@@ -36,6 +36,8 @@ pub(super) fn definition() -> ConfigDef {
         .only("schema.name.adjustment.mode", "none")
 }
 
+/// Debezium's `ByLogicalTableRouter`, which routes the events of several tables to one topic, and
+/// can add a key field that keeps their keys distinct.
 pub(super) struct TableRouter {
     topic: RegexRouter,
     identifier: RegexRouter,

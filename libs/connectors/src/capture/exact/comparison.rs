@@ -34,7 +34,8 @@ pub enum CopyReader<'a> {
     Lake(&'a mut LakeRows<'a>),
 }
 
-/// The comparison of one table.
+/// A comparison of a source table with its copy while both change. The first round reads all rows,
+/// and later rounds recheck the keys that differed.
 pub struct Comparison {
     /// The table as it was first seen.
     pub table: SourceTable,
@@ -46,7 +47,8 @@ pub struct Comparison {
     outcome: Outcome,
 }
 
-/// The result so far.
+/// The result so far of comparing a table with its copy: the source's row count, the keys that
+/// differ and the number still undecided.
 #[derive(Clone, Default)]
 pub struct Outcome {
     /// The source's rows. `None` if the table was locked or migrated in every round.
@@ -61,7 +63,8 @@ pub struct Outcome {
 
 type Rows = HashMap<String, Cells>;
 
-/// The rows of one key. A table without a key may have several.
+/// A summary of the rows under one key, for comparison: their digest, their count and the
+/// transactions that wrote them. A table without a key may have several equal rows.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Cells {
     digest: u64,
@@ -71,22 +74,25 @@ struct Cells {
 }
 
 impl Comparison {
-    /// Begins with no round done.
+    /// Creates a comparison of `table` with its copy, without reading either yet.
     pub fn new(table: SourceTable) -> Self {
         Self { table, structure: None, suspects: HashMap::new(), before: None, outcome: Outcome::default() }
     }
 
-    /// Whether another round would add nothing.
+    /// Returns whether the comparison is complete: the first round is done, and no differing key
+    /// remains to be rechecked.
     pub fn is_settled(&self) -> bool {
         self.structure.is_some() && self.suspects.is_empty()
     }
 
-    /// The result of the rounds so far.
+    /// Returns the differences found so far between the table and its copy. Keys that remain to be
+    /// rechecked count as undecided.
     pub fn outcome(&self) -> Outcome {
         Outcome { undecided: self.suspects.len(), ..self.outcome.clone() }
     }
 
-    /// Begins a round. The copy must then catch up with the source, before [`Self::end_round`].
+    /// Begins a round of the comparison by reading the source's rows for the keys that have
+    /// differed so far. The copy must then catch up with the source, before `end_round`.
     pub fn begin_round(&mut self, source: &mut Source, is_in_lake: bool) -> Result<()> {
         self.before = None;
         if self.structure.is_some() {
@@ -95,7 +101,8 @@ impl Comparison {
         Ok(())
     }
 
-    /// Reads the copy and the source.
+    /// Ends a round of the comparison: reads the copy and then the source, and records which keys
+    /// match, differ or must be rechecked.
     pub fn end_round(&mut self, source: &mut Source, copy: &mut CopyReader<'_>) -> Result<()> {
         let Some((table, _)) = self.open(source)? else { return Ok(()) };
         source.connection.command("ROLLBACK").map_err(sentence)?;
@@ -138,8 +145,9 @@ impl Comparison {
         Ok(())
     }
 
-    /// Begins a transaction, and gives the table with the digest of its structure. `None` if it is
-    /// locked, or was migrated since the first round.
+    /// Begins a read transaction on the source table, and returns the table with the digest of its
+    /// structure. Returns `None` if it is locked, or if a migration has changed it, which restarts
+    /// the comparison.
     fn open(&mut self, Source { connection, settings }: &mut Source) -> Result<Option<(ExactTable, String)>> {
         let locked = copy::lock(&self.table.structure, connection, settings).map_err(sentence)?;
         if let Some(structure) = locked {
@@ -164,7 +172,8 @@ impl Comparison {
         Ok(Some((digest, rows)))
     }
 
-    /// The inner error says that the copy lacks the table or a column.
+    /// Reads the digests of the copy's rows by key, from the target database or the lake. The inner
+    /// error says that the copy lacks the table or a column.
     fn read_copy(&self, table: &ExactTable, copy: &mut CopyReader<'_>) -> Result<Result<Rows>> {
         match copy {
             CopyReader::Database(target) => match self.query(table, as_text, &mut target.connection) {
@@ -209,7 +218,8 @@ impl Comparison {
         Ok(rows)
     }
 
-    /// Records a row's digest under its key; after the first round, only if the key is a suspect.
+    /// Records a row's digest under its key, with `writer` as the id of the transaction that wrote
+    /// it. After the first round, only keys that are being rechecked are recorded.
     fn add(&self, rows: &mut Rows, table: &ExactTable, cells: Vec<String>, writer: u64) {
         let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(&cells);
         let key = if table.key.is_empty() {
@@ -236,7 +246,8 @@ fn difference(source: Option<&Cells>, copy: Option<&Cells>) -> &'static str {
     }
 }
 
-/// The text of an amount of money depends on each database's locale.
+/// Formats a column's PostgreSQL text as JSON, for comparison between two databases. Integers and
+/// money are normalised, since the text of money depends on each database's locale.
 fn as_text(column: &Column, text: &str) -> String {
     match column.is_integer() || column.defined.type_name == "money" {
         true => as_in_lake(column, text),
@@ -250,7 +261,8 @@ fn as_in_lake(column: &Column, text: &str) -> String {
     canonical(&typed.unwrap_or_else(|| text.into()))
 }
 
-/// A decimal column of the lake gives all its numbers one scale.
+/// Formats JSON for comparison, without trailing zeros in fractions, since a decimal column of the
+/// lake gives all its numbers one scale.
 fn canonical(json: &Json) -> String {
     match json {
         Json::Array(elements) => format!("[{}]", Vec::from_iter(elements.iter().map(canonical)).join(",")),

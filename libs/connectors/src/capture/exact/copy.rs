@@ -29,7 +29,8 @@ pub(super) struct Copy {
     connection: Connection,
 }
 
-/// A snapshot of PostgreSQL's, with the 32 bits of transactions that the stream has.
+/// A PostgreSQL snapshot, which tells which transactions a table's copy includes. Its transaction
+/// ids have 32 bits, as in the replication stream.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Visibility {
     /// This transaction and later ones had not ended.
@@ -40,8 +41,9 @@ pub(super) struct Visibility {
 }
 
 impl Copy {
-    /// Gives the table as the copy has it. `None` asks for a later attempt: the table is being
-    /// changed, or a transaction that the stream has passed is not visible yet.
+    /// Starts reading a table's rows in a new snapshot, and returns the copy with the table's
+    /// structure in that snapshot. `None` asks for a later attempt: the table is being changed, or
+    /// a transaction that the stream has passed is not visible yet.
     pub(super) fn begin(
         checked: &Structure,
         recent: &VecDeque<u32>,
@@ -64,7 +66,8 @@ impl Copy {
         Ok(Some((Self { table, snapshot, is_outdated: false, is_dry_run: false, connection }, structure)))
     }
 
-    /// Writes the next row, and gives its size.
+    /// Reads the table's next row and emits its event, unless this is a dry run. Returns the row's
+    /// size in bytes, or `None` after the last row.
     pub(super) fn next(&mut self, events: &mut Events) -> Result<Option<usize>> {
         let Some(row) = self.connection.next_row()? else { return Ok(None) };
         let texts = row.texts()?;
@@ -76,8 +79,9 @@ impl Copy {
     }
 }
 
-/// Begins a transaction in which the table keeps its structure, and gives that. `None` if the table
-/// is locked, or its name has gone to another.
+/// Begins a read-only transaction that locks the table against structural changes, and returns its
+/// current structure. Returns `None` if the lock is not available, or the name no longer refers to
+/// this table.
 pub(super) fn lock(
     checked: &Structure,
     connection: &mut Connection,
@@ -103,7 +107,8 @@ pub(super) fn lock(
 }
 
 impl Visibility {
-    /// `10:20:10,14`
+    /// Parses PostgreSQL's text of a snapshot, `xmin:xmax:running`, such as `10:20:10,14`. The
+    /// transactions that it sees have committed before `end_lsn`.
     fn parse(text: &str, end_lsn: u64) -> Option<Self> {
         let xid = |text: &str| text.parse::<u64>().ok().map(|wide| wide as u32);
         let (next, running) = text.split_once(':')?.1.split_once(':')?;

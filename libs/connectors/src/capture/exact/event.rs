@@ -12,7 +12,8 @@ pub(super) const FIELD: &str = "ottla_v1";
 /// the row.
 pub(super) const ROW_DIGEST: &str = "RowDigest";
 
-/// An event that has no row.
+/// The kind of a marker event, which has no row and tells a topic's consumers about the table's
+/// copy, such as where it begins and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
     /// All rows of the table follow. To other readers it is a TRUNCATE.
@@ -26,7 +27,8 @@ pub(crate) enum Mark {
     Failed,
 }
 
-/// The content of [`FIELD`].
+/// The field that events of `ottla.exact.copies` have beyond Debezium's envelope. It holds markers,
+/// ordering, the table's definition, and values that the row's fields cannot hold.
 #[derive(Default)]
 pub(crate) struct Details {
     pub(crate) mark: Option<Mark>,
@@ -46,7 +48,8 @@ pub(crate) struct Details {
     pub(crate) number: Option<i64>,
 }
 
-/// A table as another PostgreSQL is to create it.
+/// A table's name, columns and key, from which a sink creates its copy in another PostgreSQL
+/// database.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Definition {
     pub(crate) schema: String,
@@ -77,7 +80,8 @@ impl Mark {
         (Self::Failed, "failed"),
     ];
 
-    /// The event's `op`.
+    /// Returns the marker event's Debezium `op`: `t` (truncate) for `Begin` and `Dropped`,
+    /// otherwise `m` (message).
     pub(super) fn operation(self) -> &'static str {
         if matches!(self, Self::Begin | Self::Dropped) { "t" } else { "m" }
     }
@@ -111,7 +115,7 @@ impl Details {
         ])
     }
 
-    /// Sets the number in a finished event.
+    /// Writes the event's sequence number within its topic into an envelope that is already built.
     pub(super) fn set_number(event: &mut Value, number: i64) {
         if let Value::Struct(envelope) = event
             && let Some(Value::Struct(details)) = envelope.last_mut()
@@ -143,8 +147,8 @@ impl Details {
     }
 }
 
-/// `PREFIX.SCHEMA.TABLE`, from which the names can be read back. Kafka does not tell `.` from `_`,
-/// so a schema's underscores are escaped too.
+/// Returns a table's topic name, `PREFIX.SCHEMA.TABLE`, escaped so that the names can be read back.
+/// Kafka does not tell `.` from `_`, so a schema's underscores are escaped too.
 pub(super) fn topic(settings: &Settings, table: &Structure) -> String {
     let prefix = settings.config.string("topic.prefix");
     format!("{prefix}.{}.{}", escaped(&table.schema, false), escaped(&table.name, true))
@@ -170,7 +174,9 @@ fn unescaped(mut text: &str) -> String {
     String::from_utf16_lossy(&units)
 }
 
-/// A character that a topic cannot have becomes `_uXXXX`, as does a `_` that would look so.
+/// Escapes a name for use in a topic name: any character but an ASCII letter, a digit or `-`
+/// becomes `_uXXXX`. With `keeps_underscores`, a `_` stays unless it would look like such an
+/// escape.
 fn escaped(name: &str, keeps_underscores: bool) -> String {
     let mut text = String::new();
     for (place, letter) in name.char_indices() {

@@ -18,6 +18,8 @@ const UNPUBLISH_BODY: &str = include_str!("unpublish.sql");
 /// The second trigger changes only the publications that have this comment.
 pub(super) const PUBLICATION_COMMENT: &str = "ottla capture";
 
+/// Returns whether the database has any of Ottla's event triggers, which keep published tables
+/// updatable after migrations.
 pub(super) fn exists(connection: &mut Connection) -> Result<bool> {
     let sql = "SELECT FROM pg_event_trigger WHERE starts_with(evtname, $1)";
     Ok(!connection.rows::<0>(sql, &[NAME])?.is_empty())
@@ -46,7 +48,8 @@ pub(super) fn creation(connection: &mut Connection) -> Result<Option<String>> {
     Ok(Some(format!("DO $guard$ BEGIN CREATE SCHEMA {NAME}; {} END $guard$;", triggers.join(" "))))
 }
 
-/// Returns the statements for a trigger and its function, in one line.
+/// Returns the SQL, on one line, that creates a `ddl_command_end` event trigger and its PL/pgSQL
+/// function.
 fn trigger(name: &str, filter: &str, options: &str, body: &str) -> String {
     let body = Vec::from_iter(body.lines().map(str::trim).filter(|line| !line.starts_with("--"))).join(" ");
     format!(
@@ -57,7 +60,8 @@ fn trigger(name: &str, filter: &str, options: &str, body: &str) -> String {
     )
 }
 
-/// Does the first trigger's work once, for a change that has not fired it.
+/// Runs the body of the event trigger that adjusts the replica identities of published tables once,
+/// for a change that has not fired the trigger.
 pub(super) fn run(connection: &mut Connection) -> Result<()> {
     connection.command(&format!(
         "SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; SET LOCAL search_path = pg_catalog, pg_temp; \

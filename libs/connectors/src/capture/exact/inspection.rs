@@ -18,20 +18,22 @@ const IDENTITY: &str = "SELECT concat(pg_postmaster_start_time(), ' ', current_d
 
 pub(super) type Result<T> = std::result::Result<T, String>;
 
-/// The database that is captured.
+/// A connection to the PostgreSQL database whose changes are captured, with the connector's
+/// settings.
 pub struct Source {
     pub(super) settings: Settings,
     pub(super) connection: Connection,
 }
 
-/// The database that keeps the copies.
+/// A connection to the PostgreSQL database into which `ottla capture` copies the source's tables.
 pub struct Target {
     pub(super) connection: Connection,
     user: String,
     capture_id: String,
 }
 
-/// A table that the settings choose.
+/// A source table that the capture's settings select, with its topic and any reason why it cannot
+/// be captured.
 #[derive(Clone)]
 pub struct SourceTable {
     /// `SCHEMA.TABLE`
@@ -43,7 +45,8 @@ pub struct SourceTable {
     pub(super) structure: Structure,
 }
 
-/// The result of [`Source::check`].
+/// The result of checking a source database before a capture: the SQL that an administrator must
+/// run first, the SQL that the connector will run, and advice.
 #[derive(Default)]
 pub struct Findings {
     /// An administrator has to run these first.
@@ -54,6 +57,8 @@ pub struct Findings {
     pub notes: Vec<String>,
 }
 
+/// Creates a plugin context without worker settings or offsets, for connecting to a database
+/// outside a Connect worker.
 fn context() -> Context {
     Context::new(Environment::native(Properties::new()), "capture", 0, &[])
 }
@@ -63,7 +68,8 @@ pub(super) fn sentence(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-/// The settings of TLS under their names in a URL. A worker may have another working directory.
+/// Returns a server's TLS settings as URL parameters such as `sslmode`. File paths are made
+/// absolute, since a worker may have another working directory.
 fn tls_parameters(Server { tls, .. }: &Server) -> Vec<(&'static str, String)> {
     let mode = match tls.mode {
         TlsMode::Disable => "disable",
@@ -81,7 +87,8 @@ fn tls_parameters(Server { tls, .. }: &Server) -> Vec<(&'static str, String)> {
 }
 
 impl Source {
-    /// The connector's keys for a `postgres://` URL.
+    /// Converts a `postgres://` URL into the capture connector's `database.*` settings. Fails
+    /// unless it names exactly one host.
     pub fn keys(url: &str) -> Result<Properties> {
         let server = jdbc::url::postgres_server(url)?;
         let [(host, port)] = &server.hosts[..] else { return Err("the URL has to name one host".to_owned()) };
@@ -96,7 +103,7 @@ impl Source {
         Ok(all.map(|(name, value)| (format!("database.{name}"), value)).collect())
     }
 
-    /// Logs in with a connector's settings.
+    /// Connects to the source database with a capture connector's settings.
     pub fn open(config: &Properties) -> Result<Self> {
         let config = definition::definition().parse(config).map_err(sentence)?;
         let settings = Settings::new(&config, &context()).map_err(sentence)?;
@@ -139,14 +146,15 @@ impl Source {
         Ok(found.map_err(sentence)?.pop().map(|[is_owner]| is_owner == "t"))
     }
 
-    /// Whether the connector's slot exists, and has its place in the log.
+    /// Returns whether the connector's replication slot exists and has a confirmed flush LSN.
     pub fn has_slot(&mut self) -> Result<bool> {
         let sql = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn IS NOT NULL";
         let found = self.connection.rows::<0>(sql, &[self.settings.config.string("slot.name")]);
         Ok(!found.map_err(sentence)?.is_empty())
     }
 
-    /// Finds what a capture needs, and changes nothing.
+    /// Checks the source's server settings, privileges and publication for a capture, and returns
+    /// the SQL that is still needed, with advice. Changes nothing.
     pub fn check(&mut self) -> Result<Findings> {
         let mut findings = self.check_server()?;
         let (tables, owns_publication, settings) = (self.tables()?, self.owns_publication()?, &self.settings);
@@ -187,8 +195,8 @@ impl Source {
         Ok(findings)
     }
 
-    /// Returns the SQL that creates the guard event trigger, if it should be created and replica
-    /// identities are configured.
+    /// Returns the SQL that creates the event triggers that keep published tables updatable, or
+    /// `None` if they already exist.
     fn missing_guard(&mut self) -> Result<Option<String>> {
         guard::creation(&mut self.connection).map_err(sentence)
     }
@@ -212,11 +220,14 @@ impl Source {
         }
     }
 
-    /// Returns the name of the event trigger and of its schema, if they exist.
+    /// Returns the name shared by the event trigger that keeps published tables updatable and its
+    /// schema, or `None` if it is not installed.
     pub fn guard(&mut self) -> Result<Option<&'static str>> {
         Ok(guard::exists(&mut self.connection).map_err(sentence)?.then_some(guard::NAME))
     }
 
+    /// Checks the server's prerequisites for a capture, such as PostgreSQL 14 or later,
+    /// `wal_level`, a free replication slot and the user's right to replicate.
     fn check_server(&mut self) -> Result<Findings> {
         let Self { connection, settings } = self;
         if connection.version().map_err(sentence)? < MESSAGES_VERSION {
@@ -262,15 +273,17 @@ impl Source {
         Ok(findings)
     }
 
-    /// Asks the connector to check the tables, and to copy those of these topics again. Returns a
-    /// place in the log. A copy that reports this place has all that was committed before the call.
+    /// Emits a logical decoding message that asks the connector to check the tables, and to copy
+    /// those of these topics again. Returns its LSN: a copy that reports this LSN has all that was
+    /// committed before the call.
     pub fn signal(&mut self, topics: &[String]) -> Result<u64> {
         let content = serde_json::json!(Signal { copy: topics.to_vec() }).to_string();
         let sql = "SELECT pg_logical_emit_message(true, $1, $2::text) - '0/0'";
         self.connection.value(sql, &[&signal_prefix(&self.settings), &content]).map_err(sentence)
     }
 
-    /// No signal has a later place.
+    /// Returns the LSN of the end of the source's write-ahead log. No signal sent to the connector
+    /// so far has a later one.
     pub fn log_end(&mut self) -> Result<u64> {
         catalogue::log_end(&mut self.connection).map_err(sentence)
     }
@@ -299,7 +312,7 @@ impl Source {
 }
 
 impl Target {
-    /// The JDBC sink's keys for a `postgres://` URL.
+    /// Converts a `postgres://` URL into the JDBC sink's `connection.*` settings.
     pub fn keys(url: &str) -> Result<Properties> {
         let server = jdbc::url::postgres_server(url)?;
         let hosts = server.hosts.iter().map(|(host, port)| match host.contains(':') {
@@ -320,7 +333,7 @@ impl Target {
         Ok(properties(all.into_iter().filter(|(_, value)| !value.is_empty())))
     }
 
-    /// Logs in with a sink's settings.
+    /// Connects to the target database with a JDBC sink's settings.
     pub fn open(config: &Properties) -> Result<Self> {
         let (server, context) = (jdbc::url::sink_server(config)?, context());
         let connection = server.connect(|host, port| Connection::open(&server, (host, port), &[], &context));
@@ -333,8 +346,8 @@ impl Target {
         })
     }
 
-    /// Refuses a database in which the copies would replace other data. Returns the statements
-    /// that are missing.
+    /// Checks that the copied tables would replace no other data in the target database. Returns
+    /// the SQL statements that must still be run there.
     pub fn check(&mut self, source: &mut Source) -> Result<Vec<String>> {
         let identity =
             |connection: &mut Connection| connection.value::<String>(IDENTITY, &[]).map_err(sentence);
@@ -385,7 +398,8 @@ impl Target {
         Ok(self.connection.rows::<1>(sql, &[&self.user]).map_err(sentence)?.into_flattened())
     }
 
-    /// Refuses a new capture that may close a circle, in which old rows would overwrite new ones.
+    /// Refuses a new capture if the source holds copies and the target is itself captured. Changes
+    /// could then replicate in a loop, in which old rows would overwrite new ones.
     pub fn check_direction(&mut self, source: &mut Source) -> Result<()> {
         let copies = "SELECT FROM pg_namespace WHERE nspname = '_ottla'";
         let slots = "SELECT slot_name FROM pg_replication_slots WHERE database = current_database() \
@@ -411,7 +425,8 @@ impl Target {
         self.connection.rows::<0>(&sql, &[prefix, &self.capture_id]).map(drop).map_err(sentence)
     }
 
-    /// Returns each topic's last signal, its number of copied rows and its problem.
+    /// Returns the progress of this capture's copies by topic: the LSN of the last signal that each
+    /// has reached, its number of copied rows and any problem.
     pub fn progress(&mut self) -> Result<BTreeMap<String, (u64, u64, Option<String>)>> {
         Ok(self
             .states()?

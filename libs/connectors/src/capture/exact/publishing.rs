@@ -23,7 +23,8 @@ const TOPIC_CHARS_MAX: usize = 249;
 /// The first release that can publish generated columns.
 pub(super) const GENERATED_VERSION: u32 = 180_000;
 
-/// The outcome of [`publish`].
+/// The outcome of updating the publication: whether it has changed, which added tables were empty,
+/// and the errors by table OID.
 #[derive(Default)]
 pub(super) struct Published {
     pub(super) has_changed: bool,
@@ -33,7 +34,7 @@ pub(super) struct Published {
 }
 
 impl Published {
-    /// Why a part of the table is not published.
+    /// Returns the error that has kept the table, or one of its partitions, out of the publication.
     pub(super) fn failure(&self, table: &Structure) -> Option<String> {
         let mut missing = table.leaves().iter().filter(|leaf| leaf.membership.is_none());
         missing.find_map(|leaf| self.failures.get(&leaf.oid).cloned())
@@ -110,7 +111,8 @@ pub(super) fn grants(table: &Structure, settings: &Settings) -> Vec<String> {
     of_table.into_iter().filter(|_| !table.is_readable).chain(of_role).collect()
 }
 
-/// The statements that one of a table's leaves needs, in their order.
+/// Returns the SQL, in order, that gives `leaf` a replica identity and adds it to the publication,
+/// or drops it if it cannot be published. `leaf` is `table` itself or one of its leaf partitions.
 pub(super) fn statements(leaf: &Structure, table: &Structure, settings: &Settings) -> Vec<String> {
     let becomes_full = gets_full_identity(leaf, table, settings);
     let is_possible = leaf.is_logged && leaf.kind != 'f' && (becomes_full || identifies_rows(leaf, table));
@@ -188,7 +190,8 @@ pub(super) fn publish(
     Ok(published)
 }
 
-/// Whether the log says which row of the table a change of this leaf is about.
+/// Returns whether the replica identity of `leaf`, which is `table` or one of its partitions,
+/// identifies the changed row: it must be a usable `FULL` or cover the table's key.
 fn identifies_rows(leaf: &Structure, table: &Structure) -> bool {
     let is_same = |(own, wanted): (&Vec<String>, &Vec<String>)| wanted.iter().all(|name| own.contains(name));
     let keys = leaf.identity_key().map(|key| &key.columns).zip(table.keys.first().map(|key| &key.columns));
@@ -204,14 +207,14 @@ fn gets_full_identity(leaf: &Structure, table: &Structure, settings: &Settings) 
         && allows_full_identity(leaf)
 }
 
-/// With the whole row as its identity, every update would fail if any publication left a column
-/// out.
+/// Returns whether `REPLICA IDENTITY FULL` is safe for the table. With it, every update would fail
+/// if any publication left a column out.
 fn allows_full_identity(leaf: &Structure) -> bool {
     let has_generated = leaf.columns.iter().any(|column| !column.generated.is_empty());
     !(leaf.has_column_list || has_virtual_column(leaf) || has_generated && leaf.may_hide_generated)
 }
 
-/// No publication can have such a column.
+/// Returns whether the table has a virtual generated column, which no publication can include.
 fn has_virtual_column(leaf: &Structure) -> bool {
     leaf.columns.iter().any(|column| column.generated == "v")
 }

@@ -54,6 +54,8 @@ pub(super) struct ExactTable {
     capture_id: String,
 }
 
+/// A column of a copied table: its PostgreSQL definition, its Connect schema and the conversion of
+/// its text values.
 pub(super) struct Column {
     pub(super) defined: DefinedColumn,
     pub(super) schema: Schema,
@@ -64,8 +66,8 @@ pub(super) struct Column {
     expression: Option<String>,
 }
 
-/// For each column of a table, its place in the tuples of a relation. The log may lack a generated
-/// one.
+/// The index of each of a table's columns in the tuples of the replication stream. The stream may
+/// lack a generated column.
 pub(super) struct Places {
     places: Vec<Option<usize>>,
     /// Old tuples have the table's key, or all columns if it has none.
@@ -84,7 +86,8 @@ pub(super) struct Change<'a> {
 
 type Row<'a> = Vec<Option<Cow<'a, str>>>;
 
-/// The table in a statement, without the tables that inherit from it.
+/// Returns the table's quoted name for a `FROM` clause. Unless it is partitioned, `ONLY` excludes
+/// the tables that inherit from it.
 pub(super) fn from(table: &Structure) -> String {
     format!("{}{}", if table.is_partitioned() { "" } else { "ONLY " }, table.quoted())
 }
@@ -128,10 +131,14 @@ impl ExactTable {
         })
     }
 
+    /// Creates a table with only a topic, for emitting marker events about a table that was dropped
+    /// or cannot be copied.
     pub(super) fn without_columns(topic: &str, settings: &Settings) -> Self {
         Self::of_columns(topic, Vec::new(), Vec::new(), settings)
     }
 
+    /// Creates a table with the key and event schemas for these columns. `key` holds indexes into
+    /// `columns`; if it is empty, the record key is a digest of the row.
     fn of_columns(topic: &str, columns: Vec<Column>, key: Vec<usize>, settings: &Settings) -> Self {
         let name = |suffix| settings.schema_name(&format!("{topic}.{suffix}"));
         let row = Schema::structure(columns.iter().map(|it| (&*it.attribute.name, it.schema.clone())));
@@ -160,6 +167,7 @@ impl ExactTable {
         }
     }
 
+    /// Returns the quoted column names, separated by commas, for a `SELECT`.
     pub(super) fn column_list(&self) -> String {
         Vec::from_iter(self.columns.iter().map(|column| escape_identifier(&column.attribute.name))).join(", ")
     }
@@ -198,7 +206,8 @@ impl ExactTable {
         self.push(mark.operation(), None, details, events);
     }
 
-    /// Writes a row of a copy.
+    /// Emits the `r` event for one row of the table's snapshot, given the PostgreSQL text of each
+    /// column.
     pub(super) fn read(&self, texts: &[Option<&str>], events: &mut Events) {
         let row: Row<'_> = texts.iter().map(|text| text.map(Cow::Borrowed)).collect();
         self.push("r", Some(&row), Details::default(), events);
@@ -310,7 +319,8 @@ impl ExactTable {
         fill(row, &sql, &inputs, wanted, connection)
     }
 
-    /// Reads values as the table has them now. If they have changed since, a later event says so.
+    /// Fills in the columns at the indexes `wanted` by querying the table's current row by its key.
+    /// If they have changed since, a later event says so.
     fn look_up(&self, row: &mut Row<'_>, wanted: &[usize], connection: &mut Connection) -> Result<()> {
         let name = |place: &usize| escape_identifier(&self.columns[*place].attribute.name);
         let conditions = self.key.iter().zip(1..).map(|(place, number)| {
@@ -368,7 +378,8 @@ impl ExactTable {
     }
 }
 
-/// Refuses a row that no event can hold.
+/// Fails if a row's values, escaped as JSON, exceed `ROW_BYTES_MAX`, so that no event can hold
+/// them.
 pub(super) fn check_size(row: &[Option<impl AsRef<str>>]) -> Result<()> {
     let texts = || row.iter().flatten().map(AsRef::as_ref);
     // JSON has at most six bytes for one, so most rows need no exact count.
@@ -382,7 +393,8 @@ pub(super) fn check_size(row: &[Option<impl AsRef<str>>]) -> Result<()> {
     Ok(())
 }
 
-/// Runs a query with some values of a row, and puts its result in the places of others.
+/// Runs `sql` with the row's values at the indexes `inputs` as parameters, and stores the result's
+/// columns in the row at the indexes `outputs`.
 fn fill(
     row: &mut Row<'_>,
     sql: &str,
@@ -463,7 +475,8 @@ fn is_in_range(form: &Form, text: &str) -> bool {
 }
 
 impl Transaction {
-    /// An update may be a delete and an insert, which are the parts 0 and 1.
+    /// Builds an event's details with the sequence that orders it: the commit LSN, the change's
+    /// number and `part`. An update may be a delete and an insert, which are the parts 0 and 1.
     fn details(self, part: u8) -> Details {
         let sequence = format!("{:016x}{:010x}{part}", self.commit_lsn, self.changes);
         Details { sequence: Some(sequence), ..Details::default() }

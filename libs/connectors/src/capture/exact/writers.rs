@@ -21,7 +21,8 @@ pub(super) struct EarlierWriters {
     pub(super) stream_start_lsn: u64,
 }
 
-/// The waiting state of one published table or partition that holds rows.
+/// A published table or leaf partition: the version of its entry in the publication, and the
+/// condition that its copy waits for.
 struct Leaf {
     membership_version: String,
     wait: Wait,
@@ -78,7 +79,8 @@ impl EarlierWriters {
         })
     }
 
-    /// Tells whether a stream that started at `lsn` would end the wait of some table.
+    /// Returns whether restarting the replication stream at `lsn` would let the copy of some
+    /// waiting table begin.
     pub(super) fn need_stream_from(&self, lsn: u64) -> bool {
         let passed = self.stream_start_lsn + 1..=lsn;
         self.leaves
@@ -86,7 +88,8 @@ impl EarlierWriters {
             .any(|leaf| matches!(leaf.wait, Wait::StreamFrom(start) if passed.contains(&start)))
     }
 
-    /// Yields `None` for a leaf that was published after the last update.
+    /// Yields the condition that a copy waits for, for the table or each of its leaf partitions.
+    /// Yields `None` for one that was not in the publication at the last `update`.
     fn waits(&self, table: &Structure) -> impl Iterator<Item = Option<&Wait>> {
         table.leaves().iter().map(|leaf| {
             let known = self.leaves.get(&leaf.oid)?;

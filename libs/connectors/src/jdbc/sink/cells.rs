@@ -14,7 +14,8 @@ use crate::jdbc::dialect::JSON;
 use crate::jdbc::driver::{Cell, Kind};
 use crate::jdbc::{Database, Dialect};
 
-/// Converts a value for its column; `None` if the column cannot hold it.
+/// Converts a Connect value to an SQL parameter for its column, or returns `None` if the column
+/// cannot hold it.
 pub(super) fn of<'a>(value: &'a Value, column: &Column, database: &Database) -> Option<Cell<'a>> {
     let Column { schema, target, .. } = column;
     match value {
@@ -82,7 +83,8 @@ fn element<'a>(value: &'a Value, schema: &Schema, kind: Kind, database: &Databas
     }
 }
 
-/// The text of an `hstore`, which Debezium gives as JSON or as a map.
+/// Formats a map, or Debezium's JSON string, as the text of a PostgreSQL `hstore`. Returns `None`
+/// for any other value or column type.
 fn hstore(value: &Value, schema: &Schema, kind: Kind) -> Option<String> {
     let json = match value {
         _ if kind != Kind::Hstore => return None,
@@ -105,19 +107,21 @@ fn point(value: &Value, schema: &Schema, kind: Kind) -> Option<String> {
     Some(format!("({},{})", x?, y?))
 }
 
-/// An element of one of PostgreSQL's arrays, or of an `hstore`.
+/// Quotes and escapes text as an element of a PostgreSQL array or `hstore`.
 pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Whether values are sent in UTC, for the statement to move them into the session's zone.
+/// Returns whether a timestamp field is written to a MySQL `TIMESTAMP` column. Its values are then
+/// sent in UTC, and the statement moves them into the session's zone.
 pub(super) fn is_instant(schema: &Schema, kind: Kind) -> bool {
     matches!(kind, Kind::Instant(_))
         && (schema.logical() == Some(Logical::Timestamp)
             || schema.name() == Some("io.debezium.time.ZonedTimestamp"))
 }
 
-/// Whether the column keeps less than the value has. No database calls that an error.
+/// Returns whether the column would store the value with less precision, which no database reports
+/// as an error.
 pub(super) fn is_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> bool {
     let fraction = |text: &str| {
         text.split_once('.').map_or(0, |(_, rest)| {
@@ -168,7 +172,8 @@ pub(super) fn is_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> boo
     }
 }
 
-/// Whether a column of numbers would make 7 of the text `007`.
+/// Returns whether a string such as `007` would lose its leading zeros because the column is
+/// numeric.
 pub(super) fn loses_zeros(value: &Value, column: &Column) -> bool {
     matches!(value.as_str().map(str::as_bytes), Some([b'0', b'0'..=b'9', ..]))
         && (matches!(column.target.kind, Kind::Exact(_) | Kind::Float32 | Kind::Float64)
@@ -217,7 +222,8 @@ fn scalar<'a>(value: &'a Value, schema: &Schema, dialect: Dialect, zone: &Zone) 
     })
 }
 
-/// Debezium's dates and times are plain numbers and strings to Connect.
+/// Converts a value with an `io.debezium.time` schema, which to Connect is a plain number or
+/// string, to a date, time or timestamp parameter. Returns `None` for other schemas.
 fn debezium_temporal(value: &Value, schema: &Schema, dialect: Dialect, zone: &Zone) -> Option<Cell<'static>> {
     // Local timestamps are readings of the source's clock, so no time zone may shift them.
     let local = |micros| dialect.timestamp(micros, &Zone::UTC);
@@ -246,7 +252,8 @@ fn debezium_temporal(value: &Value, schema: &Schema, dialect: Dialect, zone: &Zo
     })
 }
 
-/// The text of one of PostgreSQL's arrays.
+/// Formats the elements as the text of a PostgreSQL array or vector. Returns `None` if one cannot
+/// be converted.
 fn array(elements: &[Value], column: &Column, database: &Database) -> Option<Cell<'static>> {
     let (schema, kind) = (column.schema.value_schema().unwrap_or(&column.schema), column.target.kind);
     let text = |value| {

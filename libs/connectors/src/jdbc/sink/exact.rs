@@ -23,7 +23,8 @@ use crate::database::{self, Cause, DatabaseError};
 use crate::jdbc::Database;
 use crate::jdbc::driver::{Cell, Driver};
 
-/// The sink task for `ottla.exact.copies`.
+/// The sink task for `ottla.exact.copies`, which keeps tables in PostgreSQL equal to the captured
+/// ones, even through migrations.
 pub(super) struct ExactWriter {
     database: Database,
     capture_id: String,
@@ -34,7 +35,8 @@ pub(super) struct ExactWriter {
     context: Context,
 }
 
-/// How far the copy of one topic has come.
+/// The sink's progress in copying one topic to its table. It is stored in the target database, in
+/// the same transaction as the rows.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct CopyState {
@@ -71,6 +73,8 @@ struct Event<'a> {
 impl CopyState {
     pub(crate) const TABLE: &str = "_ottla.copies_v1";
 
+    /// Returns whether the topic has neither a table nor a recorded problem, as after the source
+    /// table was dropped.
     pub(crate) fn is_dropped(&self) -> bool {
         self.table.is_none() && self.problem.is_none()
     }
@@ -124,7 +128,8 @@ impl ExactWriter {
         Ok(())
     }
 
-    /// `events` are one mark, one TRUNCATE, or changes of rows.
+    /// Applies one topic's events in a transaction: one marker, one `TRUNCATE`, or a run of row
+    /// changes. An error that is not transient stops the writing of only this table.
     fn write(&self, events: &[Event<'_>], driver: &mut dyn Driver) -> database::Result<()> {
         let Some(first) = events.first() else { return Ok(()) };
         let topic = &first.record.original_partition.topic;
@@ -152,7 +157,8 @@ impl ExactWriter {
         })
     }
 
-    /// Moves the state past the events, and returns those that it had not passed.
+    /// Returns the events that have not been applied to the table yet, and advances the state's
+    /// offset past them.
     fn unwritten<'e, 'a>(&self, events: &'e [Event<'a>], state: &mut CopyState) -> &'e [Event<'a>] {
         let Some(last) = events.last() else { return events };
         let topic_id = self.context.topic(&last.record.original_partition).id;
@@ -319,7 +325,8 @@ impl Event<'_> {
     }
 }
 
-/// Connects, and creates the table of states, which a database that was made again lacks.
+/// Connects to the target database, and creates the table that stores each topic's copy state if it
+/// is missing, as in a database that was recreated.
 fn connect(database: &Database, context: &Context) -> Result<Box<dyn Driver>> {
     let mut driver = database.connect(false, context)?;
     begin(&mut *driver)?;

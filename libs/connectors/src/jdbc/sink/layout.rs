@@ -17,6 +17,8 @@ use crate::jdbc::{Database, require};
 
 const KAFKA_KEY: [&str; 3] = ["__connect_topic", "__connect_partition", "__connect_offset"];
 
+/// The JDBC sink's settings that map records to tables, columns and statements, such as
+/// `insert.mode`, `pk.mode` and `auto.create`.
 pub(super) struct Settings {
     pub(super) table_format: String,
     pub(super) creates: bool,
@@ -49,7 +51,8 @@ enum KeyMode {
     RecordValue,
 }
 
-/// A part of a record that goes to a column.
+/// The mapping of one part of a record, such as a field or its offset, to a column of the target
+/// table.
 #[derive(Clone)]
 pub(super) struct Column {
     pub(super) name: String,
@@ -118,6 +121,8 @@ impl Settings {
         })
     }
 
+    /// Chooses the SQL operation for a record: that of `insert.mode`, a truncate for Debezium's
+    /// truncate event, or a delete for a null value. A delete fails unless `delete.enabled` is set.
     pub(super) fn operation(&self, record: &SinkRecord) -> Result<Operation> {
         match (record.value.value.is_null(), self.deletes) {
             (false, _) if super::truncates::is_truncate(record) => Ok(Operation::Truncate),
@@ -135,7 +140,8 @@ impl Settings {
         self.operation != Operation::Insert && self.key_mode != KeyMode::Kafka
     }
 
-    /// The fields that have Debezium's placeholder, and so leave their columns as they are.
+    /// Returns the indexes of the value's fields that hold Debezium's placeholder for an unchanged
+    /// value, and so leave their columns as they are.
     pub(super) fn unchanged_fields(&self, record: &SinkRecord) -> Vec<usize> {
         let (Value::Struct(values), true) = (&record.value.value, self.skips_placeholders()) else {
             return Vec::new();
@@ -155,7 +161,8 @@ impl Settings {
             .collect()
     }
 
-    /// The columns of the key, in its order, and then the others.
+    /// Returns the columns that an operation uses for a record: those of the primary key in its
+    /// order, then the others. The value's fields at the indexes in `unchanged` are left out.
     pub(super) fn columns(
         &self,
         record: &SinkRecord,
@@ -246,7 +253,8 @@ impl Settings {
     }
 }
 
-/// Whether the record is a row of one of Debezium's events.
+/// Returns whether the record is a row extracted from a Debezium change event, judging by a schema
+/// name that ends in `.Value`.
 pub(super) fn is_captured(record: &SinkRecord) -> bool {
     record.value.schema.as_ref().and_then(Schema::name).is_some_and(|name| name.ends_with(".Value"))
 }
@@ -282,16 +290,19 @@ fn fields(schema: &Schema, source: fn(usize) -> Source) -> impl Iterator<Item = 
         .map(move |field| Column::new(field.name(), field.schema().clone(), source(field.index())))
 }
 
+/// Builds the error for a record that lacks the key that `pk.mode` needs.
 fn no_key() -> Error {
     refusal("pk.mode", "The record has no key.")
 }
 
-/// The error of a record that another value of `key` would let pass.
+/// Builds the error for a bad record, naming the setting `key` that could be changed to accept it.
 fn refusal(key: &str, message: impl std::fmt::Display) -> Error {
     Error::record(message).with_key(key)
 }
 
-/// A setting that does not fit a schema fits none of its records, so skipping would lose them all.
+/// Builds the error for the setting `key` not fitting a schema. It is a configuration error, since
+/// skipping would lose all records of that schema, unless the schema was inferred from a single
+/// record.
 fn misfit(schema: &Schema, key: &str, message: impl std::fmt::Display) -> Error {
     if schema.name() == Some(INFERRED) { refusal(key, message) } else { Error::setting(key, message) }
 }
@@ -359,7 +370,8 @@ impl Layout {
         }
     }
 
-    /// `rounded` gets the name of each column that keeps less than its value has.
+    /// Converts a record to the parameters of this layout's SQL statement. Appends to `rounded` the
+    /// name of each column that would round its value.
     pub(super) fn cells<'a>(
         &self,
         record: &'a SinkRecord,
@@ -443,8 +455,9 @@ impl Layout {
         self.statements.borrow_mut().entry(rows).or_insert_with(sql).clone()
     }
 
-    /// MySQL would update the row that has any unique value of the record. A null key fails
-    /// instead.
+    /// Returns an extra assignment that makes a MySQL upsert fail, by setting a key column to null,
+    /// if it meets a row with another key. MySQL would otherwise update the row that has any unique
+    /// value of the record. Empty for other databases.
     fn same_key_check(&self, keys: &[String]) -> String {
         let required = self.columns.iter().find(|column| column.is_key && !column.target.is_nullable);
         let Some(required) = required.filter(|_| self.dialect == Dialect::MySql) else {

@@ -12,7 +12,8 @@ pub(super) const INFERRED: &str = "ottla.Inferred";
 /// Names the schema of a null, which says nothing of its column's type.
 pub(super) const JSON_NULL: &str = "ottla.JsonNull";
 
-/// `column` is that of a value which is a string.
+/// Prepares records for writing as rows: infers schemas for keys and values that have none, and
+/// wraps a string value in a struct whose only field is `column`.
 pub(super) fn of<'a>(records: &'a [SinkRecord], column: &str) -> Cow<'a, [SinkRecord]> {
     let lacks_schema = |data: &SchemaAndValue| data.schema.is_none() && !data.value.is_null();
     let is_string = |data: &SchemaAndValue| data.schema.is_some() && data.value.as_str().is_some();

@@ -42,12 +42,14 @@ impl Tables {
         &self.database
     }
 
-    /// Clears the cached layouts.
+    /// Clears the cached mappings of records to columns, so that the tables' definitions are read
+    /// again.
     pub(super) fn forget(&mut self) {
         self.layouts.clear();
     }
 
-    /// Whether one of these layouts' tables was altered. All layouts are then forgotten.
+    /// Returns whether the columns of one of these layouts' tables have changed in the database. If
+    /// so, clears all cached layouts.
     pub(super) fn has_changed<'a>(
         &mut self,
         driver: &mut dyn Driver,
@@ -97,7 +99,8 @@ impl Tables {
         Ok(has_changed)
     }
 
-    /// Finds the layout of a record; `None` if the record can change nothing.
+    /// Returns the table, columns and statement with which a record is written, creating or
+    /// extending the table if that is allowed. Returns `None` if the record can change nothing.
     pub(super) fn layout(
         &mut self,
         driver: &mut dyn Driver,
@@ -222,7 +225,9 @@ impl Tables {
         Ok(TableId { schema: schema.map(|schema| self.name(schema)).transpose()?, name: self.name(name)? })
     }
 
-    /// Gives the table's columns afterwards. Another task may have been quicker with the change.
+    /// Runs a `CREATE TABLE` or `ALTER TABLE` statement, and returns the table's columns
+    /// afterwards. Its error is ignored if their number differs from `before`, since another task
+    /// may have made the change first.
     fn change(
         &self,
         driver: &mut dyn Driver,
@@ -291,7 +296,9 @@ impl Tables {
         ))
     }
 
-    /// A captured table's default is of no use in a copy, and would stand in for a dropped column.
+    /// Builds the SQL definition of a new column, with its schema's default only if
+    /// `takes_default`, and `NOT NULL` only if `may_require`. A captured table's default is of no
+    /// use in a copy, and would stand in for a dropped column.
     fn definition(&self, column: &Column, takes_default: bool, may_require: bool) -> Result<String> {
         let dialect = self.database.dialect;
         // The field does not tell `jsonb` from `json`, whose text only `JSON` keeps. A masked value

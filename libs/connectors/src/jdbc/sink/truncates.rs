@@ -14,12 +14,16 @@ pub(super) fn is_truncate(record: &SinkRecord) -> bool {
         && record.value.get("op").and_then(Value::as_str) == Some("t")
 }
 
-/// A sink that deletes rows is a copy, and must not miss a TRUNCATE unless it is told to.
+/// Returns whether `TRUNCATE` events must reach the sink's task, which by default follows
+/// `delete.enabled`. A sink that deletes rows is a copy, and must not miss one unless it is told
+/// to.
 pub(super) fn are_wanted(config: &Config) -> bool {
     config.boolean(if config.has(ENABLED) { ENABLED } else { "delete.enabled" })
 }
 
-/// `topics` are those that the task has had.
+/// Fails unless a `TRUNCATE` event may empty its target table: truncating must be enabled, the
+/// table must hold only this source table's rows, and the topic must have one partition. `topics`
+/// holds the topics that the task has read.
 pub(super) fn check(
     record: &SinkRecord,
     topics: &BTreeSet<Arc<str>>,
@@ -50,8 +54,8 @@ pub(super) fn check(
     ))
 }
 
-/// Whether `RegexRouter` gives the record's new name to no other topic. Only a single task knows
-/// all topics.
+/// Returns whether the `RegexRouter` transforms send no other of `topics` to the record's topic.
+/// This can hold only with a single task, since only that knows all topics.
 fn is_routed_alone(record: &SinkRecord, topics: &BTreeSet<Arc<str>>, config: &Config) -> bool {
     let given = |key: &str| config.originals().get(key).map_or("", |value| value.trim());
     let route = |topic: &str| {

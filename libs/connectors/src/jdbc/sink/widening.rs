@@ -12,8 +12,9 @@ use crate::jdbc::driver::{Kind, TableColumn};
 /// The integer types, narrowest first. PostgreSQL prints `int` as `integer`.
 const INTEGERS: [&str; 5] = ["tinyint", "smallint", "mediumint", "int", "bigint"];
 
-/// The statements that let a table take every record of a layout. `lacks_fields` says that the
-/// records' schema has no field for the table's other columns.
+/// Returns the `ALTER TABLE` statements that widen columns or make them nullable, so that the table
+/// accepts every record of the layout's schema. `lacks_fields` says that this schema has no field
+/// for the table's other columns.
 pub(super) fn statements(layout: &Layout, lacks_fields: bool, database: &Database) -> Vec<String> {
     let mut statements = Vec::new();
     for column in layout.columns.iter().filter(|_| layout.operation != Operation::Delete) {

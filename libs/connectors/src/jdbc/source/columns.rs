@@ -40,7 +40,8 @@ enum Numeric {
     EagerDouble,
 }
 
-/// The finer ones have the digits of a second: 6 or 9.
+/// The value of `timestamp.granularity`: a timestamp becomes Connect's logical type, a long, a
+/// numeric string or an ISO string. The last three hold their number of fractional digits, 6 or 9.
 #[derive(Clone, Copy)]
 enum Granularity {
     Logical,
@@ -161,7 +162,8 @@ impl Mapping {
         })
     }
 
-    /// Whether the field keeps only milliseconds of a finer time.
+    /// Returns whether converting this time or timestamp would drop non-zero digits beyond
+    /// milliseconds.
     pub(super) fn cuts(&self, kind: SqlType, cell: &Cell<'_>) -> bool {
         let is_coarse =
             matches!((kind, self.timestamp), (SqlType::Time, _) | (SqlType::Timestamp, Granularity::Logical));

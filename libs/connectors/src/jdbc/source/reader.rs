@@ -96,7 +96,8 @@ fn by_table(config: &Config, key: &str) -> Result<Vec<(Patterns, Vec<String>)>> 
     config.list(key).iter().map(entry).collect()
 }
 
-/// MySQL prints a `TIMESTAMP` in the session's zone, and does not say which that is.
+/// Warns if the UTC offset of a MySQL session differs from that of `db.timezone`. MySQL prints a
+/// `TIMESTAMP` in the session's zone, and does not say which that is.
 pub(super) fn compare_zones(database: &Database, driver: &mut dyn Driver, context: &Context) -> Result<()> {
     if database.dialect == Dialect::MySql {
         let own = (offset_at(&database.zone, context.now_ms() * 1000) / SECOND).to_string();
@@ -108,7 +109,8 @@ pub(super) fn compare_zones(database: &Database, driver: &mut dyn Driver, contex
     Ok(())
 }
 
-/// The place of a row in the order of reading.
+/// A row's values of the timestamp and incrementing columns, by which the source orders rows and
+/// resumes reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Position {
     /// In microseconds.
@@ -155,6 +157,8 @@ pub(super) fn check_offset(given: &SourceOffset) -> Result<()> {
     }
 }
 
+/// The reader of one table or custom query of a JDBC source, with its topic and the position
+/// reached.
 pub(super) struct Reader {
     /// None for a query.
     table: Option<TableId>,
@@ -252,7 +256,8 @@ impl Reader {
         Ok(())
     }
 
-    /// The expressions of the order follow the row's own columns.
+    /// Builds the `SELECT` and its parameters for the rows after the current position. The
+    /// timestamp and incrementing expressions of `order` are selected after the row's own columns.
     fn statement(
         &self,
         settings: &Settings,
@@ -374,7 +379,9 @@ impl Order {
     }
 }
 
-/// The names as the table spells them. An empty one stands for the column that counts up.
+/// Resolves the column names of the setting `key` to the table's spelling; an empty name stands for
+/// the auto-increment column. Fails if one is missing, or with `refuses_nullable` if all are
+/// nullable.
 fn checked(
     key: &str,
     names: &[String],
@@ -403,7 +410,8 @@ fn checked(
     Ok(found.into_iter().map(|column| column.name.clone()).collect())
 }
 
-/// A query that runs.
+/// The state of one running query, which converts its rows to source records and sends them on in
+/// batches.
 struct Scan<'a> {
     reader: &'a mut Reader,
     settings: &'a Settings,
@@ -506,7 +514,8 @@ impl Scan<'_> {
         self.reader.context.warn(&name, format!("Values of {name} are cut to milliseconds. {advice}."));
     }
 
-    /// Makes a poll of the records so far. All rows up to `position` are among them or before.
+    /// Sends the buffered records to the task as one batch, and advances the source offset to
+    /// `position`. All rows up to it must be in this batch or an earlier one.
     fn hand_over(&mut self, position: Position) -> Result<()> {
         let mut records = mem::take(&mut self.records);
         if let Some(last) = records.last_mut() {
@@ -520,7 +529,8 @@ impl Scan<'_> {
     }
 }
 
-/// A row for the dead letter queue.
+/// Converts a row to a schemaless map of column names to text, or to bytes if they are not UTF-8,
+/// for the dead letter queue.
 fn as_texts(columns: &[ResultColumn], cells: &[Cell<'_>]) -> SchemaAndValue {
     let value = |cell: &Cell<'_>| match (cell.text(), cell) {
         (None, Cell::Bytes(bytes)) => bytes.to_vec().into(),

@@ -84,8 +84,9 @@ impl Selection {
         Ok(tables.into_values().collect())
     }
 
-    /// Returns whether the filters select the table known by these names. Unless `is_near`, an
-    /// include list has to match it.
+    /// Returns whether the filters select the table known by these names. `is_near` is false for a
+    /// table in a MySQL database that neither the URL nor a setting names, which an include list
+    /// then has to match.
     fn takes(&self, names: &[String], is_near: bool) -> bool {
         let is_in = |list: &[String], patterns: &Patterns| {
             names.iter().any(|name| list.contains(name) || patterns.matches(name))

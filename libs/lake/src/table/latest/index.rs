@@ -32,7 +32,8 @@ pub(super) struct Index {
     directory: PathBuf,
 }
 
-/// The fields are dropped in this order.
+/// The on-disk part of the key index: a `fjall` database in a locked directory. The fields have to
+/// be dropped in this order.
 struct Store {
     keyspace: Keyspace,
     database: Database,
@@ -45,7 +46,8 @@ struct Directory {
     _lock: File,
 }
 
-/// The state of the table that an index describes.
+/// The snapshot id and data file numbers that are saved with a key index, so that the next writer
+/// can reuse it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     pub snapshot_id: i64,
@@ -76,12 +78,14 @@ impl Place {
 }
 
 impl Index {
-    /// `table` is the table's UUID.
+    /// Creates an empty key index that spills to a directory under `state_dir`. `table` is the
+    /// table's UUID.
     pub(super) fn new(state_dir: &Path, table: &str) -> Self {
         Self { recent: HashMap::new(), store: None, directory: state_dir.join(format!("{PREFIX}{table}")) }
     }
 
-    /// Takes over the files of a writer that has stopped at this snapshot. Others are deleted.
+    /// Reopens the index on disk and returns its checkpoint, if a writer saved it at this snapshot.
+    /// One saved at another snapshot is deleted.
     pub(super) fn restore(&mut self, snapshot_id: Option<i64>) -> Option<Checkpoint> {
         let path = self.directory.join(CHECKPOINT);
         let directory = path.exists().then(|| Directory::lock(&self.directory))?.ok()??;
@@ -94,8 +98,8 @@ impl Index {
         Some(checkpoint)
     }
 
-    /// Keeps the files for the next writer, unless most of their keys are no longer among the
-    /// `rows`.
+    /// Saves the index on disk for the next writer, unless it is small or has far more keys than
+    /// the table's `rows` live rows.
     pub(super) fn close(mut self, checkpoint: &Checkpoint, rows: u64) -> fjall::Result<()> {
         let entries = self.recent.len() + self.store.as_ref().map_or(0, |it| it.keyspace.approximate_len());
         if entries < KEPT_MIN || entries as u64 > 4 * rows + 10 * RECENT_MAX as u64 {
@@ -108,7 +112,7 @@ impl Index {
         Ok(fs::write(directory.path.join(CHECKPOINT), serde_json::json!(checkpoint).to_string())?)
     }
 
-    /// Deletes the files that a writer has kept.
+    /// Deletes the index that an earlier writer saved on disk.
     pub(super) fn delete(self) {
         _ = fs::remove_file(self.directory.join(CHECKPOINT)).and_then(|()| Directory::lock(&self.directory));
     }
@@ -120,7 +124,8 @@ impl Index {
         }
     }
 
-    /// Looks many keys up. In their order, neighbours share the blocks that are read.
+    /// Looks up many keys, leaving out unknown ones. On disk they are read in sorted order, so that
+    /// neighbours share blocks.
     pub(super) fn get_all<'a>(&self, mut ids: Vec<&'a [u8]>) -> fjall::Result<HashMap<&'a [u8], Entry>> {
         if self.store.is_some() {
             ids.sort_unstable();
@@ -180,7 +185,8 @@ impl Directory {
         }
     }
 
-    /// The table's own directory, or one beside it while that is locked.
+    /// Locks and clears the index directory `own`, or one beside it if another writer holds that
+    /// lock.
     fn empty(own: &Path) -> io::Result<Self> {
         let state_dir = own.parent().unwrap_or(own);
         DirBuilder::new().recursive(true).mode(0o700).create(state_dir)?;

@@ -7,7 +7,8 @@ use super::Latest;
 use crate::error::Result;
 
 impl Latest {
-    /// The id of a row that is added, or deleted if the table has one. Its update must follow.
+    /// Returns the id for adding or deleting one of the identical keyless rows with this digest;
+    /// `None` if there is none to delete. The caller must then push the update.
     pub(crate) fn id_among_equals(&mut self, digest: Vec<u8>, is_added: bool) -> Result<Option<Vec<u8>>> {
         let count =
             self.equal_rows.get(&digest).copied().map_or_else(|| self.count_equal_rows(&digest), Ok)?;
@@ -19,7 +20,8 @@ impl Latest {
         Ok(Some(id))
     }
 
-    /// Counts those of the written batches, by doubling and then by bisection.
+    /// Counts the live keyless rows with this digest in the batches already written, probing their
+    /// ids by doubling and then by bisection.
     fn count_equal_rows(&self, digest: &[u8]) -> Result<u64> {
         let exists = |number| -> Result<bool> {
             let place = self.index.get(&numbered(digest, number))?.map(|entry| entry.place);

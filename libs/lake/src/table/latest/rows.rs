@@ -22,8 +22,8 @@ use crate::table::Table;
 use crate::table::reading::conformed;
 
 impl Table {
-    /// Sends a line for each row, until nobody receives them. A value in `_rest` takes the place of
-    /// its column's.
+    /// Sends each live row as a line of JSON, stopping early if the receiver is gone. A value in
+    /// the overflow column `_rest` replaces that of its own column.
     pub(crate) async fn send_rows(&self, lines: &Sender<Result<String>>) -> Result {
         let schema = schema_to_arrow_schema(self.metadata().current_schema())?;
         let own = (0..schema.fields().len()).filter(|index| !schema.field(*index).name().starts_with(KAFKA));

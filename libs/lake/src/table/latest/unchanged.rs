@@ -16,7 +16,8 @@ use crate::error::Result;
 use crate::table::reading::conformed;
 use crate::table::{DataFiles, Table};
 
-/// By field and by row of the batch, the row that has the value.
+/// The values that a batch's partial updates omit: for each field and row, the location of the
+/// earlier row to copy from.
 #[derive(Default)]
 pub(super) struct Unchanged(BTreeMap<String, BTreeMap<u32, Place>>);
 
@@ -33,7 +34,8 @@ impl Unchanged {
         }
     }
 
-    /// The rows of a filled batch that still lack a value, as after a column was renamed.
+    /// Counts the partial updates in a batch that still lack a value after filling from earlier
+    /// rows, as after a column was renamed.
     pub(super) fn count_missing(&self, batch: &RecordBatch) -> u64 {
         let columns = || batch.schema_ref().fields().iter().map(|it| it.name()).zip(batch.columns());
         let has = |field: &str, row: u32| {
@@ -76,7 +78,8 @@ impl Unchanged {
         Ok(RecordBatch::try_new(schema, columns)?)
     }
 
-    /// The rows of files in the columns of `own`, which is the first of the batches.
+    /// Reads from data files the earlier rows that hold omitted values, in the columns of `own`.
+    /// Returns the batches, with `own` first, and each earlier row's position in them.
     async fn read(
         &self,
         own: RecordBatch,
@@ -109,7 +112,8 @@ impl Unchanged {
         Ok((batches, cells))
     }
 
-    /// The column `_rest`, with the unchanged fields that the last rows have there.
+    /// Rebuilds the batch's overflow column `_rest`, adding each omitted field that the key's
+    /// previous row has there.
     fn rests(&self, arrays: &[&dyn Array], cell: impl Fn(&Place) -> Cell) -> ArrayRef {
         let object = |text: &str| {
             if let Ok(Json::Object(object)) = Json::parse(text) { object } else { Object::new() }

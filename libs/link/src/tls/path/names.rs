@@ -10,7 +10,8 @@ const DIRECTORY_NAME: u8 = 0xa4;
 const URI: u8 = 0x86;
 const COMPARISONS_MAX: usize = 100_000;
 
-/// A name, or the base of a subtree of names.
+/// An X.509 `GeneralName`: one of a certificate's names, or the base of a subtree in a name
+/// constraint.
 enum GeneralName {
     Dns(String),
     Email(String),
@@ -46,7 +47,8 @@ pub fn check(authority: &Certificate, certificate: &Certificate, is_server: bool
     }
 }
 
-/// Parses the permitted and the excluded bases. Distances, which RFC 5280 forbids, are refused.
+/// Parses a name constraints extension into its permitted and its excluded subtrees. Minimum and
+/// maximum distances, which RFC 5280 forbids, are refused.
 fn subtrees(mut constraints: Der<'_>) -> Option<[Vec<GeneralName>; 2]> {
     let mut fields = constraints.take(SEQUENCE)?;
     let mut bases = |tag| {
@@ -121,6 +123,7 @@ impl GeneralName {
         })
     }
 
+    /// Formats the name for an error message.
     fn described(&self) -> String {
         match self {
             Self::Dns(text) | Self::Email(text) | Self::Uri(text) => quoted(text),

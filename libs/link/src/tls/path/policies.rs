@@ -57,8 +57,8 @@ fn list<'a>(certificate: &'a Certificate, oid: &str) -> impl Iterator<Item = (St
     std::iter::from_fn(move || all.identified())
 }
 
-/// Reads the count with this tag. A missing one means no limit, and so does one of several bytes,
-/// which exceeds any path's length.
+/// Reads the `SkipCerts` limit with the tag `wanted` from a policy extension. A missing one gives
+/// `usize::MAX`, and so does one of several bytes, which exceeds any path's length.
 fn count(fields: Option<Der<'_>>, wanted: u8) -> usize {
     match fields.unwrap_or_default().all().find(|(tag, _)| *tag == wanted) {
         Some((_, Der([count]))) => usize::from(*count),

@@ -10,6 +10,8 @@ const CONVERSION: &str = "openssl pkcs12 -in OLD -legacy -nodes -out new.pem con
 const DATA: &str = "1.2.840.113549.1.7.1";
 const ENCRYPTED_DATA: &str = "1.2.840.113549.1.7.6";
 
+/// The keys and certificates of a PKCS #12 file with their attributes, before they are paired into
+/// entries.
 #[derive(Default)]
 struct Bags {
     keys: Vec<(Attributes, StoredKey)>,
@@ -67,6 +69,8 @@ pub fn read(
     Ok(())
 }
 
+/// Turns a failed decryption or integrity check into a message. `what` begins the one for an
+/// unsupported algorithm, and `wrong_password` is the one for a wrong password.
 fn explain(failure: Failure, what: &str, wrong_password: &str) -> String {
     match failure {
         Failure::Password => wrong_password.to_owned(),
@@ -76,6 +80,8 @@ fn explain(failure: Failure, what: &str, wrong_password: &str) -> String {
 }
 
 impl Bags {
+    /// Collects the keys and certificates of one `SafeContents`, also adding the certificates to
+    /// `store`; `None` if it is malformed.
     fn read(&mut self, store: &mut Store, mut safe: Der<'_>) -> Option<()> {
         for (kind, mut bag) in safe.take(SEQUENCE)?.each(Der::identified)? {
             let mut value = bag.take(FIRST)?;

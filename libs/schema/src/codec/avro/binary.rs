@@ -13,6 +13,8 @@ pub(super) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
+    /// Creates an input for a Kafka record's payload, in which top-level `bytes` have no length
+    /// prefix.
     pub(super) fn of_payload(avro: &AvroSchema, payload: &'a [u8]) -> Self {
         Self { is_raw: super::is_raw(avro), ..Self::of_datum(payload) }
     }

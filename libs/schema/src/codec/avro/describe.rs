@@ -31,6 +31,7 @@ struct Describing {
 }
 
 impl Describing {
+    /// Translates a Connect schema to an Avro type, in a union with null if it is optional.
     fn schema(&mut self, schema: &Schema) -> Result<Json, DataError> {
         let null = schema.is_optional().then(|| Json::from("null"));
         if schema.name() == Some(UNION) {
@@ -262,7 +263,7 @@ fn named<'a>(kind: &str, full_name: &str, rest: impl IntoIterator<Item = (&'a st
     )
 }
 
-/// Builds the schema for values without one: a record with an optional field for each kind of
+/// Builds the Avro schema for schemaless values: a record with an optional field for each kind of
 /// value.
 fn anything() -> Json {
     let array = |items: Json| Json::object([("type", "array".into()), ("items", items)]);

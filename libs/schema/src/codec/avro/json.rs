@@ -16,6 +16,8 @@ pub(in crate::codec) fn to_json(avro: &AvroSchema, payload: &[u8]) -> Result<Str
     Ok(printing.out.finish())
 }
 
+/// Encodes JSON as binary Avro and appends it to `out`. With `is_shown` the JSON is as displayed to
+/// users, with readable logical types and untagged unions, and not in Avro's JSON encoding.
 pub(in crate::codec) fn from_json(
     avro: &AvroSchema,
     json: &Json,
@@ -56,6 +58,7 @@ struct Printing<'a> {
 }
 
 impl Printing<'_> {
+    /// Reads one binary value of the type `id`, and prints it in Avro's JSON encoding.
     fn value(&mut self, id: NodeId, depth: usize) -> Result<(), DataError> {
         let (avro, input, out) = (self.avro, &mut self.input, &mut self.out);
         check_depth(depth)?;
@@ -98,6 +101,7 @@ impl Printing<'_> {
         Ok(())
     }
 
+    /// Reads a value for each name and type in `fields`, and prints them as one JSON object.
     fn object<'n>(
         &mut self,
         fields: impl IntoIterator<Item = (&'n str, NodeId)>,
@@ -125,6 +129,7 @@ struct Parsing<'a> {
 }
 
 impl Parsing<'_> {
+    /// Encodes `json` as a binary Avro value of the type `id`, appending it to `out`.
     fn value(&mut self, out: &mut Vec<u8>, id: NodeId, json: &Json, depth: usize) -> Result<(), DataError> {
         check_depth(depth)?;
         if self.is_default {

@@ -28,8 +28,8 @@ pub(in crate::codec) fn meaning_of(node: &Node) -> Option<Meaning> {
     })
 }
 
-/// Converts a shown scalar to Avro's JSON, without losing a digit. The error names the expected
-/// form.
+/// Converts a scalar as displayed to users, such as an ISO 8601 date, to Avro's JSON encoding
+/// without losing a digit. The error names the expected form.
 pub(super) fn to_avro(node: &Node, json: &Json) -> Result<Json, String> {
     let text = json.as_str();
     if let Some((meaning, text)) = meaning_of(node).zip(text) {

@@ -127,6 +127,8 @@ impl Translating<'_> {
         Ok(Schema::structure(translated).with_parameters(docs.filter(|_| self.options.connect_meta_data)))
     }
 
+    /// Copies an Avro type's properties, such as `connect.doc`, `connect.version` and
+    /// `connect.parameters`, to its Connect schema.
     fn with_properties(&self, mut schema: Schema, node: &Node) -> Schema {
         let has_meta_data = self.options.connect_meta_data;
         if let Some(doc) = property(node, "connect.doc").filter(|_| has_meta_data) {

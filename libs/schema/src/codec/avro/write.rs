@@ -20,7 +20,8 @@ pub(in crate::codec) fn encode(
     Writing { avro, options, is_reader: false }.value(out, avro.root(), data, 0)
 }
 
-/// Converts a value of another schema version to one of `avro`, whose translation is `schema`.
+/// Converts a value written with another schema version to the reader's schema `avro`, by Avro's
+/// schema resolution. `schema` is the Connect form of `avro`.
 pub(in crate::codec) fn resolve(
     avro: &AvroSchema,
     schema: Option<&Schema>,
@@ -203,7 +204,8 @@ fn entry_fields(avro: &AvroSchema, element: NodeId) -> Option<(&Field, &Field)> 
     if let [key, value] = fields.as_slice() { (key.name == "key").then_some((key, value)) } else { None }
 }
 
-/// Returns the field of the `ANYTHING` record that holds a schemaless value of this type.
+/// Returns the name of the field that holds this kind of value in the catch-all Avro record for
+/// schemaless values.
 fn anything_field(value: &Value) -> &'static str {
     match value {
         Value::Boolean(_) => "boolean",

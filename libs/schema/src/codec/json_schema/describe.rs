@@ -16,8 +16,8 @@ pub(in crate::codec) fn describe(schema: &Schema, options: Options) -> Result<Js
 struct Describing(Options);
 
 impl Describing {
-    /// Describes a schema. `index` is a field's position, since an object's properties have no
-    /// order.
+    /// Translates a Connect schema to a JSON Schema, as a `oneOf` if it is optional or a union.
+    /// `index` is a field's position, kept since an object's properties have no order.
     fn schema(&self, schema: &Schema, index: Option<usize>) -> Result<Json, DataError> {
         let members = match schema.name() {
             Some(ONE_OF) => {

@@ -70,6 +70,8 @@ impl<'a> Translating<'a> {
         union(members.len() < names.len(), members)
     }
 
+    /// Translates `node` to a Connect schema, taking it as the JSON Schema type `name`, such as
+    /// `integer`.
     fn of_type(&mut self, name: &str, node: &'a Json) -> Result<Schema, DataError> {
         let values = &node["additionalProperties"];
         Ok(match (name, node["connect.type"].as_str()) {

@@ -9,7 +9,8 @@ use crate::codec::Options;
 use crate::codec::fields::{inner, symbols};
 use crate::{DataError, Logical, Schema, Type, java};
 
-/// Returns the schema's text, and the name of the message if it is not the first.
+/// Translates a Connect schema to the text of a `.proto` file. Also returns the name of the message
+/// to use, if it is not the first.
 pub(in crate::codec) fn describe(
     schema: &Schema,
     mut options: Options,
@@ -37,7 +38,7 @@ struct Describing {
     unnamed: usize,
 }
 
-/// The body of a message that is being written.
+/// The fields and nested types of a message whose `.proto` text is being generated.
 #[derive(Default)]
 struct Body {
     fields: String,
@@ -48,6 +49,7 @@ struct Body {
 }
 
 impl Describing {
+    /// Generates the text of a proto3 file, with its package and imports, for a struct schema.
     fn file(&mut self, schema: &Schema) -> Result<String, DataError> {
         let mut text = "syntax = \"proto3\";\n".to_owned();
         if let Some((package, _)) = schema.name().and_then(|name| name.rsplit_once('.')) {
@@ -243,6 +245,8 @@ fn wrapper(scalar: &str) -> Option<&'static str> {
     WRAPPERS.iter().find(|(_, inside, _)| *inside == plain).map(|(name, ..)| *name)
 }
 
+/// Generates the `.proto` text that defines the `google.protobuf` wrapper messages, such as
+/// `Int32Value`.
 fn wrappers_file() -> String {
     let messages =
         WRAPPERS.map(|(name, inside, _)| format!("message {} {{ {inside} value = 1; }}\n", last_part(name)));

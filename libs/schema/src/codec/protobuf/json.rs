@@ -82,7 +82,8 @@ fn missing_field(message: &DynamicMessage) -> Option<String> {
     })
 }
 
-/// Makes a message printable: the library fails at an `Any` whose type is not in the pool.
+/// The state of preparing a Protobuf message for printing as JSON, since `prost_reflect` fails at
+/// an `Any` whose type is not in the descriptor pool.
 struct Preparation {
     pool: DescriptorPool,
     budget: Budget,
@@ -105,6 +106,7 @@ impl Preparation {
         message.extensions_mut().try_for_each(|(_, value)| self.value(value, depth))
     }
 
+    /// Prepares every message within a field's value for printing as JSON.
     fn value(&mut self, value: &mut Value, depth: usize) -> Result<(), DataError> {
         match value {
             Value::Message(message) => self.message(message, depth + 1),
@@ -146,8 +148,8 @@ impl Preparation {
     }
 }
 
-/// A JSON formatter with Java's number formats and the limits that the library lacks: it decodes
-/// each `Any` inside an `Any` with a fresh depth limit.
+/// A JSON formatter with Java's number formats and with limits on depth and size. `prost_reflect`
+/// lacks those: it decodes each `Any` inside an `Any` with a fresh depth limit.
 struct Bounded {
     depth: usize,
     budget: Budget,

@@ -18,7 +18,8 @@ use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
 /// The prefix of the name that Java gives a number which its enum lacks.
 pub(super) const UNKNOWN_SYMBOL: &str = "UNKNOWN_ENUM_VALUE_";
 
-/// Decodes a payload. `schema` is the translation of `message`. The library bounds the depth.
+/// Decodes a Protobuf payload into a Connect value. `schema` is the Connect form of `message`;
+/// `prost_reflect` bounds the depth.
 pub(in crate::codec) fn decode(
     message: &MessageDescriptor,
     schema: Option<&Schema>,
@@ -63,8 +64,8 @@ impl Reading {
         entries.collect::<Result<_, _>>().map(Value::Map)
     }
 
-    /// Converts a message to Protobuf's JSON, with sorted keys, since the library's order differs
-    /// from run to run.
+    /// Converts a message to a string of Protobuf's JSON. Keys are sorted, since the order of
+    /// `prost_reflect` differs from run to run.
     fn json(&mut self, message: &DynamicMessage) -> Result<Value, DataError> {
         let mapped =
             to_json(&message.descriptor(), &message.encode_to_vec()).and_then(|it| Ok(Json::parse(it)?));
@@ -78,6 +79,8 @@ impl Reading {
         self.budget.spend_text(&text).map(|()| text.into())
     }
 
+    /// Converts a message's fields to the values of the struct `schema`, with a nested struct for
+    /// each `oneof`.
     fn structure(&mut self, message: &DynamicMessage, schema: &Schema) -> Result<Vec<Value>, DataError> {
         self.budget.spend(schema.fields().len())?;
         let descriptor = message.descriptor();

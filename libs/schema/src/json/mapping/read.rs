@@ -17,8 +17,8 @@ impl Mapping {
         self.read(schema, bytes, false).map(|(value, _)| value)
     }
 
-    /// Reads as [`crate::topic`] describes, and tells whether there were properties that the schema
-    /// lacks. A null stays null.
+    /// Decodes a record losslessly, as [`crate::topic`] describes: a null is not replaced by its
+    /// default. Also returns whether it had properties that the schema lacks.
     pub(crate) fn decode_exactly(self, schema: &Schema, bytes: &[u8]) -> Result<(Value, bool), DataError> {
         self.read(Some(schema), bytes, true)
     }
@@ -230,6 +230,8 @@ fn is_rounded(near: f64, text: &str) -> bool {
         && decimal::parse(&java::double(near)).ok() != decimal::parse(text).ok()
 }
 
+/// Converts a JSON number without a schema: to `INT64`, to `FLOAT64` if it has a fraction or
+/// exponent, or to a decimal if it is too large an integer.
 fn inferred_number(text: &str) -> Result<Value, DataError> {
     match text.parse() {
         Ok(integer) => Ok(Value::Int64(integer)),

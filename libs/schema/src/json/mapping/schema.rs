@@ -96,6 +96,8 @@ impl Mapping {
         Ok(schema)
     }
 
+    /// Parses the type of a `JsonConverter` schema with its nested schemas, but not its own name,
+    /// default or other attributes.
     fn structure_from_json(self, json: &Json) -> Result<Schema, DataError> {
         let lacks = |key: &str| DataError::new(format_args!("a schema lacks its \"{key}\""));
         let inner = |key: &str| self.schema_from_json(json.get(key).ok_or_else(|| lacks(key))?);

@@ -8,7 +8,8 @@ use crate::parsed::{MAX_DEPTH, SchemaError};
 /// so a short text can stand for an infinite value.
 const MAX_DEFAULT_STEPS: usize = 2_000_000;
 
-/// Checks the defaults in the records from the index `first` on.
+/// Checks that each field's default fits its type, in the record types from node index `first` on.
+/// Earlier nodes belong to referenced schemas.
 pub(super) fn defaults(schema: &AvroSchema, first: usize) -> Result<(), SchemaError> {
     let mut check = Defaults { schema, steps_left: MAX_DEFAULT_STEPS };
     for node in &schema.nodes[first..] {
@@ -71,7 +72,8 @@ impl Defaults<'_> {
         })
     }
 
-    /// Whether `fits` returns `verdict` for any of the values. A missing value does not fit.
+    /// Returns whether any default value fits its type, or for a false `verdict` whether any does
+    /// not. A missing value does not fit. Returns `None` at the limit of steps or depth.
     fn any<'v>(
         &mut self,
         verdict: bool,

@@ -299,7 +299,8 @@ impl<'a> Diff<'a> {
         format!("a default, such as \"default\": {example}")
     }
 
-    /// Builds the beginning of a sentence about the type at the path.
+    /// Names the field or type being compared, with its path, as the start of an incompatibility
+    /// message.
     fn subject(&self) -> String {
         match self.field {
             Some((record, field)) => {
@@ -309,6 +310,8 @@ impl<'a> Diff<'a> {
         }
     }
 
+    /// Formats the current position in the schema, followed by `last`, as a path such as
+    /// `/fields/0/type`.
     fn path(&self, last: &[Step]) -> String {
         let steps = self.path.iter().chain(last).map(|step| match step {
             Step::Key(key) => (*key).to_owned(),
@@ -333,7 +336,8 @@ impl<'a> Diff<'a> {
     }
 }
 
-/// Adds findings up to the limit. Those of a named type that is used twice are added once.
+/// Adds the incompatibilities in `more` to `found`, up to `MAX_INCOMPATIBILITIES`. A named type
+/// that is used twice is reported once.
 fn merge(found: &mut Found, more: Found) {
     for one in more {
         if found.len() < MAX_INCOMPATIBILITIES && !found.iter().any(|told| Rc::ptr_eq(told, &one)) {

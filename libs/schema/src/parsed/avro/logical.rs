@@ -3,7 +3,7 @@
 use super::Kind;
 use crate::json::Object;
 
-/// The meaning of a type's values.
+/// An Avro logical type, such as a decimal or a timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Logical {

@@ -18,6 +18,7 @@ const MAX_FIXED_SIZE: i64 = i32::MAX as i64 - 8;
 
 type Parsed<T> = Result<T, SchemaError>;
 
+/// Parses an Avro schema with its named references, and returns it with its canonical text.
 pub(in crate::parsed) fn parse(
     text: &str,
     references: &[(String, ParsedSchema)],
@@ -110,6 +111,7 @@ impl Parser {
         Ok(defined(&full).or_else(|| defined(name)).unwrap_or_else(|| self.id_of(full)))
     }
 
+    /// Returns the id of the type with this full name, reserving one if the name is new.
     fn id_of(&mut self, full_name: String) -> NodeId {
         *self.names.entry(full_name).or_insert_with(|| {
             self.nodes.push(None);

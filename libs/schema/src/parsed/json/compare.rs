@@ -96,7 +96,8 @@ impl<'a> Diff<'a> {
         Ok(self.schemas(reader, writer)?.is_empty())
     }
 
-    /// Compares two schemas at `path`, and tells whether they fit.
+    /// Compares two subschemas, and adds their incompatibilities to `found` with `path` in front.
+    /// Returns whether there were none.
     fn within(&mut self, path: &str, reader: Id, writer: Id, found: &mut Found) -> Compared<bool> {
         let inner = self.schemas(reader, writer)?;
         let fits = inner.is_empty();
@@ -169,6 +170,7 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
+    /// Exchanges the reader's and the writer's schema, as a comparison inside a `not` requires.
     fn swap(&mut self) {
         (self.reader, self.writer, self.is_swapped) = (self.writer, self.reader, !self.is_swapped);
     }
@@ -307,7 +309,8 @@ impl<'a> Diff<'a> {
     }
 }
 
-/// Returns the steps that a schema's texts and numbers cost, without the schemas inside it.
+/// Estimates how much of the comparison's step limit a schema's own keywords cost, without the
+/// schemas inside it.
 fn weight(node: &Node<'_>) -> usize {
     let bytes = |(keyword, value): (&String, &Json)| match value {
         _ if ["const", "enum", "pattern"].contains(&keyword.as_str()) => value.to_string().len(),
@@ -330,7 +333,7 @@ fn followed(nodes: &[Node<'_>], mut id: Id) -> Id {
     id
 }
 
-/// Leaves out the parts that repeat an earlier one.
+/// Returns the subschemas in `parts` without those whose JSON equals an earlier one's.
 fn distinct(nodes: &[Node<'_>], parts: &[Id], comparison: &mut Comparison) -> Compared<Vec<Id>> {
     // The parts that stand for the keywords of one schema share its text.
     if parts.len() < 2 || std::ptr::eq(nodes[parts[0]].json, nodes[parts[1]].json) {
@@ -345,7 +348,8 @@ fn distinct(nodes: &[Node<'_>], parts: &[Id], comparison: &mut Comparison) -> Co
     Ok(kept)
 }
 
-/// Returns a text that is the same for equal values.
+/// Returns a canonical text for comparing JSON values: an object's keys are sorted, and a top-level
+/// number is normalised.
 fn key_of(value: &Json) -> String {
     if let Some(number) = value.as_number().and_then(|number| number.to_decimal()) {
         return number.normalized().to_scientific_notation();

@@ -28,6 +28,8 @@ pub(super) enum Draft {
     V2020,
 }
 
+/// The JSON of a schema and of the schemas that it references, with the resolved target of each
+/// `$ref`.
 pub(super) struct Documents {
     /// The schema's own document, followed by those of its references.
     pub(super) all: Vec<Document>,
@@ -49,7 +51,8 @@ enum Target {
     Missing,
 }
 
-/// A document, and the index of the field or the element at each level.
+/// The location of a JSON value: its document's index, and the index of the field or element at
+/// each level.
 #[derive(Clone)]
 pub(super) struct Place {
     pub(super) document: usize,
@@ -91,7 +94,8 @@ impl Documents {
 }
 
 impl Place {
-    /// Iterates over the root and the values on the way from it, each with its key.
+    /// Iterates over the JSON values from the document's root down to this location, each with its
+    /// key if it is an object's member.
     fn walk<'a>(&self, documents: &'a [Document]) -> impl Iterator<Item = (Option<&'a str>, &'a Json)> {
         let mut path = self.path.iter();
         std::iter::successors(Some((None, &*documents[self.document].tree)), move |(_, json)| {
@@ -143,7 +147,8 @@ pub(super) fn address(json: &Json) -> usize {
     std::ptr::from_ref(json).addr()
 }
 
-/// Whether the values inside a field are schemas, objects of schemas, or data.
+/// The kind of content at a position in a JSON Schema: a schema, an object of named schemas, or
+/// plain data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holds {
     Schema,
@@ -197,6 +202,8 @@ impl<'a> Index<'a> {
         Ok(index)
     }
 
+    /// Walks a JSON value recursively, and records the `$id`, anchors and `$ref` of each schema in
+    /// it.
     fn visit(
         &mut self,
         json: &'a Json,

@@ -99,7 +99,8 @@ pub(super) struct ObjectShape<'a> {
     pub(super) rest: Rest,
 }
 
-/// The schemas for the properties or the items that have none of their own.
+/// The `additional` and `unevaluated` subschemas, which apply to an object's undeclared properties
+/// or an array's undeclared items.
 #[derive(Clone, Copy)]
 pub(super) struct Rest {
     /// The schema of `additionalProperties` or `additionalItems`. `None` also stands for `true`.
@@ -113,7 +114,8 @@ impl<'a> Node<'a> {
         self.json.get(keyword).filter(|_| self.draft >= Draft::V2019 || !NEWER.contains(&keyword))
     }
 
-    /// Returns the schemas that apply to the same value as this one.
+    /// Returns the subschemas that validate the same value as this one, such as those of `allOf`,
+    /// `not` or `$ref`, rather than its properties or items.
     fn applied(&self) -> Vec<Id> {
         match &self.shape {
             Shape::Combined(_, ids) | Shape::Conditional(ids) => ids.clone(),
@@ -151,7 +153,8 @@ pub(super) fn load(documents: &Documents) -> Result<Vec<Node<'_>>, SchemaError> 
     Ok(loader.nodes)
 }
 
-/// The progress of counting the schemas that one node applies to a value.
+/// The state of one subschema in the search for cycles and excessive nesting through `$ref`,
+/// `allOf` and the like.
 #[derive(Clone, Copy)]
 enum Count {
     Unknown,
@@ -160,8 +163,9 @@ enum Count {
     Known(usize, usize),
 }
 
-/// Counts the schemas that apply to one value. Refuses a cycle, or a count or depth that would keep
-/// a validator busy almost forever.
+/// Returns how many subschemas validate the same value as schema `id`, through `$ref`, `allOf` and
+/// the like, and their longest chain. Refuses a cycle, or a count or depth that would keep a
+/// validator busy almost forever.
 fn count_applied(
     nodes: &[Node<'_>],
     id: Id,
@@ -202,6 +206,7 @@ fn count_applied(
     Ok((count, height))
 }
 
+/// The state of converting a JSON Schema's documents into a list of checked subschemas.
 struct Loader<'a> {
     documents: &'a Documents,
     nodes: Vec<Node<'a>>,
@@ -424,6 +429,7 @@ impl<'a> Loader<'a> {
     }
 }
 
+/// Parses the value of `keyword`, such as `required`, as a set of property names.
 fn names<'a>(list: &'a Json, keyword: &str) -> Loaded<HashSet<&'a str>> {
     let names = list.as_array().and_then(|names| names.iter().map(Json::as_str).collect());
     names.map_or_else(|| wrong(keyword, "an array of the names of properties"), Ok)

@@ -2,7 +2,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
-/// Returns for each of `left` items the index of its partner among `right` items, if it gets one.
+/// Finds a maximum bipartite matching between `left` and `right` items, where `fits` tells which
+/// may be paired. Returns each left item's partner, if it has one.
 pub(super) fn largest<E>(
     left: usize,
     right: usize,

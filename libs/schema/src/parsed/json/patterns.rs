@@ -25,7 +25,8 @@ const BIT_FORMATS: [&str; 2] = ["pattern index 0", "pattern index 1"];
 const MATCH_FORMAT: &str = "for its pattern";
 const SPACE: &str = r"\t-\r\p{Zs}\u2028\u2029\ufeff";
 
-/// The patterns for strings and property names that boon cannot compile.
+/// The regular expressions of `pattern` and `patternProperties` that the validator library `boon`
+/// cannot compile, compiled with Java's syntax instead.
 #[derive(Default)]
 pub(super) struct Patterns {
     of_strings: Arc<IndexMap<String, JavaPattern>>,
@@ -35,7 +36,8 @@ pub(super) struct Patterns {
 /// The pattern that boon gets in place of each key of `patternProperties`.
 pub(super) type NameLists = IndexMap<String, String>;
 
-/// The state of the formats during one validation.
+/// The thread-local state of the custom formats that stand in for regular expressions which the
+/// validator library `boon` lacks.
 #[derive(Default)]
 struct Matching {
     patterns: Arc<IndexMap<String, JavaPattern>>,
@@ -47,8 +49,8 @@ struct Matching {
 thread_local!(static MATCHING: RefCell<Matching> = RefCell::default());
 
 impl Patterns {
-    /// Collects the patterns that boon cannot compile. One that neither engine accepts is left to
-    /// boon, whose error names its place.
+    /// Collects the regular expressions that the validator library `boon` cannot compile but
+    /// `JavaPattern` can. One that neither accepts is left to `boon`, whose error names its place.
     pub(super) fn of(documents: &Documents) -> Self {
         let (mut of_strings, mut of_names) = (BTreeSet::new(), BTreeSet::new());
         let mut nodes: Vec<_> = documents.all.iter().map(|it| (&*it.tree, Holds::Schema)).collect();
@@ -74,7 +76,9 @@ impl Patterns {
         Self { of_strings: Arc::new(compiled(of_strings)), of_names: compiled(of_names) }
     }
 
-    /// Returns the members of an `allOf` that replace a `pattern`, if boon cannot compile it.
+    /// Returns the `allOf` members that replace a `pattern` which the validator library `boon`
+    /// cannot compile: custom formats that spell its index in bits, then one that matches it.
+    /// Returns `None` for other patterns.
     pub(super) fn as_formats(&self, pattern: &str) -> Option<Vec<Value>> {
         let bits = format!("{:b}", self.of_strings.get_index_of(pattern)?);
         let formats = bits.chars().map(|bit| BIT_FORMATS[usize::from(bit == '1')]).chain([MATCH_FORMAT]);
@@ -107,7 +111,8 @@ impl Patterns {
         lists.collect()
     }
 
-    /// Runs a validation whose formats use these patterns.
+    /// Runs `validate` with these regular expressions available to this thread's custom format
+    /// checks. Fails if a match exceeds its step limit.
     pub(super) fn during<T>(&self, validate: impl FnOnce() -> T) -> Result<T, SchemaError> {
         MATCHING.set(Matching { patterns: Arc::clone(&self.of_strings), index: 0, failure: None });
         let verdict = validate();
@@ -115,6 +120,8 @@ impl Patterns {
     }
 }
 
+/// Enables format assertions, and registers the custom formats that handle regular expressions
+/// which `boon` cannot compile.
 pub(super) fn register_formats(compiler: &mut Compiler) {
     compiler.enable_format_assertions();
     compiler.register_format(Format { name: BIT_FORMATS[0], func: push_bit::<0> });
@@ -123,7 +130,8 @@ pub(super) fn register_formats(compiler: &mut Compiler) {
     compiler.register_format(Format { name: REGEX_FORMAT, func: check_regex });
 }
 
-/// Appends one bit to the index of the pattern that `check_match` uses next.
+/// Appends `BIT` to the thread-local index of the regular expression to match next. It runs as a
+/// custom format check that always passes, since such checks take no parameters.
 fn push_bit<const BIT: usize>(_: &Value) -> Result<(), Box<dyn Error>> {
     MATCHING.with_borrow_mut(|matching| matching.index = (matching.index << 1) | BIT);
     Ok(())
@@ -165,7 +173,8 @@ fn boon_takes(pattern: &str) -> bool {
         && compiler.compile(ADDRESS, &mut Schemas::new()).is_ok()
 }
 
-/// Spells out the parts of a pattern that mean something else in Java.
+/// Translates an ECMA-262 regular expression to Java's syntax, rewriting the parts whose meaning
+/// differs.
 fn to_java(pattern: &str) -> String {
     let (mut java, mut letters, mut is_in_class) = (String::new(), pattern.chars(), false);
     while let Some(letter) = letters.next() {

@@ -55,6 +55,7 @@ const STRICT_ONLY: [&str; 9] = [
     "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
 ];
 
+/// Returns whether the policy enforces the compatibility rule of this name.
 pub(super) fn applies(rule: &str, policy: JsonPolicy) -> bool {
     policy == JsonPolicy::Strict || !STRICT_ONLY.contains(&rule)
 }

@@ -44,7 +44,8 @@ impl Validator {
     }
 }
 
-/// A schema compiled by boon for one set of name lists.
+/// A schema compiled by the validator library `boon`. Each `patternProperties` key that it cannot
+/// compile is replaced by a list of one value's matching property names.
 struct Compiled {
     schemas: Schemas,
     root: SchemaIndex,
@@ -95,7 +96,8 @@ fn meta_schema(draft: Draft) -> &'static str {
     }
 }
 
-/// Makes the document that boon gets.
+/// A converter of a schema document for the validator library `boon`, which makes each `$ref`
+/// absolute and replaces unsupported regular expressions.
 struct Rewriter<'a> {
     documents: &'a Documents,
     draft: Draft,
@@ -136,6 +138,8 @@ impl Rewriter<'_> {
         }
     }
 
+    /// Replaces the regular expressions in one schema's keywords that `boon` cannot compile, with
+    /// custom formats or lists of property names.
     fn replace_patterns(&self, keywords: &mut Map<String, Value>) {
         match keywords.get("format").and_then(Value::as_str) {
             // Formats are asserted for patterns, but in these drafts they only annotate.
@@ -155,7 +159,8 @@ impl Rewriter<'_> {
         }
     }
 
-    /// Rewrites a JSON pointer to use the replaced keys of `patternProperties`.
+    /// Rewrites a JSON pointer so that it still resolves after unsupported `patternProperties` keys
+    /// have been replaced by lists of matching names.
     fn through_name_lists(&self, pointer: &str) -> String {
         let mut parent = "";
         let steps = pointer.split('/').map(|step| match std::mem::replace(&mut parent, step) {

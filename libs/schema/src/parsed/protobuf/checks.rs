@@ -61,15 +61,16 @@ fn types(
     Ok(())
 }
 
-/// Returns the length of a full name, and refuses one that is too long.
+/// Returns the length of the full name of `name` in a scope whose own name has `scope_bytes`. Fails
+/// above `MAX_NAME_BYTES`.
 fn name(scope_bytes: usize, name: &str) -> Result<usize, SchemaError> {
     let bytes = Some(scope_bytes + 1 + name.len()).filter(|bytes| *bytes <= MAX_NAME_BYTES);
     bytes
         .ok_or_else(|| SchemaError::new(name, format!("the full name is longer than {MAX_NAME_BYTES} bytes")))
 }
 
-/// Refuses overlapping or too many ranges. The linker would keep an error for each pair of a field
-/// and a range that holds it.
+/// Refuses a message or enum whose reserved and extension ranges overlap or are too many. The
+/// linker would keep an error for each pair of a field and a range that holds it.
 fn ranges(name: &str, inclusive: impl Iterator<Item = (i32, i32)>) -> Checked {
     let mut ranges: Vec<_> = inclusive.collect();
     ranges.sort_unstable();

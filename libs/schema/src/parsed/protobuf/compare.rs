@@ -56,6 +56,8 @@ impl Diff {
         self.add(rule, path, description, fix);
     }
 
+    /// Queues a reader's and a writer's message for comparison, unless the pair has been queued
+    /// before.
     fn queue(&mut self, reader: MessageDescriptor, writer: MessageDescriptor) {
         if self.seen.insert((reader.full_name().to_owned(), writer.full_name().to_owned())) {
             self.waiting.push_back((reader, writer));
@@ -193,7 +195,8 @@ impl Diff {
     }
 }
 
-/// Maps all scalar types that are encoded alike to one of them.
+/// Maps a scalar type to one representative of the types that are compatible with it on the wire,
+/// such as `int64` for `int32` and `bool`.
 fn encoding(kind: Kind) -> Kind {
     match kind {
         Kind::Int32 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => Kind::Int64,
@@ -249,6 +252,7 @@ fn local_name(message: &MessageDescriptor) -> &str {
     message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
+/// Returns a message's path for incompatibility reports, such as `#/Order/Item`.
 fn path_of(message: &MessageDescriptor) -> String {
     format!("#/{}", local_name(message).replace('.', "/"))
 }

@@ -44,7 +44,8 @@ fn broken(error: &dyn std::fmt::Display) -> SchemaError {
     SchemaError::new("", format!("the schema is neither a .proto file nor a descriptor in base64: {error}"))
 }
 
-/// Turns the options of a descriptor into those of a text.
+/// Converts a file descriptor's typed options to `uninterpreted_option` entries, as parsing a
+/// `.proto` text would leave them.
 pub(super) fn with_written_options(file: DynamicMessage) -> Result<FileDescriptorProto, SchemaError> {
     options::rewrite(file, &mut |options, written| {
         for (field, value) in options.fields() {
@@ -91,8 +92,8 @@ fn write_option(
     written.push(option);
 }
 
-/// Prints a message in the library's text format, but with sorted maps. The library's order differs
-/// from run to run.
+/// Prints a message in Protobuf's text format with sorted maps, since the order of `prost_reflect`
+/// differs from run to run.
 fn text_format(message: &DynamicMessage) -> String {
     let braced = |inner: &DynamicMessage| format!("{{{}}}", text_format(inner));
     let (mut texts, mut plain) = (Vec::new(), DynamicMessage::new(message.descriptor()));

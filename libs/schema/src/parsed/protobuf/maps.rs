@@ -7,8 +7,9 @@ use std::collections::HashMap;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, MessageOptions};
 
-/// Marks written-out entries as maps, unless other nested messages stand beside them. Records name
-/// those messages by index, and only some clients count the entries of a `map<…>` in that index.
+/// Turns explicit map entry messages, as descriptors have them, back into `map` fields, unless
+/// other nested messages stand beside them. Records name those messages by index, and only some
+/// clients count map entries in that index.
 pub(super) fn fold_entries(messages: &mut [DescriptorProto]) {
     for message in messages {
         let mut users: HashMap<&str, Vec<&FieldDescriptorProto>> = HashMap::new();
@@ -28,7 +29,8 @@ pub(super) fn fold_entries(messages: &mut [DescriptorProto]) {
     }
 }
 
-/// Whether `map<…> field` would declare just this message.
+/// Returns whether `entry` is exactly the message that `protoc` would generate for a map field
+/// named `field`.
 fn is_plain_entry(entry: &DescriptorProto, field: &str) -> bool {
     let options = entry.options.iter().flat_map(|options| &options.uninterpreted_option);
     let options = options

@@ -26,6 +26,7 @@ mod tag {
     pub(super) const ENUM_RESERVED: [i32; 2] = [4, 5];
 }
 
+/// The variant of `.proto` text to print: canonical, normalised or without extensions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     Canonical,
@@ -52,7 +53,8 @@ pub(super) fn print(file: &FileDescriptorProto, form: Form) -> Printed {
     Printer { form, is_proto3: file.syntax() == "proto3", starts }.file(file)
 }
 
-/// Whether printing needs a source location: the syntax's, or one in a `reserved` or `extensions`.
+/// Returns whether printing needs the source location at this descriptor path: that of `syntax`, or
+/// one in a `reserved` or `extensions` statement.
 pub(super) fn needs_location(path: &[i32]) -> bool {
     let last_tag = path.iter().step_by(2).skip(1).next_back();
     path == [tag::FILE_SYNTAX] || last_tag.is_some_and(|tag| matches!(tag, 4 | 5 | 9 | 10))
@@ -77,6 +79,7 @@ fn bracketed(options: &[String]) -> String {
     }
 }
 
+/// Formats an inclusive range of numbers as `5`, `5 to 9` or `5 to max`.
 fn range(first: i32, last: i32, max: i32) -> String {
     match last {
         _ if last == first => first.to_string(),
@@ -161,7 +164,8 @@ impl Printer<'_> {
         Ok(options::texts(options, self.form)?.iter().flat_map(|option| ["option ", option, ";\n"]).collect())
     }
 
-    /// Prints the messages of a scope, except those that one of its `fields` prints.
+    /// Prints the messages that a file or message declares, except the map entries and groups that
+    /// are printed with their `fields`.
     fn messages<'f>(
         &self,
         scope: &Scope<'_>,
@@ -252,7 +256,9 @@ impl Printer<'_> {
         Ok(options)
     }
 
-    /// Joins the `values` of a list that were written in one statement, and tells where it began.
+    /// Groups `reserved` or `extensions` values by the statement in which the source had them.
+    /// Returns each statement's line and column, the index of its first value, and its values
+    /// joined.
     fn as_written(
         &self,
         path: &[i32],

@@ -49,12 +49,14 @@ pub(crate) fn has_presence(field: &FieldDescriptor) -> bool {
         && (!is_marked(field) || field.containing_oneof().is_some() || field.kind().as_message().is_some())
 }
 
-/// Returns whether `make_linkable` marked the field as a proto3 field without `optional`.
+/// Returns whether the field is a proto3 field without `optional` in a file that had to be linked
+/// as proto2. An explicit `proto3_optional = false` marks those.
 pub(super) fn is_marked(field: &FieldDescriptor) -> bool {
     field.field_descriptor_proto().proto3_optional == Some(false)
 }
 
-/// Undoes [`make_linkable`] in the descriptor of the linked file.
+/// Restores the syntax, JSON names and `proto3_optional` flags of `written` in the linked file's
+/// descriptor, undoing [`make_linkable`].
 pub(super) fn restore(file: &mut DynamicMessage, written: &FileDescriptorProto) {
     if let Some(syntax) = &written.syntax {
         _ = file.try_set_field_by_name("syntax", Value::String(syntax.clone()));
@@ -71,8 +73,8 @@ pub(super) fn restore(file: &mut DynamicMessage, written: &FileDescriptorProto) 
     }
 }
 
-/// Gives fields with equal JSON names their own names in JSON. In proto2, `a_b` may stand beside
-/// `aB`.
+/// Sets the JSON name of fields that would share one to their declared names. In proto2, `a_b` may
+/// stand beside `aB`.
 fn separate_json_names(message: &mut DescriptorProto) {
     let mut counts: HashMap<String, usize> = HashMap::new();
     message.field.iter().for_each(|field| *counts.entry(json_name(field)).or_default() += 1);
@@ -81,8 +83,8 @@ fn separate_json_names(message: &mut DescriptorProto) {
     }
 }
 
-/// Renames the oneof `_id` that `optional id` declares if a field has that name. Like protoc, it
-/// puts an X in front.
+/// Renames the synthetic oneof of a proto3 `optional` field, such as `_id`, if a field has that
+/// name. Like `protoc`, it puts an `X` in front.
 fn separate_oneof_names(message: &mut DescriptorProto) {
     let mut taken: HashSet<_> = message.field.iter().map(|field| field.name().to_owned()).collect();
     for field in message.field.iter().filter(|field| field.proto3_optional()) {

@@ -29,6 +29,8 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// subjects.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
 
+/// The HTTP endpoints of one schema registry, with the login, timeout and retry settings for
+/// requests to them.
 #[derive(Clone)]
 pub(super) struct Servers {
     servers: Arc<[Server]>,

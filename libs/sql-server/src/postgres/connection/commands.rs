@@ -45,6 +45,8 @@ impl Connection {
         if command.gives_rows() { self.start(command, true).await } else { Ok(Outcome::default()) }
     }
 
+    /// Starts executing a command, and returns its tag or its pending rows. `is_trial` marks a run
+    /// that only finds the result's columns.
     async fn start(&mut self, command: &Command, is_trial: bool) -> Result<Outcome, Failure> {
         self.session.facts.variables = self.variables.all();
         self.wire.style.zone = SessionZone::named(self.variables.zone()).unwrap_or_default();

@@ -66,7 +66,8 @@ pub(in crate::bounded) struct KeyedRows {
 }
 
 impl KeyedRows {
-    /// Adds a row, unless one of its expressions fails.
+    /// Evaluates and stores a row's group key and aggregate inputs. Returns `false` and stores
+    /// nothing if one of the expressions fails.
     pub(in crate::bounded) fn add(&mut self, rule: &Rule, row: &[Value], context: &mut Context) -> bool {
         self.key.set(&rule.keys, row, context);
         for call in &rule.calls {
@@ -88,7 +89,8 @@ impl KeyedRows {
 }
 
 impl Rule {
-    /// Checks whether the grouping can be computed from [`KeyedRows`] alone.
+    /// Checks whether the grouping needs only precomputed keys and aggregate inputs
+    /// ([`KeyedRows`]): it has one grouping set and no aggregate with `ORDER BY`.
     pub(in crate::bounded) fn takes_keyed_rows(&self) -> bool {
         self.sets.len() == 1 && self.calls.iter().all(|call| call.order.is_empty())
     }

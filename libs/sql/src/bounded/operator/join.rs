@@ -119,7 +119,8 @@ impl Operator for Replay {
     }
 }
 
-/// Moves the rows of the first relation to its columns of the joined row.
+/// The operator that places each row of a join's first relation at column `start` of a joined row
+/// of `width` columns.
 #[derive(Clone, Debug)]
 pub(in crate::bounded) struct Widen {
     pub input: Tree,

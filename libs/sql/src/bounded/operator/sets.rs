@@ -87,7 +87,7 @@ impl Operator for Sort {
     }
 }
 
-/// `UNION ALL`
+/// The operator for `UNION ALL`, which emits the rows of its inputs one input after another.
 #[derive(Clone, Debug)]
 pub(in crate::bounded) struct Chain(pub VecDeque<Tree>);
 

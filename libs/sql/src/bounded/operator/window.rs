@@ -53,7 +53,8 @@ pub(in crate::bounded) enum Function {
 }
 
 impl Function {
-    /// Tells whether its result is the first argument of some row.
+    /// Tells whether the function returns its first argument unchanged from some row, as `LAG` and
+    /// `LAST_VALUE` do.
     pub(in crate::bounded) fn gives_an_argument(&self) -> bool {
         match self {
             Self::Aggregate(aggregate) => aggregate.times.is_some(),
@@ -73,7 +74,8 @@ pub(in crate::bounded) enum Edge {
     Value(usize),
 }
 
-/// The rows of one partition, in order.
+/// The sorted rows of one `PARTITION BY` group, with the state for computing a window function over
+/// them.
 struct Partition<'a> {
     call: &'a Call,
     rows: &'a [Vec<Value>],

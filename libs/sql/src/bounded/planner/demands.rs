@@ -46,6 +46,8 @@ impl Demand {
 }
 
 impl Condition {
+    /// Creates a condition to push down, or returns `None` unless `expr` compares one column with
+    /// constants in a way that cannot fail.
     fn new(expr: &Expr, compiled: &Expression, scope: &Scope) -> Option<Self> {
         let (ExprKind::Compare { .. } | ExprKind::Between { .. } | ExprKind::In { .. }, &[column]) =
             (&expr.kind, compiled.columns())

@@ -292,8 +292,8 @@ impl Relations {
         Ok(star.iter().map(|(name, expr)| (label(name, expr), expr.clone())).collect())
     }
 
-    /// Notes that `->*` expands a map at a position of the scope. Returns the source and its
-    /// column, if a topic is read there.
+    /// Records that `->*` expands the map in column `position` of the joined row. Returns that
+    /// column with its source, or `None` if it does not come from a topic.
     pub(super) fn expand_map(&self, position: usize) -> Option<(&catalog::Source, &catalog::Column)> {
         let relation = self.relations.iter().find(|relation| relation.columns.contains(&position))?;
         let Source::Input(_, input) = &relation.source else { return None };
@@ -321,6 +321,8 @@ fn counts<T>(columns: &[(String, T)]) -> BTreeMap<&str, usize> {
     counts
 }
 
+/// Applies the column aliases `names` to the columns at `positions`, and fails if there are more
+/// aliases than positions.
 fn rename(columns: &mut [(String, Type)], positions: &[usize], names: &[Name]) -> Result<()> {
     positions.iter().zip(names).for_each(|(at, name)| columns[*at].0.clone_from(&name.text));
     names

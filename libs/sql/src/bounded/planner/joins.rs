@@ -32,7 +32,8 @@ struct Condition {
     is_late: bool,
 }
 
-/// Joins one relation to those before it.
+/// One step in the join order: a relation, with the conditions and hash keys that join it to those
+/// before it.
 #[derive(Default)]
 struct Step {
     relation: usize,
@@ -152,8 +153,8 @@ impl Planner<'_> {
         Ok(Flow { tree: Box::new(Read(position)), scans: vec![scan] })
     }
 
-    /// Tells whether the objects of topics have to keep their JSON. In ksqlDB's dialect an object
-    /// is a struct unless it is cast.
+    /// Tells whether objects decoded from topics must also keep their JSON text, because the query
+    /// uses one whole as JSON. In ksqlDB's dialect an object is a struct unless it is cast.
     fn needs_json(&self) -> bool {
         let is_cast = |expr: &Expr| matches!(&expr.kind, ExprKind::Cast { to, .. } if to.is(Label::Json));
         self.scope.whole_objects.load(Ordering::Relaxed) > 0

@@ -19,7 +19,7 @@ const BARE_FUNCTIONS: [&str; 8] = [
     "SESSION_USER", "USER",
 ];
 
-/// The columns of a `FROM`.
+/// The column names and aliases that a `FROM` clause makes visible to expressions.
 #[derive(Clone)]
 pub(super) struct Namespace {
     pub scope: Scope,

@@ -245,7 +245,8 @@ impl Windows {
         Some(Rule { key_columns, order: call.order.clone(), count, keeps_ties })
     }
 
-    /// Builds the operators. They may drop rows for which the first function exceeds `greatest`.
+    /// Builds the operators that compute the window functions on top of `input`. If the only
+    /// function is a ranking, they may drop rows ranked beyond `greatest`.
     pub(super) fn tree(self, input: Tree, greatest: i64, account: Account) -> Tree {
         let (top_n, width) = (self.top_n(greatest), self.first_column());
         let mut input = Project::tree(input, self.held);

@@ -208,6 +208,7 @@ fn needed(registry: Option<&dyn Registry>, format: Format) -> Result<&dyn Regist
     registry.ok_or_else(|| Error::invalid(format!("The statement cannot be run: {}.", no_registry(format))))
 }
 
+/// Builds the statement error for a schema registry request about `subject` that failed.
 fn failure(subject: &str, cause: &registry::Error) -> Error {
     Error::invalid(format!("The registry has failed for {subject}: {cause}."))
 }

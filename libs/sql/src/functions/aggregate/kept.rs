@@ -12,7 +12,8 @@ use crate::{Error, Result, Type, Value};
 /// The maximum number of distinct values in a histogram, as in ksqlDB.
 const HISTOGRAM_VALUES_MAX: usize = 1000;
 
-/// Accounts for the memory of a state that stores `taken` and drops `given_up`.
+/// Updates the context's count of retained bytes when an aggregate's state stores `taken` and drops
+/// `given_up`.
 fn retain(context: &mut Context, taken: &Value, given_up: Option<&Value>) {
     context.retained_bytes += weight(taken) as isize - given_up.map_or(0, weight) as isize;
 }
@@ -27,7 +28,7 @@ fn field(entry: &Value, index: usize) -> &Value {
     items(entry).get(index).unwrap_or(entry)
 }
 
-/// MAX for `Greater`, MIN for `Less`.
+/// The aggregate `MAX` if its ordering is `Greater`, or `MIN` if it is `Less`.
 #[derive(Debug)]
 pub(super) struct Extreme(
     pub Ordering,
@@ -223,13 +224,15 @@ impl Method for Top {
     }
 }
 
-/// HISTOGRAM and ATTR. Its state has each distinct value with its count.
+/// The aggregate `HISTOGRAM` or `ATTR`, whose state holds each distinct value with its count.
 #[derive(Debug)]
 pub(super) struct Tally {
     is_histogram: bool,
 }
 
 impl Tally {
+    /// Creates the aggregate `HISTOGRAM`, or `ATTR` if not `is_histogram`, and sets the type of its
+    /// state.
     pub(super) fn bind(binding: &mut Binding<'_>, is_histogram: bool) -> Result<Box<dyn Method>> {
         binding.state_type = Some(pair(("VALUE", binding.input_type()), ("COUNT", Type::BigInt)));
         Ok(Box::new(Tally { is_histogram }))

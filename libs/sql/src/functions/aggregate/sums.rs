@@ -149,6 +149,7 @@ fn sums(state: &Value) -> Sums {
 }
 
 impl Moments {
+    /// Creates the aggregate that computes `statistic`, with an array of doubles as its state.
     pub(super) fn bind(binding: &mut Binding<'_>, statistic: Statistic) -> Result<Box<dyn Method>> {
         binding.state_type = Some(Type::array(Type::Double));
         Ok(Box::new(Moments { statistic, is_standard: binding.rules.is_standard }))

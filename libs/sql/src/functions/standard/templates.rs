@@ -18,6 +18,7 @@ const PATTERNS: &[(&str, &str)] = &[
     ("US", "%6f"), ("AM", "%p"), ("PM", "%p"), ("Q", "%q"),
 ];
 
+/// One part of a PostgreSQL time template: literal text, or a pattern such as `YYYY`.
 enum Piece<'a> {
     Text(&'a str),
     /// A pattern as written, its `strftime` equivalent, and whether `FM` turned its padding off.

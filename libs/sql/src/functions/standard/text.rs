@@ -94,7 +94,8 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
         &[form("text STRING, pattern STRING -> STRING", split)]),
 ];
 
-/// Returns a test for the characters in the second argument, which defaults to a space.
+/// Returns a predicate that tells whether a character occurs in the call's second argument, which
+/// defaults to a space.
 fn set<'a>(call: &Call<'a>) -> impl Fn(char) -> bool + 'a {
     let characters = call.value(1).as_str().unwrap_or(" ");
     move |letter| characters.contains(letter)
@@ -121,6 +122,7 @@ fn parts<'a>(call: &mut Call<'a>) -> Result<Vec<&'a str>, Failure> {
     })
 }
 
+/// Implements PostgreSQL's `format`, whose template may use only `%s` and `%%`.
 fn format(call: &mut Call<'_>) -> Outcome {
     let (mut text, mut letters, mut values) = (String::new(), call.text(0).chars(), 1..call.count());
     while let Some(letter) = letters.next() {

@@ -11,6 +11,8 @@ const MAX_BLOCKS: usize = 512;
 const SUBQUERY_DEPTH: usize = 6;
 
 impl Parser<'_> {
+    /// Checks whether `SELECT`, `WITH` or `VALUES` starts a query `ahead` tokens past the current
+    /// one.
     pub(super) fn is_query(&self, ahead: usize) -> bool {
         let is_with = self.is(ahead, "WITH") && self.is_name(ahead + 1);
         self.is(ahead, "SELECT") || is_with || (self.is(ahead, "VALUES") && self.is(ahead + 1, "("))

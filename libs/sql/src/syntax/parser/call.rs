@@ -164,6 +164,8 @@ impl Parser<'_> {
         Ok(Bound::Offset(offset, is_following.ok_or_else(|| self.expected("PRECEDING or FOLLOWING"))?))
     }
 
+    /// Parses one function argument: a lambda, an expression or, if `is_unit`, a time unit such as
+    /// `DAYS`.
     fn argument(&mut self, is_unit: bool) -> Result<Expr> {
         let span = self.span();
         if is_unit && let Some(unit) = self.unit() {

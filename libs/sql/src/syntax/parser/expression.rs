@@ -251,6 +251,8 @@ impl Parser<'_> {
         Ok(Expr::from(Extension::Quantified(value, operator, is_all, array)).kind)
     }
 
+    /// Parses a parenthesised subquery into an expression that uses its rows as `usage` says.
+    /// `values` are those that `IN` looks for.
     fn subquery_as(&mut self, usage: Use, values: Vec<Expr>) -> Result<ExprKind> {
         Ok(Expr::from(Extension::Subquery(usage, self.subquery()?, values)).kind)
     }
@@ -325,6 +327,7 @@ impl Parser<'_> {
             .map(ExprKind::Or)
     }
 
+    /// Parses the one-character string after the `ESCAPE` of `LIKE`.
     fn escape(&mut self) -> Result<char> {
         let span = self.span();
         self.string()?.parse().map_err(|_| Error::invalid("ESCAPE takes one character.").at(span))

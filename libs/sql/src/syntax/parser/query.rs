@@ -271,6 +271,7 @@ impl Parser<'_> {
         if has_list { self.parenthesised(Self::expression) } else { self.list(Self::expression) }
     }
 
+    /// Parses `CHANGES` or `FINAL` after `EMIT`.
     fn emit(&mut self) -> Result<Emit> {
         let emit = self.choose(&[("CHANGES", Emit::Changes), ("FINAL", Emit::Final)]);
         emit.ok_or_else(|| self.expected("CHANGES or FINAL"))

@@ -54,6 +54,7 @@ impl Parser<'_> {
         self.string()
     }
 
+    /// Parses the name of a session variable, keeping its case.
     fn variable(&mut self) -> Result<String> {
         let raw = self.raw();
         if matches!(self.kind(), Kind::Word(_)) {
@@ -63,6 +64,7 @@ impl Parser<'_> {
         }
     }
 
+    /// Parses a query id, or returns `None` for the keyword `ALL`.
     fn query_id(&mut self) -> Result<Option<Name>> {
         if self.eat("ALL") { Ok(None) } else { self.name().map(Some) }
     }

@@ -107,6 +107,7 @@ fn with(properties: &[Property]) -> impl Display {
     parenthesised(" WITH ", properties)
 }
 
+/// Formats a row as `target (columns) keyword (values)`, for `INSERT` and `ASSERT`.
 fn values(row: &Values, keyword: &str) -> String {
     format!("{}{} {keyword} ({})", row.target, parenthesised(" ", &row.columns), list(&row.values))
 }

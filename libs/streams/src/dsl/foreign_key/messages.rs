@@ -12,6 +12,7 @@ const NO_HASH: u8 = 0x80;
 /// The hash of a left row's value, or `None` for a deleted row.
 pub type Hash = Option<[u8; 16]>;
 
+/// Returns the 128-bit MurmurHash3 of a serialised value, or `None` if the value is null.
 pub fn hash(value: &impl Serde) -> Result<Hash> {
     Ok(value.serialize()?.as_deref().map(murmur3))
 }
@@ -93,6 +94,8 @@ fn first_byte(version: u8, hash: Hash) -> u8 {
     if hash.is_some() { version } else { version | NO_HASH }
 }
 
+/// Reads a message's hash from `rest`, unless its `first` byte has the `NO_HASH` flag. Fails if the
+/// version in that byte exceeds `version_max`.
 fn take_hash(first: u8, version_max: u8, rest: &mut &[u8]) -> Result<Hash> {
     if first & !NO_HASH > version_max {
         return Err(unreadable("it is of a later version of the foreign key join"));

@@ -22,7 +22,8 @@ pub struct Unmatched {
     pub has_both_sides: bool,
 }
 
-/// The store's key, which sorts by time.
+/// The key in a join's store of unmatched records: timestamp, side and record key, so that it sorts
+/// by time.
 #[derive(Clone)]
 pub struct Slot {
     pub timestamp: i64,
@@ -30,12 +31,13 @@ pub struct Slot {
     pub key: Bytes,
 }
 
-/// The store's value. Each element is a byte for the side, then a record's value.
+/// The value in a join's store of unmatched records. Each element is a byte for the join side, then
+/// a record's value.
 #[derive(Clone, Default)]
 struct List(Vec<Bytes>);
 
-/// The bounds that save scans of the store. They begin unknown, since a restored store may hold any
-/// time.
+/// In-memory time bounds that let a join skip or shorten scans of its store of unmatched records.
+/// They begin unknown, since a restored store may hold any time.
 #[derive(Clone, Default)]
 struct Scans {
     /// The next scan waits for the window of this time to close.
@@ -89,8 +91,8 @@ impl Unmatched {
         }
     }
 
-    /// Forces the next scan. As in Java, it might otherwise wait for a later window than the first
-    /// open one.
+    /// Makes the next search for closed join windows scan the store. As in Java, it might otherwise
+    /// wait for a later window than the first open one.
     pub fn scan_again(self, task: &mut Task) {
         task.notes::<Scans>(self.store).awaited = None;
     }
@@ -134,7 +136,8 @@ impl Unmatched {
         Ok(closed)
     }
 
-    /// Finds the records whose windows have closed, at the moments at which Java does.
+    /// Finds the unmatched records whose join windows end before `open_from`. It skips scans as
+    /// Java's Kafka Streams does, so that results are emitted at the same moments.
     fn closed_as_in_java(self, task: &mut Task, by_left: bool, open_from: i64) -> Result<Vec<(Slot, Bytes)>> {
         let is_open = |timestamp: i64, is_left| self.end(timestamp, is_left) >= open_from;
         let Scans { awaited, oldest, .. } = *task.notes(self.store);

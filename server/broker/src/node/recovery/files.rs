@@ -17,7 +17,8 @@ pub(super) fn path(config: &BrokerConfig, name: &str) -> PathBuf {
     Path::new(&config.metadata_log_dir).join(name)
 }
 
-/// Applies the notes of a recovery. Returns the file to remove once the shards have their replicas.
+/// Applies the marker files that `ottla recover` has left, and fails if it was interrupted. If
+/// replicas were given up, returns the file to remove once the shards have their replicas.
 pub(crate) fn before_start(config: &mut BrokerConfig) -> Result<Option<PathBuf>, String> {
     if path(config, UNFINISHED).exists() {
         return Err(format!("ottla recover was interrupted in {}: run it again", config.metadata_log_dir));
@@ -31,7 +32,8 @@ pub(crate) fn before_start(config: &mut BrokerConfig) -> Result<Option<PathBuf>,
     Ok(given_up)
 }
 
-/// Carries out a step durably. Kept files go into the folder `backup`.
+/// Carries out one file operation of a recovery plan durably. A `Step::Keep` copies its files into
+/// the folder `backup`.
 pub(super) fn carry_out(step: &Step, backup: &Path) -> Result<(), String> {
     let (path, outcome) = match step {
         Step::Keep(folder) => (folder, keep(Path::new(folder), backup)),

@@ -23,7 +23,8 @@ impl Flow {
         }
     }
 
-    /// `used` is the answer of its route `topics`.
+    /// Adds a connector to the graph, with edges to its topics. `used` is Connect's response to
+    /// `/connectors/NAME/topics`.
     pub(crate) fn add_connector(&mut self, connector: &Connector, used: &Json) {
         let (Connector { name, config, .. }, writes) = (connector, connector.kind != "sink");
         let node = self.node(if writes { Kind::Source } else { Kind::Sink }, name);
@@ -43,7 +44,8 @@ impl Flow {
         }
     }
 
-    /// From the answers to `SHOW QUERIES EXTENDED`, `SHOW STREAMS` and `SHOW TABLES`.
+    /// Adds the persistent SQL queries to the graph, from the responses to `SHOW QUERIES EXTENDED`,
+    /// `SHOW STREAMS` and `SHOW TABLES`.
     pub(crate) fn add_queries(&mut self, entities: &Json) {
         let listed = |key| items(entities).iter().flat_map(move |entity| items(&entity[key]));
         for query in listed("queryDescriptions").filter(|it| it["queryType"].as_str() == Some("PERSISTENT")) {
@@ -66,6 +68,7 @@ impl Flow {
         }
     }
 
+    /// Adds the lake's tables to the graph, each as a reader of its topic, with its lag and health.
     pub(crate) fn add_tables(&mut self, lake: &Json) {
         for table in items(&lake["tables"]).iter().filter(|it| it["state"].as_str() != Some("removed")) {
             let topic = plain(&table["topic"]);
@@ -101,7 +104,9 @@ impl Flow {
         self.judge(node, health, &if is_korean() { group.cause.korean() } else { group.cause.english() });
     }
 
-    /// Tasks of Connect and of Streams are known by their `client.id`.
+    /// Adds a producer's writes to a topic, in records per second, to the graph. Tasks of Connect
+    /// and of Streams are recognised by their `client.id`, and count towards their connector or
+    /// application.
     pub(crate) fn add_producer(&mut self, topic: &str, client_id: &str, rate: Option<f64>) {
         let of_task = |kind, prefix| self.find(kind, client_id.strip_prefix(prefix)?.rsplit_once('-')?.0);
         // Java's has a UUID between the application's id and its thread.
@@ -115,7 +120,7 @@ impl Flow {
         }
     }
 
-    /// Takes the rate of one of a topic's partitions.
+    /// Adds the records per second of one partition to its topic's rate.
     pub(crate) fn add_rate(&mut self, topic: &str, rate: Option<f64>) {
         if let Some(node) = self.find(Kind::Topic, topic) {
             self.nodes[node].rate = sum(self.nodes[node].rate, rate);

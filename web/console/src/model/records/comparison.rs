@@ -10,6 +10,8 @@ const SIGNS: [char; 4] = ['=', '!', '<', '>'];
 const QUOTES: [char; 2] = ['\'', '"'];
 const STEPS_MAX: usize = 32;
 
+/// A search condition that compares a JSON field of a record's key or value with a literal, such as
+/// `status = 'PAID'`.
 #[derive(Clone, Debug)]
 pub(crate) struct Comparison {
     pub side: Side,
@@ -55,7 +57,8 @@ impl Comparison {
         Some((Self { side, path, accepted, literal }, rest))
     }
 
-    /// False where the field is missing.
+    /// Tells whether a key's or value's text, read as JSON or else as one string, satisfies the
+    /// comparison. It is false where the field is missing.
     pub(crate) fn holds(&self, text: &str) -> bool {
         self.holds_below(&Json::parse(text).unwrap_or_else(|_| text.into()), &self.path)
     }
@@ -132,7 +135,8 @@ fn literal(text: &str) -> Option<(Json, &str)> {
     Some((Json::parse(bare).ok().or(is_text.then(|| bare.trim().into()))?, rest))
 }
 
-/// A string of JSON, or one of SQL in single quotes.
+/// Parses a leading JSON string or single-quoted SQL string, and returns its content with the
+/// remaining text.
 fn quoted(text: &str) -> Option<(String, &str)> {
     let quote = text.chars().next().filter(|it| QUOTES.contains(it))?;
     text.match_indices(quote).enumerate().skip(1).find_map(|(count, (at, _))| {

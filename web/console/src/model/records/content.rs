@@ -27,6 +27,7 @@ pub(crate) enum Format {
     Registry,
 }
 
+/// The display formats chosen for a topic's keys and values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Formats {
     pub key: Format,
@@ -110,7 +111,9 @@ impl Reading {
         if side == Side::Key { self.formats.key } else { self.formats.value }
     }
 
-    /// The schema that has to be fetched before [`Reading::content`] can use it.
+    /// Extracts the schema id and the payload of a key or value that is to be decoded through the
+    /// registry, or else returns `None`. That schema has to be fetched before [`Reading::content`]
+    /// can use it.
     pub(crate) fn framed<'a>(&self, record: &'a Record, side: Side) -> Option<Framed<'a>> {
         let format = self.format(side);
         let bytes = side.of(record).filter(|_| {
@@ -205,8 +208,8 @@ fn group_record(record: &Record, side: Side) -> Option<String> {
     Some(json)
 }
 
-/// The text and the window's start of a key as Kafka Streams writes it for a time window: the
-/// text, and then the start in eight bytes. Only a time in this century is believed.
+/// Splits a Kafka Streams time-windowed key into its text and the window's start, which is in the
+/// last eight bytes. Returns `None` unless that time lies in this century.
 pub(crate) fn windowed_key(bytes: &[u8]) -> Option<(&str, i64)> {
     const CENTURY_MS: std::ops::Range<i64> = 946_684_800_000..4_102_444_800_000;
     let (text, start) = bytes.split_last_chunk()?;
@@ -214,7 +217,8 @@ pub(crate) fn windowed_key(bytes: &[u8]) -> Option<(&str, i64)> {
     CENTURY_MS.contains(&start_ms).then_some((text, start_ms))
 }
 
-/// JSON with its letters in place of `\uc11c`, as Python writes them. `None` if it has none.
+/// Replaces escapes such as `\uc11c`, which Python writes, with their characters in JSON text.
+/// Returns `None` if the text has none or is not JSON.
 pub(crate) fn unescaped(text: &str) -> Option<String> {
     Json::parse(Some(text).filter(|it| it.contains("\\u") || it.contains("\\/"))?).ok()?;
     // Only the strings are written anew, so that a search finds the spaces between them.
@@ -232,13 +236,14 @@ pub(crate) fn unescaped(text: &str) -> Option<String> {
     Some(plain + rest)
 }
 
-/// JSON on several lines. `None` for other text, and for more than would be shown.
+/// Pretty-prints a JSON object or array. Returns `None` for other text, and for text longer than
+/// `SHOWN_BYTES_MAX`.
 pub(crate) fn indented(text: &str) -> Option<String> {
     let is_nested = text.len() <= SHOWN_BYTES_MAX && text.trim_start().starts_with(['{', '[']);
     is_nested.then(|| Json::parse(text).ok()).flatten().map(|json| pretty(&json))
 }
 
-/// Two digits for each byte, with spaces between.
+/// Formats bytes as pairs of hexadecimal digits, separated by spaces.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let digits = |byte: &u8| [b' ', DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]];
@@ -250,7 +255,8 @@ pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     hex::decode(text.split_whitespace().collect::<String>()).ok()
 }
 
-/// Lines of position, bytes and ASCII, and the number of bytes that they have room for.
+/// Formats a hex dump with the position, `width` bytes and their ASCII on each line. Also returns
+/// the number of bytes shown, since long input is cut.
 pub(crate) fn hex_dump(bytes: &[u8], width: usize) -> (String, usize) {
     // A byte takes up to five characters.
     let (mut dump, bytes) = (String::new(), &bytes[..bytes.len().min(SHOWN_BYTES_MAX / 8)]);

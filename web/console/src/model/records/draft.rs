@@ -53,7 +53,8 @@ impl Default for Draft {
 }
 
 impl Typed {
-    /// The error is a sentence.
+    /// Converts the typed text to bytes in its chosen encoding, or to `None` for a null. The error
+    /// is a message for the user.
     pub(crate) fn bytes(&self, side: Side, serialize: Serialize<'_>) -> Result<Option<Bytes>, String> {
         match self.encoding {
             Encoding::Null => Ok(None),
@@ -84,7 +85,8 @@ impl Draft {
     }
 }
 
-/// The topic that dead letters came from, as Connect, Streams, share groups and Spring name it.
+/// Returns a dead letter's original topic, from the header that Connect, Streams, share groups or
+/// Spring add.
 pub(crate) fn origin(record: &Record) -> Option<String> {
     const NAMES: [&str; 4] = [
         "__connect.errors.topic",
@@ -101,8 +103,9 @@ pub(crate) fn partition_of(record: &Record, partitions: i32, keyless: i32) -> i3
     record.key.as_ref().map_or(keyless.rem_euclid(partitions), |key| partition_for_key(key, partitions))
 }
 
-/// Each batch with its partition and its number of records. Keys, values and headers keep their
-/// bytes, and the records of a partition their order; all get the timestamp `now_ms`.
+/// Encodes rows as record batches, and returns each with its partition and its number of records.
+/// Keys, values and headers keep their bytes, and the records of a partition their order; all get
+/// the timestamp `now_ms`.
 pub(crate) fn batches_of(rows: &[Row], now_ms: i64) -> Vec<(i32, usize, Bytes)> {
     let mut open = BTreeMap::<i32, (BatchBuilder, usize)>::new();
     let mut batches = Vec::new();
@@ -124,7 +127,8 @@ pub(crate) fn batches_of(rows: &[Row], now_ms: i64) -> Vec<(i32, usize, Bytes)> 
     batches
 }
 
-/// The console producer, and whether it was given the records: its lines cannot hold every byte.
+/// Builds the `kafka-console-producer.sh` command for these records, and tells whether it includes
+/// them as input. It may not, since the tool's lines cannot hold every byte.
 pub(crate) fn producer_command(topic: &str, records: &[&Record]) -> (Command, bool) {
     let has_key = records.iter().any(|record| record.key.is_some());
     let has_headers = records.iter().any(|record| !record.headers.is_empty());
@@ -144,7 +148,8 @@ pub(crate) fn producer_command(topic: &str, records: &[&Record]) -> (Command, bo
     (fields.fold(Command::new("printf").word(format), Command::word).pipe(producer), true)
 }
 
-/// `h1:v1,h2:v2 TAB key TAB value`
+/// Formats a record as an input line of the console producer: `h1:v1,h2:v2 TAB key TAB value`.
+/// Returns `None` if a field is binary, too long or ambiguous in that form.
 fn line_of(record: &Record, has_key: bool, has_headers: bool) -> Option<String> {
     const SHOWN_BYTES_MAX: usize = 2_000;
     let field = |bytes: Option<&Bytes>, separators: &str| match Content::guess(bytes) {

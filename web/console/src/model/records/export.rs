@@ -67,7 +67,8 @@ fn json_line(topic: &str, Row { partition, record }: &Row, reading: &Reading) ->
     json.finish()
 }
 
-/// Bytes that are no text go under `NAME_base64`.
+/// Writes bytes as the JSON member `name`, as text or null. Bytes that are not text go under
+/// `NAME_base64` instead.
 fn write_bytes(json: &mut Writer, name: &str, bytes: Option<&Bytes>) {
     let content = Content::guess(bytes);
     if let Content::Bytes(bytes, _) = content {
@@ -81,7 +82,8 @@ fn write_bytes(json: &mut Writer, name: &str, bytes: Option<&Bytes>) {
     }
 }
 
-/// A list, since a name may be there twice.
+/// Writes a record's headers as a JSON array of objects with `key` and `value`. It is an array
+/// because a name may occur twice.
 fn write_headers(json: &mut Writer, record: &Record) {
     json.begin_array();
     for header in &record.headers {

@@ -22,8 +22,9 @@ pub(crate) enum Step {
     },
 }
 
-/// Leaves out markers, the aborted transactions that the broker names, and records before the
-/// offset that was asked for.
+/// An iterator over one partition's records in a Fetch response. It leaves out transaction markers,
+/// the aborted transactions that the broker names, and records before the offset that was asked
+/// for.
 pub(crate) struct Fetched {
     from: i64,
     batches: Batches,
@@ -108,7 +109,8 @@ impl Iterator for Fetched {
     }
 }
 
-/// The console writes only uncompressed batches, and so need not download the encoders.
+/// Returns codecs that only decompress, and panic if asked to compress. The console writes only
+/// uncompressed batches, and so need not download the encoders.
 pub(super) fn decompressors() -> Compressors {
     let Compressors { gzip, snappy, lz4, zstd, limits } = Compressors::default();
     let only = |codec: Codec| Codec { compress: |_, _, _| unreachable!("nothing is compressed"), ..codec };

@@ -26,7 +26,8 @@ pub(crate) enum Filter {
 }
 
 impl Filter {
-    /// From the parameters `in` and `q` of an address. The error is a sentence.
+    /// Builds a record filter from the URL parameters `in` and `q`, or returns `None` if `text` is
+    /// empty. The error is a message for the user.
     pub(crate) fn parse(kind: &str, text: &str) -> Result<Option<Self>, String> {
         let owned = text.to_owned();
         Ok(Some(match kind {

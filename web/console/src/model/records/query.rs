@@ -9,6 +9,8 @@ use crate::model::problem::{Outcome, Problem};
 use crate::model::route::Route;
 use crate::model::words::t;
 
+/// The records to browse, as the URL selects them: topic, partition, starting position, filter and
+/// formats.
 #[derive(Clone, Debug)]
 pub(crate) struct Query {
     pub topic: String,
@@ -36,6 +38,7 @@ pub(crate) enum Start {
 }
 
 impl Query {
+    /// Reads the selection of records from a route's URL parameters.
     pub(crate) fn of(route: &Route) -> Outcome<Self> {
         let number = |name: &str| match route.get(name).replace(',', "").trim() {
             "" => Ok(None),
@@ -77,8 +80,8 @@ impl Query {
         if self.start == Start::Newest { Order::NewestFirst } else { Order::OldestFirst }
     }
 
-    /// The offsets to read of a partition that has those of `log`. `at_time` is its first offset at
-    /// or after [`Start::Time`], or -1.
+    /// Returns the offsets to scan in a partition whose log spans `log`. `at_time` is its first
+    /// offset at or after [`Start::Time`], or -1.
     pub(crate) fn range(&self, partition: i32, log: Range<i64>, at_time: i64) -> Range<i64> {
         let within = |offset: i64| offset.max(log.start).min(log.end);
         let paged =
@@ -94,7 +97,8 @@ impl Query {
     }
 }
 
-/// The parameter `at`: `0-17.2-4` is offset 17 of partition 0 and offset 4 of partition 2.
+/// Formats a page's offsets for the URL parameter `at`: `0-17.2-4` is offset 17 of partition 0 and
+/// offset 4 of partition 2.
 pub(crate) fn write_page(offsets: &[(i32, i64)]) -> String {
     offsets.iter().map(|(partition, offset)| format!("{partition}-{offset}")).collect::<Vec<_>>().join(".")
 }

@@ -28,7 +28,7 @@ pub(crate) enum Order {
     OldestFirst,
 }
 
-/// A page is full when it reaches either limit.
+/// The most rows and bytes on a page of records. A page is full when it reaches either limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limit {
     pub rows: usize,
@@ -43,8 +43,9 @@ pub(crate) struct Wanted {
     pub bytes_max: i32,
 }
 
-/// The caller fetches what is [`Scan::wanted`], gives each partition's records to its [`Reader`],
-/// and calls [`Scan::merge`], until nothing is wanted.
+/// A search that fills one page with records from several partitions, ordered by timestamp. The
+/// caller fetches what is [`Scan::wanted`], gives each partition's records to its [`Reader`], and
+/// calls [`Scan::merge`], until nothing is wanted.
 pub(crate) struct Scan {
     order: Order,
     limit: Limit,
@@ -78,7 +79,7 @@ pub(crate) struct Reader {
     empty_fetches: u32,
 }
 
-/// Rows, and their weight.
+/// A queue of records, with their estimated memory in bytes.
 #[derive(Default)]
 pub(crate) struct Rows {
     rows: VecDeque<Rc<Row>>,
@@ -86,7 +87,7 @@ pub(crate) struct Rows {
 }
 
 impl Scan {
-    /// `ranges` are in the order of their partitions.
+    /// Creates a scan of these offset ranges, which must be sorted by partition.
     pub(crate) fn new(ranges: Vec<(i32, Range<i64>)>, order: Order, limit: Limit) -> Self {
         let partitions = ranges.len().max(1);
         let share = Limit { bytes: limit.bytes / partitions, ..limit };
@@ -99,8 +100,9 @@ impl Scan {
         scan
     }
 
-    /// A broker gives an oversized batch only of the first partition that is named, so the one that
-    /// has waited longest comes first.
+    /// Returns the next fetch of each partition that needs records, or none once the page is full.
+    /// A broker returns an oversized batch only for the first partition named, so the one that has
+    /// waited longest comes first.
     pub(crate) fn wanted(&mut self) -> Vec<Wanted> {
         let is_full = self.page.reaches(self.limit);
         let mut readers: Vec<_> =
@@ -127,7 +129,8 @@ impl Scan {
         }
     }
 
-    /// The page. While it has room, it also shows the matches whose place is not settled.
+    /// Returns the records of the page. While it has room, they include the matches whose position
+    /// in the order is not final.
     pub(crate) fn rows(&self) -> Vec<Rc<Row>> {
         let mut rows: Vec<_> = self.page.rows.iter().cloned().collect();
         if !self.page.reaches(self.limit) {
@@ -142,7 +145,8 @@ impl Scan {
         rows
     }
 
-    /// Takes all matches without waiting for any partition, for a tail.
+    /// Takes all matching records found so far, sorted by timestamp, without waiting for any
+    /// partition. It serves the live view of a topic.
     pub(crate) fn drain(&mut self) -> Vec<Rc<Row>> {
         let found = self.readers.iter_mut().flat_map(|reader| std::mem::take(&mut reader.found).rows);
         self.order.sorted(found.collect())
@@ -164,7 +168,7 @@ impl Scan {
         (!self.readers.iter().all(Reader::is_spent)).then(|| self.readers.iter().filter_map(offset).collect())
     }
 
-    /// The offsets that were read, and all that there were to read.
+    /// Returns the number of offsets scanned so far, and the total number to scan.
     pub(crate) fn progress(&self) -> (i64, i64) {
         (self.offsets - self.offsets_left(), self.offsets)
     }
@@ -176,7 +180,7 @@ impl Scan {
 }
 
 impl Order {
-    /// The higher, the earlier on a page.
+    /// Maps a timestamp to a number that is higher for records that come earlier on a page.
     fn rank(self, timestamp: i64) -> i64 {
         if self == Self::NewestFirst { timestamp } else { !timestamp }
     }
@@ -210,8 +214,8 @@ impl Reader {
         reader
     }
 
-    /// Notes that no further record lies before this offset. False if the rest of the fetch is of
-    /// no use.
+    /// Advances the reader to `offset`, before which no further record lies. Returns false if the
+    /// rest of the fetch is of no use.
     pub(crate) fn pass(&mut self, offset: i64) -> bool {
         self.empty_fetches = 0;
         self.position = offset.min(self.unread.end).max(self.position);
@@ -224,7 +228,8 @@ impl Reader {
         goes_on && !self.found.reaches(self.share)
     }
 
-    /// Takes a record whose offset [`Reader::pass`] has accepted, and answers as that does.
+    /// Consumes a record whose offset [`Reader::pass`] has accepted, and keeps it if `is_match`.
+    /// Returns false if the rest of the fetch is of no use.
     pub(crate) fn take(&mut self, record: &Record, is_match: bool) -> bool {
         let row = is_match.then(|| Rc::new(Row::detached(self.partition, record)));
         if self.order == Order::OldestFirst {
@@ -250,7 +255,8 @@ impl Reader {
         }
     }
 
-    /// Retention has moved the start of the log. False if that does not explain a refused fetch.
+    /// Skips forward to `log_start` after retention has moved it. Returns false if the reader was
+    /// not behind it, so that retention does not explain a refused fetch.
     pub(crate) fn begin_at(&mut self, log_start: i64) -> bool {
         let is_behind = self.position < log_start;
         if is_behind {
@@ -310,12 +316,14 @@ impl Rows {
         self.rows.push_back(row);
     }
 
-    /// Takes the first row while there are too many; a single one may be of any size.
+    /// Removes and returns the first row if the rows exceed `limit`. A single row may be of any
+    /// size.
     pub(crate) fn pop_excess(&mut self, limit: Limit) -> Option<Rc<Row>> {
         let is_over = self.rows.len() > limit.rows || (self.bytes > limit.bytes && self.rows.len() > 1);
         if is_over { self.pop_front() } else { None }
     }
 
+    /// Returns the rows in reverse order.
     pub(crate) fn last_first(&self) -> Vec<Rc<Row>> {
         self.rows.iter().rev().cloned().collect()
     }

@@ -103,6 +103,7 @@ fn Limits(LimitsProps { old, on_close }: &LimitsProps) -> Html {
     Request::new(title, t("저장", "Save"), command, run).ready(is_ready).view(on_close.clone(), all(fields))
 }
 
+/// Describes the unit of a quota, such as bytes per second at each broker, in the user's language.
 fn unit(key: &str) -> &'static str {
     match key {
         "request_percentage" => {

@@ -80,7 +80,8 @@ fn deletion(Credential { user, scram, .. }: &Credential) -> Request {
         .typed(user)
 }
 
-/// `user` is empty for a new one.
+/// Returns a callback that opens the dialog for setting a user's password, or for adding a user if
+/// `user` is empty.
 pub(super) fn opens(dialogs: &Dialogs, user: &str, scram: Scram) -> Callback<()> {
     let user = user.to_owned();
     dialogs.opens(move |on_close| html! { <Password user={user.clone()} {scram} {on_close}/> })

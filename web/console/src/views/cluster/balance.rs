@@ -18,7 +18,8 @@ thread_local! {
     static PROGRESS: RefCell<MoveProgress> = RefCell::default();
 }
 
-/// Asks the active controller. A cluster without a balancer has no report.
+/// Fetches the partition balancer's report and the nodes' versions from the active controller, and
+/// adds the brokers' health. A cluster without a balancer has no report.
 pub(super) async fn describe() -> Outcome<(Option<Report>, NodeVersions)> {
     let response = kafka::ask(To::Controller, (0, 0), Report::request()).await?;
     let text = response.error_message.unwrap_or_default();
@@ -49,7 +50,8 @@ pub(super) fn is_only_moving(report: &Report) -> bool {
     has("copying") && !["catching_up", "down", "failed_directory"].into_iter().any(has)
 }
 
-/// The other obstacles have findings of their own.
+/// Lists the problems in the balancer's report, such as blocked moves and stalled disks. Other
+/// obstacles are left out, since they have findings of their own.
 pub(super) fn findings(report: &Report) -> Vec<Finding> {
     let finding = |(cause, detail): &(String, String)| {
         let (tone, sentence) = match &**cause {
@@ -99,7 +101,8 @@ pub(super) fn view(report: &Report) -> Html {
     section(t("복제본 배치", "Balance"), el("div", "balance", [el("div", "row", [state, left]), reasons]))
 }
 
-/// The controller's sentence, which names the partitions, is in English.
+/// Returns a Korean explanation of a cause in the balancer's report, or an empty string for an
+/// unknown one. The controller's own message, which names the partitions, is in English.
 fn in_korean(cause: &str) -> &'static str {
     match cause {
         "copying" | "catching_up" => "복제본이 리더를 따라잡는 중입니다.",

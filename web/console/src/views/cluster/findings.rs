@@ -23,7 +23,8 @@ pub(super) struct Finding {
     pub route: Option<Route>,
 }
 
-/// Before the groups are judged, it claims nothing about them.
+/// Renders the cluster's problems, the worst first, or a headline that there are none. Without
+/// `knows_groups`, that headline claims nothing about consumer groups.
 pub(super) fn view(mut findings: Vec<Finding>, knows_groups: bool) -> Html {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.tone));
     let Some(worst) = findings.first() else {
@@ -128,7 +129,8 @@ pub(super) fn of_groups(overview: &Overview, lake: &Json) -> Vec<Finding> {
     shortened(troubled.collect(), "groups")
 }
 
-/// From the answer to `connectors?expand=status`.
+/// Reports the connectors that have failed or have a failed task, from Connect's response to
+/// `connectors?expand=status`.
 pub(super) fn of_connectors(connectors: &Json) -> Vec<Finding> {
     let failed = connectors.as_object().into_iter().flatten().filter_map(|(name, connector)| {
         let status = &connector["status"];

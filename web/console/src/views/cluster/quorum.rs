@@ -18,7 +18,8 @@ pub(super) struct Voter {
     is_silent: bool,
 }
 
-/// Empty for a cluster on ZooKeeper.
+/// Fetches the voters of the controller quorum, with their lag. The list is empty for a cluster on
+/// ZooKeeper.
 pub(super) async fn describe() -> Outcome<Vec<Voter>> {
     let log =
         TopicData { topic_name: "__cluster_metadata".into(), partitions: vec![PartitionData::default()] };

@@ -64,6 +64,7 @@ async fn definitions(class: String) -> Outcome<Vec<Setting>> {
     }
 }
 
+/// Returns the translated label of a task, such as "Task 0", or of the connector itself.
 fn job_name(job: &Job) -> String {
     match job.task {
         Some(task) => t!("태스크 {task}", "Task {task}"),

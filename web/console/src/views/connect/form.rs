@@ -50,7 +50,8 @@ struct Draft {
     problem: Option<Problem>,
 }
 
-/// The draft, which requests change when they end.
+/// A shared handle on the connector form's unsaved state, which validation and save requests update
+/// when they finish.
 #[derive(Clone)]
 struct Form {
     draft: Rc<std::cell::RefCell<Draft>>,
@@ -120,7 +121,8 @@ impl Form {
         }
     }
 
-    /// POST refuses a name that is taken; PUT would replace that connector.
+    /// Returns the method, path and body of the request that saves the connector. A new one uses
+    /// POST, which refuses a name that is taken; PUT would replace that connector.
     fn request(&self, config: &Config) -> (&'static str, String, Json) {
         let name = config.get(NAME);
         match self.is_new {
@@ -156,7 +158,8 @@ impl Form {
         }
     }
 
-    /// The essential settings, then the others by their groups.
+    /// Renders the form's fields: the essential and the given settings first, then the others by
+    /// their groups.
     fn fields(&self, draft: &Draft) -> Html {
         if draft.settings.is_empty() && draft.problem.is_none() {
             return crate::ui::hooks::loading();
@@ -252,7 +255,8 @@ struct MoreKeysProps {
     on_add: Callback<Config>,
 }
 
-/// Takes a whole file, or keys that no definition has, such as those of converters and clients.
+/// Renders a text area that adds pasted properties or JSON to the form. It takes a whole file, or
+/// keys that the plugin does not define, such as those of converters and clients.
 #[component]
 fn MoreKeys(props: &MoreKeysProps) -> Html {
     let (pasted, error) = (use_state(String::new), use_state(|| None));

@@ -16,7 +16,8 @@ pub(super) struct DrawingProps {
     pub picture: Rc<Picture>,
 }
 
-/// Draws both orientations, of which the style sheet shows one.
+/// Renders the flow graph as SVG, both horizontally and vertically; the style sheet shows one of
+/// the two.
 #[component]
 pub(super) fn Drawing(DrawingProps { picture }: &DrawingProps) -> Html {
     let places = picture.flow.layout(&picture.shown);
@@ -59,7 +60,8 @@ impl Sheet<'_> {
         html! { <svg class={if self.is_upright { "upright" } else { "minor" }} {width} {height}>{ all(shapes) }</svg> }
     }
 
-    /// Its line, and the place of its rate or lag.
+    /// Returns an edge's SVG arrow and the position of its rate or lag label, or `None` if either
+    /// end is not shown.
     fn edge(&self, edge: &Edge) -> Option<(Html, (usize, usize))> {
         let (from, to, width) = (self.corner(edge.from)?, self.corner(edge.to)?, self.width());
         // Along the flow, and across it. An edge that leads back runs beside the one that leads on.
@@ -118,7 +120,8 @@ fn label(class: &'static str, (x, y): (usize, usize), text: &str) -> Html {
     html! { <text {class} x={x.to_string()} y={y.to_string()}>{ text }</text> }
 }
 
-/// The edges of one reader or writer share a label.
+/// Formats the label that one reader's or writer's edges share: their total lag, or else their
+/// total rate.
 fn total(edges: &[&Edge]) -> String {
     let lag = edges.iter().filter_map(|it| it.lag).reduce(i64::saturating_add);
     let rate = edges.iter().filter_map(|it| it.rate).reduce(|a, b| a + b);
@@ -129,7 +132,8 @@ fn per_second(rate: f64) -> String {
     t!("{}/초", "{}/s", format::measured(rate))
 }
 
-/// Names mostly differ at their ends, so the middle goes.
+/// Shortens a name to the width of about `letters` characters. The middle is replaced by an
+/// ellipsis, since names mostly differ at their ends.
 fn shortened(name: &str, letters: usize) -> String {
     let all = Vec::from_iter(name.chars().map(|it| if is_hidden(it) { '?' } else { it }));
     let letters = if name.is_ascii() {

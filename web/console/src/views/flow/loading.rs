@@ -79,7 +79,8 @@ async fn ask(part: Part, path: String, body: Option<Json>) -> Outcome<Json> {
 }
 
 impl Picture {
-    /// Chooses the central topic, by default that of the worst reader. `None` if all is shown.
+    /// Selects the nodes to draw around the topic `centre`, which in a large graph defaults to the
+    /// topic of the least healthy reader. Returns that centre, or `None` if all nodes are shown.
     fn choose(&mut self, centre: Option<usize>) -> Option<usize> {
         let Flow { nodes, edges, .. } = &self.flow;
         let worst = || {

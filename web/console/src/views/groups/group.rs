@@ -133,7 +133,8 @@ fn deletes(dialogs: &Dialogs, group: GroupId) -> Callback<()> {
     dialogs.confirms(request.note(note).typed(&id).then(Route::to("groups")))
 }
 
-/// A button for each topic that no member has.
+/// Renders a button that deletes the group's offsets for each topic that is assigned to no member.
+/// A share group gets none, nor does an empty group with only one topic.
 fn stale_offsets(dialogs: &Dialogs, group: &GroupStatus) -> Html {
     let topics = group.partitions.chunk_by(|a, b| a.topic == b.topic);
     let stale = topics.filter(|all| {

@@ -45,7 +45,8 @@ pub(super) struct Member {
     pub assignment: String,
 }
 
-/// A partition on which a group has an offset, or of a share group, may have one.
+/// A group's committed offset on one partition, or a share group's start offset, which may be
+/// unset.
 pub(super) struct Committed {
     pub topic: String,
     pub partition: i32,
@@ -144,7 +145,8 @@ fn add_share(assignment: &mut String, name: &str, partitions: &[i32]) {
     *assignment += &format!("{separator}{name}: {}", partitions.join(", "));
 }
 
-/// Empty for another protocol than the consumers', such as Connect's.
+/// Decodes a classic group member's assignment. It is empty for a protocol other than the
+/// consumers', such as Connect's.
 fn embedded(assignment: &Bytes) -> ConsumerProtocolAssignment {
     let mut input = Decoder::new(assignment.clone());
     // Later versions only add to the first.
@@ -182,7 +184,8 @@ pub(super) async fn committed(group: &GroupId) -> Outcome<Vec<Committed>> {
     Ok(found)
 }
 
-/// `moves` are in the order of their topics.
+/// Commits the new offsets of a reset, or sets a share group's start offsets. `moves` must be
+/// ordered by topic.
 pub(super) async fn commit(group: GroupId, moves: Rc<Vec<Move>>) -> Outcome<()> {
     let (to, group_id) = (kafka::coordinator(&group.id).await?, group.name());
     let by_topic =

@@ -91,7 +91,8 @@ fn Reset(ResetProps { group, topics, on_close }: &ResetProps) -> Html {
     Request::new(title, t("재설정", "Reset"), command, run).ready(is_ready).view(on_close.clone(), fields)
 }
 
-/// `kafka-share-groups.sh` has only the first three.
+/// Lists the `(value, label)` options for the target of an offset reset. A share group gets only
+/// earliest, latest and a time, as in `kafka-share-groups.sh`.
 fn ways(kind: Kind) -> Vec<(&'static str, &'static str)> {
     let mut ways = vec![
         ("earliest", t("처음", "The beginning")),

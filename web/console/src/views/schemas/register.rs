@@ -10,7 +10,8 @@ use crate::views::dialogs::{Call, Dialogs, Request};
 const TYPING_MS: u32 = 400;
 const FORMATS: [(&str, &str); 3] = [("AVRO", "Avro"), ("PROTOBUF", "Protobuf"), ("JSON", "JSON Schema")];
 
-/// A new version begins as `version`. For a new subject, `subject` is empty and `version` null.
+/// Returns a callback that opens the dialog for registering a schema, prefilled from `version`. For
+/// a new subject, `subject` is empty and `version` null.
 pub(super) fn opens(dialogs: &Dialogs, subject: &str, version: &Json) -> Callback<()> {
     let (subject, version) = (subject.to_owned(), version.clone());
     dialogs.opens(

@@ -44,7 +44,8 @@ pub(super) fn Queries() -> Html {
     all([body, dialogs.view()])
 }
 
-/// A persistent query leads to its group, which has its lag.
+/// Renders a query's id. That of a persistent query links to its consumer group, whose page shows
+/// its lag.
 fn name(query: &Json) -> Html {
     match (text(plain(&query["id"])), plain(&query["consumerGroupId"])) {
         (id, group) if group.is_empty() => id,

@@ -39,7 +39,7 @@ impl Run {
         Self { session, outputs, is_running, is_redraw_due, redraw }
     }
 
-    /// As `SET` does it.
+    /// Sets a property of the SQL session, as `SET` does, and redraws. An empty value unsets it.
     pub(super) fn set(&self, property: &str, value: &str) {
         self.session.borrow_mut().properties.set(property, value);
         self.redraw.force_update();

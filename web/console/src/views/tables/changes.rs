@@ -16,7 +16,7 @@ const SETTINGS: [(&str, &str, &[&str]); 7] = [
     ("partition.by", "--partition-by", &[]),
 ];
 
-/// A command of `ottla lake`, by way of the console's server.
+/// Builds the command `ottla lake VERB TOPIC`, pointed at the lake through the console's server.
 pub(super) fn lake(verb: &str, topic: &str) -> Command {
     let server = server();
     let command =
@@ -27,7 +27,8 @@ pub(super) fn lake(verb: &str, topic: &str) -> Command {
     }
 }
 
-/// `topic` is empty for a new table, and `settings` are the lake's defaults then.
+/// Returns a callback that opens the dialog for a lake table's settings. For a new table, `topic`
+/// is empty and `settings` are the lake's defaults.
 pub(super) fn settles(dialogs: &Dialogs, topic: &str, settings: &Json) -> Callback<()> {
     let (topic, old) = (topic.to_owned(), Config::of(settings));
     dialogs.opens(move |on_close| html! { <Settings topic={topic.clone()} old={old.clone()} {on_close}/> })
@@ -87,6 +88,7 @@ fn Settings(SettingsProps { topic, old, on_close }: &SettingsProps) -> Html {
         .view(on_close.clone(), all([when(topic.is_empty(), choice), el("div", "grid-2", fields)]))
 }
 
+/// Returns the translated help text for a setting of a lake table.
 fn hint(key: &str) -> &'static str {
     match key {
         "mode" => t(

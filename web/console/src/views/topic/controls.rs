@@ -114,6 +114,7 @@ fn example(place: &str) -> &'static str {
     }
 }
 
+/// Lists the `(value, label)` options for how keys and values are decoded.
 fn formats() -> [(&'static str, &'static str); 6] {
     Format::ALL.map(|(format, name)| match format {
         Format::Auto => (name, t("자동", "Automatic")),

@@ -69,7 +69,8 @@ pub(super) fn Export(ExportProps { chosen, shown, on_close }: &ExportProps) -> H
     html! { <Dialog title={t("레코드 내보내기", "Export records")} {on_close}>{ form("stack", on_submit, body) }</Dialog> }
 }
 
-/// Without `rows` it reads all that the address asks for. The result says what the file holds.
+/// Saves records as a CSV or JSON Lines download, and returns a message that says what the file
+/// holds. Without `rows`, it first reads the records that `route` selects.
 async fn save(
     route: &Route,
     rows: Option<Vec<Rc<Row>>>,
@@ -93,7 +94,8 @@ async fn save(
     Ok(t!("{records}를 저장했습니다. {gaps}", "Saved {records}. {gaps}"))
 }
 
-/// The records, and a sentence for each place where some are missing.
+/// Reads the records that match a query, up to the export limit. Returns them with a warning for
+/// each place where some are missing.
 async fn read_all(query: Query, on_progress: &Callback<String>) -> Outcome<(Vec<Rc<Row>>, Vec<String>)> {
     let mut search = Search::begin(query, EXPORT).await?;
     while search.advance().await? {

@@ -35,7 +35,7 @@ impl Written {
     }
 }
 
-/// Where a record goes if its key does not decide.
+/// The way in which a produced record's partition is chosen: by its key, or as its row specifies.
 #[derive(Clone, Copy)]
 enum Placing {
     /// Records without a key take the partition of their row.
@@ -71,7 +71,8 @@ async fn write(
     Ok(())
 }
 
-/// The command, and a note if it does less than the button.
+/// Returns the console producer command for writing these records, and a note if it cannot include
+/// them or choose their partition.
 fn in_a_terminal(topic: &str, records: &[&Record], placing: Placing) -> (Command, Html) {
     let (command, is_whole) = producer_command(topic, records);
     let note = match (is_whole, placing) {
@@ -156,7 +157,8 @@ pub(super) fn Produce(ProduceProps { topic, on_written, on_close }: &ProduceProp
     }
 }
 
-/// Text that was typed while the schemas loaded stays.
+/// Switches the draft's key and value to schema encoding where the topic has a schema, unless they
+/// are in hex. An empty one gets a template; text that was typed while the schemas loaded stays.
 fn by_schemas(draft: &mut Draft, schemas: Rc<[Option<Serializer>; 2]>) {
     for (typed, schema) in [&mut draft.key, &mut draft.value].into_iter().zip(&*schemas) {
         let Some(schema) = schema.as_ref().filter(|_| typed.encoding != Encoding::Hex) else { continue };
@@ -167,7 +169,8 @@ fn by_schemas(draft: &mut Draft, schemas: Rc<[Option<Serializer>; 2]>) {
     }
 }
 
-/// A field of so many rows, or of one line, and the choice of its encoding. Typing ends null.
+/// Renders the input for a key, a value or a header's value, with the choice of its encoding.
+/// `rows` sets its height, or gives a single line; typing into a null field makes it non-null.
 fn typed(
     label: &str,
     typed: &Typed,

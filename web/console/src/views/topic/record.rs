@@ -15,7 +15,8 @@ const BRIEF_BYTES: usize = 400;
 /// A narrower screen has room for eight bytes on a line of a dump.
 const WIDE_PX: f64 = 700.0;
 
-/// Marks in a frame are ours, so no text can be taken for null or for bytes.
+/// Renders a key or value for a table cell, cut to `BRIEF_BYTES`. The markers for null, empty and
+/// hex are framed, so that no record's text can be mistaken for them.
 pub(super) fn brief(content: &Content<'_>) -> Html {
     let readable = content.text().and_then(unescaped).map(|text| Content::Text(text.into()));
     marked(readable.as_ref().unwrap_or(content), BRIEF_BYTES)

@@ -38,7 +38,7 @@ pub(super) struct RecordsProps {
     pub on_written: Callback<Written>,
 }
 
-/// One reading of the topic, which the page's buttons pause and resume.
+/// A running search or live view of a topic's records, which the page's buttons pause and resume.
 struct Browsing {
     query: Query,
     task: Task,
@@ -172,7 +172,8 @@ fn table(
         .class("value")
 }
 
-/// A key of a windowed table is binary, and is shown as its text and the start of its window.
+/// Renders a record's key for the table. The binary key of a windowed table is shown as its text
+/// and the start of its window.
 fn key(reading: &Reading, row: &Row) -> Html {
     let content = reading.content(&row.record, Side::Key);
     let windowed = match content {
@@ -226,7 +227,8 @@ impl Browsing {
         });
     }
 
-    /// Until the page is complete, or the search is paused.
+    /// Fetches and shows records until the page is complete or the search is paused. It continues
+    /// the `paused` search, or else begins a new one.
     async fn read(&self, paused: Option<Search>) -> Outcome<()> {
         let mut search = match paused {
             Some(search) => search,
@@ -287,7 +289,7 @@ impl Browsing {
         self.redraw.force_update();
     }
 
-    /// How far it has come, and the button that pauses or resumes it.
+    /// Renders the search's progress, and the button that pauses or resumes it.
     fn status(self: &Rc<Self>, shown: &Shown) -> Html {
         let records = format::counted(shown.rows.len(), "레코드", "record");
         let (read, offsets, bytes) = match (&shown.end, shown.progress) {
@@ -332,7 +334,7 @@ impl Browsing {
         el("div", "row", [el("b", "", [words(&records)]), button, detail])
     }
 
-    /// In the place of the table while it has no rows.
+    /// Renders the notice that replaces the table of records while it has no rows.
     fn nothing(&self, shown: &Shown) -> Html {
         let query = &self.query;
         match &shown.end {

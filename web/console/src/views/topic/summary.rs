@@ -32,7 +32,8 @@ pub(super) fn Summary(TopicProps { topic }: &TopicProps) -> Html {
     facts(all)
 }
 
-/// The limits of a topic that deletes, and the word for one that is compacted.
+/// Fetches a topic's retention as display text: its time and size limits if it deletes records, and
+/// whether it is compacted.
 async fn retention(name: String) -> Outcome<String> {
     let resources = vec![DescribeConfigsResource {
         resource_type: TOPIC,

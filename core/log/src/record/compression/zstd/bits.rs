@@ -3,8 +3,8 @@
 /// The most bits that one read takes.
 const READ_BITS_MAX: u32 = 56;
 
-/// Reads from the end to the beginning. The highest set bit of the last byte marks the end of the
-/// stream.
+/// A bit reader for zstd's streams that are read from the end to the beginning. The highest set bit
+/// of the last byte marks the end of the stream.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReverseBits<'a> {
     bytes: &'a [u8],
@@ -64,7 +64,7 @@ impl<'a> ReverseBits<'a> {
     }
 }
 
-/// Reads from the beginning, the low bits of each byte first.
+/// A bit reader that starts at the beginning, and takes the low bits of each byte first.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ForwardBits<'a> {
     bytes: &'a [u8],

@@ -13,7 +13,7 @@ struct Cell {
     baseline: u16,
 }
 
-/// A table of `1 << accuracy_log` states.
+/// A decoding table for zstd's finite state entropy (FSE) coding, with `1 << accuracy_log` states.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FseTable {
     cells: Vec<Cell>,
@@ -109,7 +109,7 @@ impl FseTable {
     }
 }
 
-/// An index into the table that it came from.
+/// The state of a finite state entropy decoder: an index into its `FseTable`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FseState(usize);
 

@@ -15,7 +15,7 @@ struct Cell {
     bits: u8,
 }
 
-/// A table indexed by the next `code_bits` bits.
+/// A Huffman decoding table for zstd's literals, indexed by the stream's next `code_bits` bits.
 #[derive(Clone, Debug, Default)]
 pub(super) struct HuffmanTable {
     cells: Vec<Cell>,

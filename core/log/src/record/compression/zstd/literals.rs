@@ -3,7 +3,8 @@
 use super::huffman::HuffmanTable;
 use super::little_endian;
 
-/// Keeps the last Huffman table of the frame, which later blocks may use again.
+/// A decoder of the literals section of zstd blocks. It keeps the frame's last Huffman table, which
+/// later blocks may use again.
 #[derive(Debug, Default)]
 pub(super) struct LiteralsDecoder {
     table: Option<HuffmanTable>,

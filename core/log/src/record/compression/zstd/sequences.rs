@@ -93,7 +93,8 @@ const MATCH_LENGTH_CODES: [(u32, u32); 21] = [
     (65_539, 16),
 ];
 
-/// Keeps tables and recent offsets of the frame, which later blocks may use again.
+/// A decoder of the sequences section of zstd blocks. It keeps the frame's FSE tables and recent
+/// offsets, which later blocks may use again.
 #[derive(Debug)]
 pub(super) struct SequencesDecoder {
     literal_lengths: Option<FseTable>,
@@ -109,7 +110,8 @@ impl Default for SequencesDecoder {
 }
 
 impl SequencesDecoder {
-    /// Runs the sequences of a block over its literals.
+    /// Decodes a block's sequences section, and writes the literals and matches that it describes
+    /// to `window`.
     pub fn execute(&mut self, section: &[u8], literals: &[u8], window: &mut Window<'_>) -> Result<(), Stop> {
         let mut cursor = Cursor::new(section);
         let mut literals = Cursor::new(literals);
@@ -171,6 +173,7 @@ impl SequencesDecoder {
     }
 }
 
+/// Reads the number of sequences in a block, which takes one to three bytes.
 fn read_count(cursor: &mut Cursor<'_>) -> Option<usize> {
     let first = usize::from(cursor.byte()?);
     Some(match first {
@@ -180,6 +183,8 @@ fn read_count(cursor: &mut Cursor<'_>) -> Option<usize> {
     })
 }
 
+/// Sets `table` as the low two bits of `mode` say: predefined, a single symbol, read from `cursor`,
+/// or kept from an earlier block. Returns `None` if the input is corrupt.
 fn read_table(
     table: &mut Option<FseTable>,
     mode: u8,

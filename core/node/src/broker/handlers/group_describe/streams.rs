@@ -70,6 +70,8 @@ fn assignment<'a>(units: impl Iterator<Item = &'a Unit> + Clone) -> Assignment {
     Assignment { active_tasks, standby_tasks, warmup_tasks }
 }
 
+/// Converts a stored subtopology into its StreamsGroupDescribe entry, with topics in name order and
+/// the internal ones' partition counts from `layout`.
 fn subtopology(stored: &stored::Subtopology, layout: &Layout) -> Subtopology {
     let sorted = |names: &[Str]| names.iter().cloned().into_set().into_iter().collect();
     Subtopology {

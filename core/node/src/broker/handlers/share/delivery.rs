@@ -42,6 +42,8 @@ pub struct Delivery<S: LogStore> {
     stage: Stage,
 }
 
+/// The stage of a ShareFetch or ShareAcknowledge: updating the share session, applying
+/// acknowledgements, acquiring records, or waiting.
 #[derive(Clone, Debug)]
 enum Stage {
     /// The wait for the share session, with the acknowledgements to apply next; `None` for

@@ -22,7 +22,7 @@ use crate::coordinator::share::{Operation, ShareKey, ShareState, StateRequest, S
 use crate::metadata::MetadataImage;
 use crate::request::ApiError;
 
-/// The jobs of one request, done one after another.
+/// The operations on share groups' stored state that one request needs, run one after another.
 #[derive(Clone, Debug)]
 pub struct Jobs {
     goal: Goal,
@@ -49,7 +49,8 @@ pub struct Job {
     waiting: usize,
 }
 
-/// A stage of a job: recording the intent, calling the share coordinators or recording the outcome.
+/// A stage of an operation on a share group's state: the group coordinator records the intent, the
+/// share coordinators act, or the outcome is recorded.
 #[derive(Clone, Copy, Debug)]
 enum Round {
     Intent,
@@ -59,6 +60,8 @@ enum Round {
 }
 
 impl Jobs {
+    /// Starts running operations on share groups' state in order. `goal` is the request to complete
+    /// after the last.
     pub fn run<S: LogStore>(
         env: &mut Env<'_, '_, S>,
         request: &Request,
@@ -94,6 +97,8 @@ impl Jobs {
 }
 
 impl Job {
+    /// Creates an operation on a share group's state, with no partitions yet. `intent` is the
+    /// change that the group coordinator must record first, if any.
     pub fn new(group: &Str, operation: Operation, intent: Option<ShareStateChange>) -> Self {
         Self {
             group: group.detached(),
@@ -123,7 +128,8 @@ impl Job {
         self.states.range(all).map(|(_, state)| state.clone().map(drop)).reduce(Result::and)
     }
 
-    /// Starts rounds until one has to wait. Returns whether the job is finished.
+    /// Sends the job's next requests to the group or share coordinators, unless responses are
+    /// outstanding. Returns whether the job is finished.
     fn work<S: LogStore>(&mut self, env: &mut Env<'_, '_, S>, request: &Request) -> bool {
         while self.waiting == 0 && self.outcome.is_ok() {
             self.next_round = match self.next_round {
@@ -217,8 +223,8 @@ impl Job {
         self.waiting = self.waiting.saturating_sub(1);
     }
 
-    /// Takes the state epoch and the affected partitions from the group coordinator's response to
-    /// the intent.
+    /// Takes the state epoch and the affected partitions from the group coordinator's description
+    /// of the share group.
     fn learn(&mut self, image: &MetadataImage, view: &ShareGroupView) {
         self.state_epoch = view.epoch;
         match self.intent.take() {

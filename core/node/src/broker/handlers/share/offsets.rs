@@ -36,7 +36,7 @@ use crate::metadata::MetadataImage;
 use crate::request::ApiError;
 use crate::request::repeats::drop_repeats;
 
-/// The request that jobs are done for.
+/// The client request to complete once the operations on share groups' stored state have finished.
 #[derive(Clone, Debug)]
 pub enum Goal {
     Heartbeat(ShareGroupHeartbeatResponse),
@@ -75,6 +75,8 @@ pub fn delete_groups<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, b
     Jobs::run(env, request, Goal::DeleteGroups(body), groups.iter().map(job).collect())
 }
 
+/// Handles DescribeShareGroupOffsets by reading a summary of each partition's state from its share
+/// coordinator.
 pub fn describe<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -96,6 +98,8 @@ pub fn describe<S: LogStore>(
     Jobs::run(env, request, Goal::Describe(asked), jobs)
 }
 
+/// Handles AlterShareGroupOffsets by initialising the partitions' share state at the requested
+/// start offsets.
 pub fn alter<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -112,6 +116,7 @@ pub fn alter<S: LogStore>(
     Jobs::run(env, request, Goal::Alter(asked), vec![job])
 }
 
+/// Handles DeleteShareGroupOffsets by deleting the group's share state for the requested topics.
 pub fn delete<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,

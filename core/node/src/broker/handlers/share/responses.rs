@@ -108,6 +108,8 @@ fn respond<S: LogStore>(
     })
 }
 
+/// Converts a ShareFetch response into a ShareAcknowledge response, which keeps the acknowledgement
+/// results but no records.
 fn without_records(response: ShareFetchResponse) -> ShareAcknowledgeResponse {
     let partition = |it: PartitionData| acknowledge::PartitionData {
         partition_index: it.partition_index,

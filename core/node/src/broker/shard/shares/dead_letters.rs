@@ -24,7 +24,8 @@ use crate::partition::share::LetterFormat;
 const RETRY_MS: i64 = 250;
 
 impl<S: LogStore> Shard<S> {
-    /// Begins the next write of letters, if one is due.
+    /// Begins writing a share-partition's undeliverable records to the group's dead-letter topic,
+    /// if a write is due.
     pub(super) fn send_dead_letters(&mut self, cx: &mut Cx<'_, S>, key: &ShareKey) {
         let is_due = |it: &SharePartition| it.asked.is_none() && it.letters.is_none() && it.is_archiving();
         if !self.shares.partitions.get(key).is_some_and(is_due) || self.shares.letter_retries.is_set(key) {

@@ -9,7 +9,8 @@ use super::ShareMember;
 /// The most partitions in one session.
 const PARTITIONS_MAX: usize = 100_000;
 
-/// The session's part of a ShareFetch or ShareAcknowledge.
+/// The change that a ShareFetch or ShareAcknowledge makes to its share session: the session epoch,
+/// and the partitions added and forgotten.
 #[derive(Clone, Debug)]
 pub struct SessionStep {
     pub epoch: i32,

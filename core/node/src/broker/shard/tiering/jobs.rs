@@ -37,6 +37,7 @@ pub(super) struct Jobs<S: LogStore> {
     last: u64,
 }
 
+/// The kind of work that a job does on remote segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Copy,
@@ -103,6 +104,8 @@ impl<S: LogStore> Jobs<S> {
 }
 
 impl<S: LogStore> Shard<S> {
+    /// Starts copies, deletions and verifications of remote segments for the queued partitions, up
+    /// to this shard's share of the configured thread pool sizes.
     pub(super) fn start_jobs(&mut self, cx: &mut Cx<'_, S>) {
         for (kind, threads) in [
             (Kind::Copy, self.in_force.remote_log_manager_copier_thread_pool_size),
@@ -169,6 +172,7 @@ impl<S: LogStore> Shard<S> {
         (!segments.is_empty()).then(|| (job(segments, None), Step::Write(State::DeleteStarted)))
     }
 
+    /// Moves the running tiered storage job `number` to `step`, and starts that step.
     fn take_step(&mut self, cx: &mut Cx<'_, S>, number: u64, step: Step) {
         let Some(job) = self.tiering.jobs.running.get_mut(&number) else { return };
         (job.step, job.retry_at) = (step, None);
@@ -215,6 +219,7 @@ impl<S: LogStore> Shard<S> {
         self.tiering.retry_by(at);
     }
 
+    /// Resumes the tiered storage jobs whose backoff is over, and starts queued ones.
     pub(super) fn retry_jobs(&mut self, cx: &mut Cx<'_, S>) {
         let paused = self
             .tiering

@@ -26,6 +26,7 @@ const READ_BYTES: u32 = 128 << 10;
 /// The most consecutive failures without a warning. So many are normal during an election.
 const QUIET_FAILURES_MAX: u32 = 60;
 
+/// A shard's progress in reading the partitions of `__remote_log_metadata`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MetadataReader {
     /// The metadata topic's id and its number of partitions.
@@ -62,7 +63,8 @@ impl MetadataReader {
         metadata_partition(id, self.topic.map_or(1, |(_, count)| count.max(1)))
     }
 
-    /// Registers `waiter` for the next pass over the metadata partition of `id`.
+    /// Registers `waiter` to be resumed after the next complete read of the `__remote_log_metadata`
+    /// partition that holds the records about `id`.
     pub fn wait(&mut self, id: TopicIdPartition, waiter: Waiter) {
         self.cursors.entry(self.index_of(id)).or_default().waiting.insert(waiter);
     }
@@ -84,7 +86,8 @@ impl MetadataReader {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Starts a pass over each metadata partition that has waiters and no pass under way.
+    /// Starts reading to its end each partition of `__remote_log_metadata` that has waiters and is
+    /// not being read already.
     pub(super) fn read_remote_metadata(&mut self, cx: &mut Cx<'_, S>) {
         let reader = &mut self.tiering.metadata;
         let mut due = reader
@@ -132,8 +135,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Sends the next offset lookup or read for a metadata partition, or ends the pass if the end
-    /// offset is reached.
+    /// Sends the next offset lookup or fetch for a partition of `__remote_log_metadata`, or resumes
+    /// its waiters if it has been read to the end.
     fn continue_pass(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let cursor = self.tiering.metadata.cursors.entry(id.partition).or_default();
         let (offset, end) = (cursor.offset, cursor.end);
@@ -178,6 +181,8 @@ impl<S: LogStore> Shard<S> {
         ));
     }
 
+    /// Handles the leader's response to an offset lookup or a fetch on partition `id` of
+    /// `__remote_log_metadata`.
     pub(in crate::broker::shard) fn remote_metadata_answered(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -209,6 +214,8 @@ impl<S: LogStore> Shard<S> {
         self.tiering.retry_by(cx.now.monotonic.plus_ms(RETRY_MS));
     }
 
+    /// Applies the records fetched from partition `index` of `__remote_log_metadata` to the remote
+    /// segments that this shard tracks.
     fn apply_remote_metadata(
         &mut self,
         cx: &mut Cx<'_, S>,

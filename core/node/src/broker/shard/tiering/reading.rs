@@ -47,6 +47,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Makes a leader that has lost its local files continue after its last remote segment, so that
+    /// it reuses none of those offsets. Wakes the waiting requests if the log has changed.
     pub(super) fn continue_after_tier(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if let Some(partition) = self.partitions.get_mut(&id)
             && partition.continue_after_tier(cx, self.tiering.remote(id))
@@ -104,9 +106,9 @@ impl<S: LogStore> Shard<S> {
         self.tiering.schedule(cx.now.monotonic, id);
     }
 
-    /// Picks a random copy to restore from, and runs the restore. After an unclean election a copy
-    /// may have other records than the leader. The next fetch then reports a divergence, and the
-    /// follower picks again.
+    /// Picks at random a remote segment that holds the offset which a follower must skip past, and
+    /// restores the follower from it. After an unclean election that segment may have other records
+    /// than the leader. The next fetch then reports a divergence, and the follower picks again.
     pub(super) fn choose_restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, log)) = self.tiering.restores.get_mut(&id).zip(self.tiering.logs.get(&id)) else {
             return;
@@ -117,8 +119,8 @@ impl<S: LogStore> Shard<S> {
         self.restore(cx, id);
     }
 
-    /// Continues a follower's restore. One that fails is dropped, and the fetcher's next error
-    /// starts another.
+    /// Continues restarting a follower's log at the end of the remote segment chosen for it. A
+    /// restore that fails is dropped, and the fetcher's next error starts another.
     fn restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, partition)) = self.tiering.restores.remove(&id).zip(self.partitions.get_mut(&id))
         else {

@@ -21,13 +21,16 @@ use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::{Cx, Decided, GroupCoordinator, GroupResponse, leave_group, sync_group};
 
 impl GroupCoordinator {
-    /// Returns a draft of the consumer group with this id, if it has members.
+    /// Returns a working copy of the consumer group (KIP-848) with this id, for a request to
+    /// change; `None` if there is no such group or it has no members.
     pub(crate) fn living_consumer_group(&self, cx: &Cx<'_>, id: &Str) -> Option<Draft> {
         let group =
             cx.tip.modern_group(id).filter(|it| it.kind == GroupKind::Consumer && !it.members.is_empty())?;
         Some(self.draft(cx.now, id, group.clone()))
     }
 
+    /// Handles a classic member's JoinGroup request in a consumer group (KIP-848), and responds
+    /// without waiting for other members.
     pub(crate) fn join_consumer_group(
         &mut self,
         mut draft: Draft,
@@ -43,6 +46,7 @@ impl GroupCoordinator {
         }
     }
 
+    /// Handles a classic member's SyncGroup request in a consumer group (KIP-848).
     pub(crate) fn sync_consumer_group(
         &mut self,
         mut draft: Draft,
@@ -91,6 +95,8 @@ impl GroupCoordinator {
         self.keep(draft).and(Decided::reply(token, response))
     }
 
+    /// Validates a classic member's SyncGroup request in a consumer group (KIP-848), and returns
+    /// the response with its assignment.
     fn classic_sync(
         &mut self,
         draft: &mut Draft,
@@ -157,6 +163,8 @@ impl GroupCoordinator {
 }
 
 impl Draft {
+    /// Adds or updates a classic member of this consumer group (KIP-848) from its JoinGroup
+    /// request, and returns the response.
     fn classic_join(
         &mut self,
         rng: &mut Rng,

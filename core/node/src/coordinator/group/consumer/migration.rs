@@ -106,7 +106,8 @@ impl Draft {
         Some((metadata, owned))
     }
 
-    /// Converts partitions listed by topic name to assignment units, skipping unknown topics.
+    /// Converts partitions listed by topic name into a set of partitions identified by topic id,
+    /// skipping unknown topics.
     fn units_by_name<'a>(&self, topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Units {
         let known = topics.filter_map(|(name, partitions)| Some((self.image().topic(name)?.id, partitions)));
         known.flat_map(|(id, partitions)| Source::Topic(id).units(partitions)).collect()
@@ -136,6 +137,7 @@ impl Draft {
             && broker.allows_group_migration("downgrade")
     }
 
+    /// Builds the classic group that takes over this consumer group's members in a downgrade.
     fn to_classic(&self) -> ClassicGroup {
         let mut classic = ClassicGroup::new(self.now.wall);
         for (member_id, member) in &self.group.members {
@@ -176,7 +178,8 @@ impl GroupCoordinator {
         replies
     }
 
-    /// Ends the consumer group of a draft, and goes on with its members in a classic one.
+    /// Converts the consumer group in `draft` into a classic group with the same members, and
+    /// deletes the consumer group's records.
     pub(crate) fn downgrade(&mut self, mut draft: Draft) -> Decided {
         let id = &draft.id;
         self.timers.cancel(&Timer::Join { group: id.clone() });
@@ -208,7 +211,9 @@ pub(super) fn protocols(member: &Member) -> &[ClassicProtocol] {
     member.metadata.classic.as_ref().map_or(&[], |classic| &classic.supported_protocols)
 }
 
-/// Reads a version and a message. Later versions only add fields, and are read as the last known.
+/// Decodes a version-prefixed message of the classic consumer protocol, such as a subscription, and
+/// returns it with its version; `None` if it is malformed. Later versions only add fields, and are
+/// read as the last known.
 fn unembed<M: Message>(bytes: &Bytes) -> Option<(M, i16)> {
     let mut decoder = Decoder::new(bytes.clone());
     let version = decoder.i16().ok()?.min(M::SPEC.versions.last);

@@ -122,7 +122,8 @@ impl Draft {
         Ok(ConsumerGroupHeartbeatResponse { member_id: Some(member_id), member_epoch, ..Default::default() })
     }
 
-    /// Checks the instance id in a heartbeat. A member that joins takes its predecessor's place.
+    /// Checks that the sender of a heartbeat may use its `group.instance.id`. A joining member
+    /// replaces the static member that had that id before.
     pub(super) fn claim_instance(
         &mut self,
         member_id: &Str,

@@ -12,7 +12,8 @@ use crate::coordinator::group::modern::{Change, Draft};
 use crate::request::{ApiError, RequestContext};
 
 impl Draft {
-    /// Matches `regex` if it is new or its matches may be outdated. Returns whether they changed.
+    /// Matches a subscription's `regex` against all topics, if it is new or its stored matches may
+    /// be outdated. Returns whether the matching topics changed.
     pub(super) fn resolve_regex(&mut self, context: &RequestContext, regex: &Str) -> Result<bool, ApiError> {
         let old = self.group.regexes.get(regex).cloned();
         let is_fresh = |old: &ConsumerGroupRegularExpressionValue| {

@@ -93,8 +93,8 @@ struct Pool {
     held: BTreeMap<usize, BTreeSet<usize>>,
 }
 
-/// Builds the pools, those with the fewest subscribers first. Members start with their last
-/// targets.
+/// Groups the partitions to assign into pools of topics with the same subscribers, those with the
+/// fewest subscribers first. Members start with their last target assignments.
 fn pools(group: &ModernGroup, image: &MetadataImage) -> Vec<Pool> {
     let mut by_subscribers: BTreeMap<(usize, Vec<usize>), Vec<Unit>> = BTreeMap::new();
     for Topic { id, partitions, subscribers } in topics(group, image) {
@@ -124,7 +124,8 @@ fn pools(group: &ModernGroup, image: &MetadataImage) -> Vec<Pool> {
 }
 
 impl Pool {
-    /// Gives a unit to a member, if it lacks a reader and the member may have it.
+    /// Assigns the partition at index `place` to a member, if it still needs a consumer and the
+    /// member subscribes to it but does not hold it yet. Returns whether it was assigned.
     fn offer(&mut self, member: usize, place: usize) -> bool {
         let (_, lacking) = &mut self.units[place];
         let is_taken = *lacking > 0 && self.held.get_mut(&member).is_some_and(|held| held.insert(place));
@@ -132,7 +133,8 @@ impl Pool {
         is_taken
     }
 
-    /// Adds the number of units that each member holds in this pool to `loads`.
+    /// Adds the number of this pool's partitions that each member is assigned to its entry in
+    /// `loads`.
     fn count(&self, loads: &mut [usize]) {
         for (member, held) in &self.held {
             loads[*member] += held.len();
@@ -144,7 +146,8 @@ impl Pool {
         self.held.keys().map(|member| (loads[*member], *member)).collect()
     }
 
-    /// Gives the units that lack readers to the members with the least load.
+    /// Assigns the partitions that still need consumers to the members with the fewest partitions,
+    /// and updates `loads`.
     fn fill(&mut self, loads: &mut [usize]) {
         let mut by_load = self.by_load(loads);
         for place in 0..self.units.len() {
@@ -156,7 +159,8 @@ impl Pool {
         }
     }
 
-    /// Moves units from the most to the least loaded member while that helps; returns how many.
+    /// Moves partitions from the most to the least loaded member while their loads differ by more
+    /// than one. Returns the number of moves.
     fn level(&mut self, loads: &mut [usize]) -> usize {
         let (mut by_load, mut moves) = (self.by_load(loads), 0);
         while let (Some(&(least, to)), Some(&(most, from))) = (by_load.first(), by_load.last())

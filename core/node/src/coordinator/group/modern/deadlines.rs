@@ -19,7 +19,8 @@ impl Draft {
         self.set_timer(Timer::Session { group: self.id.clone(), member: member_id.clone() }, timeout_ms);
     }
 
-    /// Starts the rebalance timeout of a member, if it has to give up units.
+    /// Starts a member's rebalance timeout if it has partitions or tasks to revoke, unless it uses
+    /// the classic protocol.
     pub(super) fn watch_revocation(&mut self, member_id: &Str) {
         let Ok(member) = self.member(member_id) else { return };
         if member.current.state == MemberState::Unrevoked && !member.is_classic() {
@@ -34,7 +35,8 @@ impl Draft {
 }
 
 impl GroupCoordinator {
-    /// Gives every member in the log a whole session.
+    /// Starts a full session timeout for every member of the consumer, share and streams groups
+    /// loaded from the log, and the rebalance timeout of any pending revocation.
     pub(crate) fn load_modern_groups(&mut self, now: Now, state: &GroupState) {
         for (id, group) in state.modern_groups() {
             let mut draft = self.draft(now, id, group.clone());

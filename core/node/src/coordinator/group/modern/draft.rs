@@ -100,8 +100,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Returns a draft of the group for a heartbeat. A join creates the group, or converts a
-    /// classic one.
+    /// Returns a working copy of the group that a heartbeat names. A joining member creates the
+    /// group, or converts a classic one.
     pub(crate) fn open(
         &self,
         cx: &Cx<'_>,
@@ -129,7 +129,8 @@ impl GroupCoordinator {
         Ok(draft)
     }
 
-    /// Lets `decide` work on a draft, and keeps the draft unless the request is refused.
+    /// Runs a request's handler `decide` on a working copy of a group, then adopts the changes and
+    /// responds. On an error it discards them, and responds with `refusal` of that error.
     pub(crate) fn answer(
         &mut self,
         token: Token,
@@ -143,7 +144,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Applies a draft's timers and soft state, and returns its records as a decision.
+    /// Adopts the changes made to a working copy of a group: sets its timers, stores its in-memory
+    /// state and returns its records to append.
     pub(crate) fn keep(&mut self, mut draft: Draft) -> Decided {
         for (timer, deadline) in draft.timers.drain(..) {
             self.timers.set(timer, deadline);
@@ -237,12 +239,13 @@ impl Draft {
         }
     }
 
-    /// Writes a member's tombstones and nothing else.
+    /// Writes the tombstones that remove a member, without raising the group epoch.
     pub fn erase(&mut self, member_id: &Str) {
         member_tombstones(member_id).into_iter().for_each(|change| self.write(change));
     }
 
-    /// Removes members, whose units are free at once.
+    /// Removes members, which frees their partitions or tasks at once. Raises the group epoch, or
+    /// marks the group for a downgrade if only classic members remain and the settings allow it.
     pub fn remove(&mut self, member_ids: &[Str]) {
         for member_id in member_ids {
             let Ok(member) = self.member(member_id) else { continue };
@@ -275,8 +278,8 @@ impl Draft {
         self.update_epoch_to(self.group.epoch, have_changed);
     }
 
-    /// Raises the group epoch if the members `have_changed`, the topics have, or `facts` differ
-    /// from those of the current epoch.
+    /// Raises the group epoch if the members `have_changed`, the subscribed topics have, or `facts`
+    /// has another topology epoch or number of standby replicas than the current epoch.
     pub fn update_epoch_to(&mut self, mut facts: GroupEpoch, have_changed: bool) {
         let offset = Some(self.cluster.published.offset);
         if have_changed || self.notes.hashed_at != offset {
@@ -307,8 +310,8 @@ impl Draft {
         })
     }
 
-    /// Tells whether new targets are needed, and `assignment.interval.ms` has passed since the
-    /// last.
+    /// Tells whether the group needs a new target assignment, and `assignment.interval.ms` has
+    /// passed since the last one.
     pub fn is_assignment_due(&self) -> bool {
         let last = self.group.target_epoch.timestamp;
         // A timestamp in the future is of another clock, and delays nothing.
@@ -316,7 +319,8 @@ impl Draft {
         self.group.needs_targets() && (last == 0 || !pause().contains(&self.now.wall))
     }
 
-    /// Records the targets that have changed; `targets` has one for each member, in their order.
+    /// Writes the target assignments that have changed, and the new assignment epoch. `targets` has
+    /// one entry for each member, in the order of their ids.
     pub fn set_targets(&mut self, targets: Vec<Units>) {
         // Every assignor starts from the group's members, also from those that get nothing.
         debug_assert_eq!(targets.len(), self.group.members.size());

@@ -74,7 +74,8 @@ impl Change {
     }
 }
 
-/// The group epoch, and the facts beside the members whose change raises it.
+/// A group's epoch, with the values whose change raises it as a change of members does: the hash of
+/// its topics, and a streams group's topology epoch and standby replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupEpoch {
     /// The epoch itself.
@@ -189,7 +190,8 @@ impl ModernGroup {
         members_under(&self.index.instances, instance_id.clone()).next()
     }
 
-    /// Returns the ids of the members that may be working on `unit`.
+    /// Returns the ids of the members that are assigned the partition or task `unit`, or have not
+    /// confirmed its revocation yet.
     pub fn holders(&self, unit: Unit) -> impl Iterator<Item = &Str> {
         members_under(&self.index.holders, unit)
     }

@@ -27,7 +27,8 @@ pub struct Unit {
 /// Units in the order of their sources.
 pub type Units = BTreeSet<Unit>;
 
-/// The thing that is partitioned.
+/// The topic that an assigned partition belongs to, or the subtopology and role of an assigned
+/// streams task.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     /// A topic, in consumer and share groups.
@@ -65,12 +66,13 @@ impl Unit {
 }
 
 impl Source {
-    /// Returns the units with these indexes.
+    /// Iterates over this topic's partitions, or this subtopology's tasks, with the given partition
+    /// numbers.
     pub fn units(self, partitions: &[i32]) -> impl Iterator<Item = Unit> {
         partitions.iter().map(move |partition| self.unit(*partition))
     }
 
-    /// Returns the unit with this index.
+    /// Returns this topic's partition, or this subtopology's task, with the given partition number.
     pub fn unit(&self, partition: i32) -> Unit {
         Unit { source: self.clone(), partition }
     }
@@ -112,7 +114,8 @@ fn by_source<'a>(units: &mut dyn Iterator<Item = &'a Unit>) -> BTreeMap<&'a Sour
     sources
 }
 
-/// The two records of a member. In a compacted log either may come first.
+/// A member of a consumer, share or streams group: its metadata and its current assignment. Each
+/// has its own record, and in a compacted log either may come first.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Member {
     /// The member's description of itself.
@@ -181,7 +184,8 @@ impl MemberMetadata {
     }
 }
 
-/// The units that a member holds, each with the epoch in which it got it (KIP-1251).
+/// A member's epoch and the partitions or tasks that it holds, each with the epoch in which it was
+/// assigned (KIP-1251).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CurrentAssignment {
     /// The member epoch.
@@ -197,7 +201,8 @@ pub struct CurrentAssignment {
 }
 
 impl CurrentAssignment {
-    /// Returns all units that the member may still be working on.
+    /// Iterates over the partitions or tasks that the member may still be working on: those
+    /// assigned, and those pending revocation.
     pub fn held(&self) -> impl Iterator<Item = &Unit> {
         self.assigned.keys().chain(self.revoking.keys())
     }
@@ -208,7 +213,7 @@ impl CurrentAssignment {
     }
 }
 
-/// Where a member stands on its way to a target.
+/// A member's state in reconciling its current assignment with its target assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
     /// The member holds the target of its epoch.

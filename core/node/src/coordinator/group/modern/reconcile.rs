@@ -74,8 +74,8 @@ impl Draft {
         next
     }
 
-    /// Computes a member's next assignment: revocations first, then the target's units that are
-    /// free.
+    /// Computes a member's next assignment: first it revokes what its target assignment lacks, then
+    /// it gets the target's partitions or tasks that are free.
     fn step(&self, member_id: &Str, member: &Member, owned: Option<&Units>) -> CurrentAssignment {
         let current = &*member.current;
         let may_own = |units: &BTreeMap<Unit, i32>| {
@@ -125,7 +125,8 @@ impl Draft {
         CurrentAssignment { epoch, previous_epoch, state, assigned, revoking: BTreeMap::new() }
     }
 
-    /// Tells whether another member has to give up something before this one may have `unit`.
+    /// Tells whether the partition or task `unit` cannot be assigned to this member until another
+    /// member has released it. That is never so in a share group.
     pub fn is_taken(&self, unit: &Unit, member_id: &Str, member: &Member) -> bool {
         if self.group.kind == GroupKind::Share || self.planted.is(Mutation::AssignedBeforeRevoked) {
             return false;

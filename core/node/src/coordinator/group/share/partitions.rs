@@ -16,7 +16,8 @@ use crate::coordinator::group::modern::{Change, Draft, GroupKind, JOIN_EPOCH};
 use crate::coordinator::group::{Cx, Decided, GroupCoordinator, GroupResponse};
 use crate::request::ApiError;
 
-/// Some partitions of one topic.
+/// A topic's name, with those of its partitions whose share group state is initialised or being
+/// initialised.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareTopic {
     /// The topic's name.
@@ -28,6 +29,7 @@ pub struct ShareTopic {
 /// Partitions by topic id.
 pub type ShareTopics = BTreeMap<Uuid, ShareTopic>;
 
+/// The partitions whose share group state is being initialised, is initialised or is being deleted:
 /// Kafka's ShareGroupStatePartitionMetadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharePartitions {
@@ -71,7 +73,8 @@ pub enum ShareStateChange {
     Deleted(BTreeSet<Uuid>),
 }
 
-/// A share group after a [`ShareStateChange`].
+/// The response to a [`ShareStateChange`]: the share group's epoch, whether it is empty, and the
+/// partitions in which it has state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGroupView {
     /// The group epoch, which is the state epoch of new state.
@@ -161,7 +164,8 @@ impl Draft {
         })
     }
 
-    /// Forgets deleted topics. A new topic of the same name has another id, and stays.
+    /// Removes deleted topics from the share group's record of the partitions in which it has
+    /// state. A new topic of the same name has another id, and stays.
     pub(crate) fn forget_share_topics(&mut self) {
         let exists = |id: &Uuid| self.image().topic_by_id(*id).is_some();
         let mut state = (*self.group.share_partitions).clone();

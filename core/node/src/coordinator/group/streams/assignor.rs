@@ -6,7 +6,8 @@ use ottla_protocol::Str;
 use super::Layout;
 use crate::coordinator::group::modern::{ModernGroup, Role, Source, Unit, Units};
 
-/// Returns one target for every member, in the order of their ids. A stateful task gets the
+/// Assigns a streams group's tasks evenly, keeping them with their previous members where possible.
+/// Returns each member's target assignment, in the order of their ids. A stateful task gets the
 /// configured number of standbys, at most one in each other process.
 pub(super) fn sticky(group: &ModernGroup, layout: &Layout) -> Vec<Units> {
     let (mut all, mut stateful) = (Vec::new(), Vec::new());

@@ -39,7 +39,8 @@ pub(super) fn partitions(group: &ModernGroup, image: &MetadataImage) -> Vec<Endp
     entries.collect()
 }
 
-/// Returns one member's part of [`ModernGroup::endpoints_digest`]; never negative.
+/// Hashes a streams member's interactive query endpoint and assigned tasks, as its part of
+/// [`ModernGroup::endpoints_digest`]. The hash is never negative, and 0 without an endpoint.
 pub fn endpoint_digest(member_id: &Str, member: &Member) -> i32 {
     let Some((host, port)) = &member.metadata.endpoint else { return 0 };
     let tasks = member.current.assigned.keys().filter_map(|unit| match &unit.source {

@@ -41,7 +41,9 @@ enum Fault {
 }
 
 impl Layout {
-    /// Fails with STREAMS_INVALID_TOPOLOGY if no topics could make the topology work.
+    /// Computes a topology's task and partition counts from the topics that exist. Missing or
+    /// wrongly partitioned topics are noted in the result; it fails with STREAMS_INVALID_TOPOLOGY
+    /// only if no topics could make the topology work.
     pub fn of(topology: &StreamsGroupTopologyValue, image: &MetadataImage) -> Result<Self, ApiError> {
         match (Sizes { subtopologies: &topology.subtopologies, image, partitions: BTreeMap::new() }).lay_out()
         {
@@ -54,7 +56,8 @@ impl Layout {
     }
 }
 
-/// The numbers of partitions that are settled so far.
+/// The working state for computing the partition counts of a streams topology's topics, with the
+/// counts known so far.
 struct Sizes<'a> {
     subtopologies: &'a [Subtopology],
     image: &'a MetadataImage,

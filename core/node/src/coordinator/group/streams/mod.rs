@@ -172,7 +172,8 @@ impl Draft {
         self.now.monotonic < self.notes.delayed_until
     }
 
-    /// Computes new targets if they are due, for the layout that the last heartbeat saw.
+    /// Computes a streams group's new target assignment if one is due, from the task counts cached
+    /// at the last heartbeat.
     pub(super) fn assign_tasks(&mut self) {
         if let Some((_, layout)) = &self.notes.layout
             && !self.is_delayed()

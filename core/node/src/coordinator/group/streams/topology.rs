@@ -13,7 +13,8 @@ use crate::coordinator::group::modern::{Change, Draft};
 use crate::request::ApiError;
 
 impl Draft {
-    /// Records the topology of a new group. Later members bring the same one, or an older one.
+    /// Stores the topology of a new streams group. For an existing group, refuses a topology with a
+    /// newer epoch, or a different one with the same epoch.
     pub(super) fn accept_topology(&mut self, topology: &request::Topology) -> Result<(), ApiError> {
         let subtopologies = topology.subtopologies.iter().map(subtopology).collect();
         let brought = StreamsGroupTopologyValue { epoch: topology.epoch, subtopologies };

@@ -19,24 +19,28 @@ use crate::coordinator::group::modern::{
 /// The client tag that gives how many changelog records a member may lag when it takes over a task.
 const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 
-/// The members' last reports. A new coordinator has them again after one heartbeat of each.
+/// The changelog offsets that each member of a streams group last reported for its tasks. They are
+/// not persisted: a new coordinator has them again after one heartbeat of each member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reports(Map<Str, Arc<Report>>);
 
-/// Sums over the changelogs of each task, by subtopology and partition.
+/// One streams member's reported offsets and end offsets, each summed over a task's changelogs and
+/// keyed by subtopology and partition.
 #[derive(Debug, Default, PartialEq)]
 struct Report {
     offsets: BTreeMap<(Str, i32), i64>,
     ends: BTreeMap<(Str, i32), i64>,
 }
 
-/// Returns the lag from a member's client tag; `None` if the member does not warm tasks up.
+/// Returns the changelog lag up to which a member's task counts as caught up, as set by its client
+/// tag; `None` if the member does not use warm-up tasks.
 pub(super) fn acceptable_lag(member: &MemberMetadata) -> Option<i32> {
     member.client_tags.get(ACCEPTABLE_LAG_TAG)?.parse().ok().filter(|lag| *lag >= 0)
 }
 
 impl Draft {
-    /// Notes a heartbeat's offsets. A list that is null has not changed.
+    /// Stores the tasks' changelog offsets and end offsets that a member reports in its heartbeat.
+    /// A list that is null has not changed.
     pub(super) fn note_offsets(
         &mut self,
         member_id: &Str,
@@ -62,7 +66,8 @@ impl Draft {
         }
     }
 
-    /// Tells whether a task of the member is warm, so that the targets have to be computed again.
+    /// Tells whether one of the member's warm-up tasks has caught up on its changelogs, so that the
+    /// target assignment has to be computed again.
     pub(super) fn has_warmed_up(&self, member_id: &Str) -> bool {
         let is_warm = |task| self.notes.reports.is_behind(&self.group, member_id, task, None) == Some(false);
         !self.group.needs_targets() && tasks(self.group.target(member_id), Role::Warmup).any(is_warm)
@@ -70,12 +75,14 @@ impl Draft {
 }
 
 impl Reports {
-    /// Returns a member's offsets and end offsets.
+    /// Returns the changelog offsets and end offsets that a member last reported, by subtopology
+    /// and partition.
     pub(crate) fn of(&self, member_id: &Str) -> Option<[&BTreeMap<(Str, i32), i64>; 2]> {
         self.0.get(member_id).map(|report| [&report.offsets, &report.ends])
     }
 
-    /// Changes balanced targets so that a task stays with its owner while its new member is behind.
+    /// Adjusts the new target assignments so that an active task stays with its current owner until
+    /// the member that is to take it over has caught up on its state.
     pub(super) fn delay_moves(&mut self, group: &ModernGroup, targets: &mut [Units]) {
         let present = self.0.iter().filter(|(id, _)| group.members.contains_key(*id));
         self.0 = present.map(|(id, report)| (id.clone(), report.clone())).collect();

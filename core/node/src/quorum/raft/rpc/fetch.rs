@@ -33,7 +33,8 @@ pub struct Fetch {
     pub max_bytes: i32,
 }
 
-/// The leader's response.
+/// The Raft leader's response to a Fetch: records, a diverging epoch or a snapshot's id, with its
+/// high watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
     /// The error code and the current leader.
@@ -69,7 +70,8 @@ pub fn request(config: &QuorumConfig, fetch: &Fetch) -> FetchRequest {
     }
 }
 
-/// Puts the id of the replica where a version has it.
+/// Adapts a Fetch request to `version`: before version 15 the replica id is a top-level field, not
+/// part of `replica_state`.
 pub fn for_version(request: &mut FetchRequest, version: i16) {
     if version < 15 {
         request.replica_id = request.replica_state.replica_id;

@@ -28,7 +28,8 @@ pub struct FetchSnapshot {
     pub max_bytes: i32,
 }
 
-/// The leader's response.
+/// The leader's response to FetchSnapshot: one chunk of a snapshot, with its position and the
+/// snapshot's total size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedSnapshot {
     /// The error code and the current leader.

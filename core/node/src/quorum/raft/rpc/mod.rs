@@ -81,7 +81,8 @@ pub struct LeaderView {
     pub endpoints: Endpoints,
 }
 
-/// The fields that all responses share.
+/// The error code and the responder's view of the leader, which the responses between Raft replicas
+/// have in common.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// The error code of the partition.

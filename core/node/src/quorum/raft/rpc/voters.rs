@@ -26,7 +26,8 @@ fn split(outcome: Outcome) -> (i16, Option<Str>) {
     }
 }
 
-/// Asks the leader to make the node itself a voter (auto-join): it need not wait for the commit.
+/// Builds the AddRaftVoter request by which this node asks to become a voter (auto-join). The
+/// leader may respond before the change is committed.
 pub fn add_request(config: &QuorumConfig) -> AddRaftVoterRequest {
     let listeners = config.endpoints.iter();
     AddRaftVoterRequest {
@@ -52,7 +53,8 @@ pub fn add_response(outcome: Outcome) -> AddRaftVoterResponse {
     AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
 }
 
-/// Asks the leader to remove the voter that has this node's id and another directory (auto-join).
+/// Builds the RemoveRaftVoter request for the voter `key`. Auto-join uses it for a voter that has
+/// this node's id and another directory.
 pub fn remove_request(config: &QuorumConfig, key: ReplicaKey) -> RemoveRaftVoterRequest {
     RemoveRaftVoterRequest {
         cluster_id: Some(config.cluster_id.clone()),

@@ -80,7 +80,7 @@ impl Request {
         }
     }
 
-    /// Reads a body; `None` if the API is none of these.
+    /// Decodes the body of a Raft request; `None` if `api_key` is not an API of the quorum.
     pub fn decode(api_key: ApiKey, version: i16, body: Bytes) -> Option<Result<Self, DecodeError>> {
         let mut body = Decoder::new(body).with_elements_max(ELEMENTS_MAX);
         Some(match api_key {
@@ -128,7 +128,7 @@ impl Response {
         }
     }
 
-    /// Reads a body; `None` if the API is none of these.
+    /// Decodes the body of a Raft response; `None` if `api_key` is not an API of the quorum.
     pub fn decode(api_key: ApiKey, version: i16, body: Bytes) -> Option<Result<Self, DecodeError>> {
         let mut body = Decoder::new(body);
         Some(match api_key {

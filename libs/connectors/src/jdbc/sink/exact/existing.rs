@@ -2,7 +2,7 @@
 
 use super::CopyState;
 
-/// A table that exists, as [`Self::QUERY`] describes it.
+/// A table found in the target database: its OID, and any reason why a copy must not write to it.
 pub(crate) struct ExistingTable {
     pub(crate) oid: String,
     /// Why writing to it would change other data, or give other values than the source's.
@@ -29,7 +29,8 @@ impl ExistingTable {
         Self { oid, obstacle: (!obstacle.is_empty()).then_some(obstacle) }
     }
 
-    /// Tells whether the copy has filled this very table, and not an earlier one of its name.
+    /// Returns whether the sink, according to `state`, has created or filled this very table, and
+    /// not an earlier one of its name.
     pub(crate) fn belongs_to(&self, state: &CopyState) -> bool {
         state.is_owned && state.table_oid.as_ref().is_none_or(|oid| *oid == self.oid)
     }

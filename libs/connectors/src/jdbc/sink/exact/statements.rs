@@ -59,7 +59,8 @@ pub(super) fn create_schema(name: &str, driver: &mut dyn Driver) -> Result<()> {
 }
 
 impl Table {
-    /// Makes an empty table for the rows of a copy. A type that the database lacks becomes `text`.
+    /// Creates the empty staging table `gathered` for the rows of a new copy, and returns the
+    /// target table's definition. A type that the database lacks becomes `text`.
     pub(super) fn begin_copy(
         definition: &Definition,
         gathered: &str,
@@ -121,7 +122,8 @@ impl Table {
         DatabaseError::new(Cause::Other, format!("The table {} {reason}", self.quoted()))
     }
 
-    /// Gives the table the columns, key and rows of a copy. It is altered in place, so that it
+    /// Replaces the table's columns, key and rows with those of the copy in the staging table
+    /// `gathered`; `earlier` holds the last copy's columns. It is altered in place, so that it
     /// keeps its grants, and the indexes and views of the columns that stay.
     pub(super) fn end_copy(&self, gathered: &str, earlier: &[Column], driver: &mut dyn Driver) -> Result<()> {
         let table = self.quoted();
@@ -173,7 +175,9 @@ impl Table {
         self.key.iter().map(|place| self.columns[*place].clone()).collect()
     }
 
-    /// The row in a field of an event. `texts` are the values that the row could not hold.
+    /// Converts the row in an event's `field`, such as `after`, to PostgreSQL's texts. `texts`
+    /// holds, by column, the values that the event's row could not hold. Fails if its columns
+    /// differ from the table's.
     pub(super) fn row(&self, event: &SchemaAndValue, field: &str, texts: &[(String, String)]) -> Result<Row> {
         let fields =
             event.schema.as_ref().and_then(|it| it.field(field)).map_or(&[][..], |it| it.schema().fields());
@@ -245,8 +249,9 @@ fn joined(columns: &[Column], text: fn(&Column) -> String) -> String {
     Vec::from_iter(columns.iter().map(text)).join(", ")
 }
 
-/// The clauses that give an empty table the wanted columns, in their order. A column is renamed
-/// only if the source's was: a new one must not inherit the grants and views of a dropped one.
+/// Returns the `ALTER TABLE` clauses that give an empty table the wanted columns, in their order. A
+/// column is renamed only if the source's was: a new one must not inherit the grants and views of a
+/// dropped one.
 fn alterations(existing: Vec<Column>, wanted: &[Column]) -> Vec<String> {
     let has = |columns: &[Column], name: &str| columns.iter().any(|column| column.name == name);
     let (mut left, mut clauses) = (VecDeque::from(existing.clone()), Vec::new());
@@ -277,7 +282,8 @@ fn alterations(existing: Vec<Column>, wanted: &[Column]) -> Vec<String> {
     clauses
 }
 
-/// The select list and the `FROM` clause that give the parameters as rows.
+/// Returns the select list and the `FROM` clause that turn one text array parameter per column into
+/// typed rows.
 fn unnested(columns: &[Column]) -> (String, String) {
     let list = |text: &dyn Fn(usize, &Column) -> String| {
         Vec::from_iter((1..).zip(columns).map(|(number, column)| text(number, column))).join(", ")

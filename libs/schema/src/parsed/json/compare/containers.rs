@@ -22,7 +22,8 @@ enum Content {
     Closed,
 }
 
-/// The names of the keywords and the rules for properties, or for items.
+/// The keyword paths and rule names for reporting incompatibilities in either an object's
+/// properties or an array's items.
 struct Words {
     additional: (&'static str, [&'static str; 2]),
     unevaluated: (&'static str, [&'static str; 2]),
@@ -182,7 +183,8 @@ impl<'a> Diff<'a> {
         self.rests(&ITEMS, reader.rest, writer.rest, found)
     }
 
-    /// Compares the reader's schema with the writer's, and breaks `rule` if the writer has none.
+    /// Compares the reader's subschema at `path` with the writer's, or reports a violation of
+    /// `rule` if the writer has none.
     fn optional(
         &mut self,
         path: &str,

@@ -219,7 +219,8 @@ fn current(value: Option<Value>) -> Option<Arc<CurrentAssignment>> {
     Some(Arc::new(CurrentAssignment { epoch, previous_epoch, state, assigned, revoking }))
 }
 
-/// Maps each unit to its assignment epoch, which defaults to the member's epoch.
+/// Maps each partition or task in a current assignment record to the epoch in which it was
+/// assigned, which defaults to the member's epoch.
 fn held(entries: Vec<Entry>, member_epoch: i32) -> BTreeMap<Unit, i32> {
     let mut held = BTreeMap::new();
     for (source, partitions, epochs) in entries {
@@ -229,8 +230,8 @@ fn held(entries: Vec<Entry>, member_epoch: i32) -> BTreeMap<Unit, i32> {
     held
 }
 
-/// Decodes a member state. An unknown code counts as Unrevoked, so the member must confirm its
-/// units.
+/// Decodes a member's reconciliation state from its code in a record. An unknown code counts as
+/// `Unrevoked`, so the member must confirm which partitions or tasks it owns.
 fn state(kind: GroupKind, code: i8) -> MemberState {
     let mut others = [MemberState::Stable, MemberState::Unreleased].into_iter();
     others.find(|state| state_code(kind, *state) == code).unwrap_or(MemberState::Unrevoked)

@@ -28,6 +28,7 @@ pub fn encode(group: &Str, kind: GroupKind, change: &Change) -> (GroupKey, Optio
     (key(group.clone(), kind, change.clone()), value)
 }
 
+/// Builds the key of the `__consumer_offsets` record that stores `change` for a group of this kind.
 fn key(group_id: Str, kind: GroupKind, change: Change) -> GroupKey {
     match change {
         Change::Epoch(_) => match kind {
