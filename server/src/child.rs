@@ -43,12 +43,16 @@ pub(crate) struct Child {
 }
 
 impl Launcher {
+    /// Creates a launcher that runs the current executable. Each child gets its own process group,
+    /// and inherits this process's output.
     pub(crate) fn of_this_binary() -> Result<Self, String> {
         let binary =
             std::env::current_exe().map_err(|error| format!("this program cannot find itself: {error}"))?;
         Ok(Self { binary, process_group: 0, directory: None })
     }
 
+    /// Starts a child process with a socket as its standard input. If the launcher has a log
+    /// directory, the child's output goes to `{name}.log` there.
     pub(crate) fn spawn(&self, name: &str, arguments: &[&str]) -> io::Result<Child> {
         let (socket, input) = UnixStream::pair()?;
         let mut command = Command::new(&self.binary);

@@ -52,8 +52,8 @@ const CLASSES: &[(&str, &str)] = &[
     ("ZooKeeperMainWithTlsSupportForKafka", ZOOKEEPER_SHELL),
 ];
 
-/// Replaces this process with the script that runs a class, so that `jps` and the stop scripts
-/// recognize it.
+/// Runs `kafka-run-class`. It replaces this process with the script that corresponds to the named
+/// Java class, so that `jps` and the stop scripts recognise it.
 pub fn run(arguments: &[String]) -> ExitCode {
     #[cfg(feature = "streams")]
     if let Some(ended) = crate::streams_demos::run(arguments) {

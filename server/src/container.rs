@@ -127,8 +127,9 @@ fn file_and_rest(arguments: &[String]) -> (Option<&str>, &[String]) {
     }
 }
 
-/// Returns the path and text of the first file that is not one of the image's defaults. Bitnami's
-/// directory is a link to the image's, so a default file is found among the mounted ones too.
+/// Returns the path and text of the user's configuration file: `named`, or else the first of
+/// `mounted` that exists. The image's default files are skipped. They can appear in `mounted` too,
+/// since Bitnami's directory is a link to the image's.
 fn own_file<'a>(named: Option<&'a str>, mounted: &[&'a str]) -> Result<Option<(&'a str, String)>, String> {
     let mounted = mounted.iter().copied().filter(|path| Path::new(path).exists());
     for path in named.into_iter().chain(mounted) {
@@ -191,7 +192,8 @@ fn format_arguments(variables: &Variables, file: &str, overrides: &[String]) -> 
     Ok(arguments)
 }
 
-/// Formats the directories that the server will use. Only `ottla format` takes overrides.
+/// Formats the server's directories with `kafka-storage format`. If there are overrides it runs
+/// `ottla format` instead, since only that accepts them.
 fn format_with(mut arguments: Vec<String>, overrides: &[String]) -> ExitCode {
     if overrides.is_empty() {
         arguments.insert(0, "format".to_owned());

@@ -35,7 +35,7 @@ pub(crate) fn of_tool(tool: &str, arguments: &[String]) -> Result<Vec<String>, S
 }
 
 /// Adds the address and client properties of the `OTTLA_CONFIG` cluster to the arguments of a
-/// command such as `lag` or `sql`. Those of a server stay as they are.
+/// command such as `lag` or `sql`. A command that starts a server keeps its arguments unchanged.
 pub(crate) fn of_part(command: &str, arguments: &[String]) -> Result<Vec<String>, String> {
     Ok(match (command, arguments) {
         ("console" | "ksql", _) if has_positional(arguments) => arguments.to_vec(),

@@ -48,8 +48,9 @@ fn this_binary() -> io::Result<PathBuf> {
     })
 }
 
-/// Links this binary as `jps` and as each of Kafka's scripts, with `.sh` and, like Confluent,
-/// without. Returns the number of tools. Existing links are replaced, other files are not.
+/// Creates links to `binary` in `bin` for `jps` and each of Kafka's scripts, and returns the number
+/// of tools. A script is linked both with `.sh` and, as Confluent does, without. Existing links are
+/// replaced, but other files are not.
 fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     std::fs::create_dir_all(bin)?;
     // These are too general as names of programs on the path.

@@ -28,7 +28,8 @@ const FIRST_PORT: u16 = 9092;
 const LOOPBACK_ADVICE: &str = "Start that node with an address that other machines reach, such as \
     --override listeners=PLAINTEXT://HOST:9092";
 
-/// Completes the settings of a node that joins now, or has joined earlier.
+/// Adds to `given` the settings that were saved when the node joined its cluster. With `addresses`,
+/// the value of `--join`, a new node joins that cluster, and a formatted one is checked against it.
 pub(crate) fn prepare(given: &mut GivenSettings, addresses: Option<&str>) -> Result<(), String> {
     if addresses.is_some() && !is_given(given, &["log.dirs", "log.dir"]) {
         choose_directory(given)?;
@@ -47,8 +48,9 @@ pub(crate) fn prepare(given: &mut GivenSettings, addresses: Option<&str>) -> Res
     joined.map_err(|sentence| format!("--join {addresses}: {sentence}"))
 }
 
-/// Checks that a formatted node belongs to the cluster of `--join`. It starts even if no broker
-/// responds: its log names the voters, and the whole cluster may be restarting.
+/// Checks that a formatted node belongs to the cluster that `--join` names. The check passes if no
+/// broker responds, since the whole cluster may be restarting. The node then finds the voters in
+/// its own metadata log.
 fn rejoin(
     given: &mut GivenSettings,
     broker: &mut Broker,
@@ -253,6 +255,7 @@ fn is_given(given: &GivenSettings, keys: &[&str]) -> bool {
     given.settings.iter().any(|(key, _)| keys.contains(&&**key))
 }
 
+/// Adds a setting as if it had been given with `--override`.
 fn set(given: &mut GivenSettings, key: &str, value: &str) {
     given.settings.extend(config::override_setting(&format!("{key}={value}")));
 }

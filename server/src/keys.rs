@@ -127,6 +127,8 @@ impl Entry {
     }
 }
 
+/// Formats a configuration key for `ottla config`, with its meaning, accepted values, default and
+/// restrictions.
 fn describe(Entry { scope, name, meaning, limit, takes, default, changes, .. }: &Entry) -> String {
     let values = (!takes.is_empty()).then(|| format!("takes {takes}; default {default}; changes {changes}"));
     let lines = [meaning].into_iter().chain(&values).chain(limit).map(|line| format!("    {line}\n"));
@@ -146,6 +148,7 @@ fn table(entries: &[Entry]) -> String {
     format!("\n## {scope}\n\n| key | meaning | takes | default | changes |\n|---|---|---|---|---|\n{rows}")
 }
 
+/// Returns a configuration key's default as display text, such as "none" for a null.
 fn default_of(key: &ConfigKey) -> &'static str {
     match key.preset {
         // DescribeConfigs reports Kafka's default, which the listeners do not use.
@@ -183,6 +186,8 @@ fn limit_of(key: &ConfigKey) -> Option<String> {
     }
 }
 
+/// Returns the label that says how far Ottla supports a configuration key: `honoured`, `ignored` or
+/// `not-built`.
 fn status_of(status: Status) -> &'static str {
     match status {
         Status::Honoured => "honoured",

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::net::TcpSocket;
 
-/// A port that is bound, but not listened at. Linux gives it to nobody who asks for any port, and
-/// refuses connections to it until a server binds it by its number.
+/// A port that is reserved by binding it without listening. Linux then never assigns it to a socket
+/// that asks for port 0. A server can still bind it by number; until then connections are refused.
 #[derive(Debug)]
 pub(crate) struct ReservedPort {
     pub address: SocketAddr,

@@ -121,8 +121,9 @@ impl S3 {
         outcome.map_err(|error| self.failure(key, &error))
     }
 
-    /// Sends a request of an upload with its checksum, which Object Lock requires. Once a store has
-    /// accepted without a checksum what it refused with one, it gets no more.
+    /// Sends one upload request with a checksum, which S3 Object Lock requires. If the store
+    /// refuses the checksum, the request is retried without it. Once such a retry succeeds, later
+    /// requests carry no checksum.
     fn upload<T>(
         &self,
         key: &str,

@@ -43,7 +43,8 @@ pub const SCRIPTS: [&str; 9] = [
 /// A script that is there only to say what to do instead.
 pub(crate) const SECURITY_MIGRATION: &str = "zookeeper-security-migration";
 
-/// Runs a script. Returns `None` if there is none of this name.
+/// Runs Ottla's equivalent of the Kafka script `name`, such as `kafka-server-start`, or a service's
+/// command. Returns `None` for an unknown name.
 pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
     if let Some(command) = parts::command(name) {
         return Some(match arguments.split_first() {

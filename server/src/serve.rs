@@ -54,8 +54,8 @@ pub(crate) fn end(outcome: Result<(), String>) -> ExitCode {
     outcome.map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
 }
 
-/// Tells whether a notice is about a key below `config.providers.`. The core reports those as
-/// unknown, since its table has no row for them.
+/// Tells whether a notice reports a `config.providers.*` key as unknown. Such keys are valid, but
+/// missing from the node's table of configuration keys.
 pub fn is_of_a_provider(notice: &Notice) -> bool {
     matches!(notice, Notice::UnknownKey { name, .. } if name.starts_with("config.providers."))
 }
@@ -154,7 +154,8 @@ impl GivenSettings {
     }
 }
 
-/// Refuses a file that has only unknown keys: the defaults would hold in its place.
+/// Fails if a configuration file has only unknown keys, since the node would then run entirely on
+/// defaults.
 fn check_some_key_is_known(file: &Path, keys: &[String], notices: &[Notice]) -> Result<(), String> {
     let mut lines = Vec::new();
     for key in keys {

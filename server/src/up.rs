@@ -84,8 +84,8 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     node::run_with(given.resolve(false)?.config, started, Box::new(start))
 }
 
-/// Returns a handler that reports a service's lifecycle events to the user and the console. The
-/// node is not ready while that service is still starting, unless it is overdue.
+/// Returns a handler that reports a service's lifecycle events to the user and the console. It also
+/// keeps the node from reporting readiness until the service is ready, exits or takes too long.
 fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
     let mut hold = Some(console.hold_ready());
     move |event| match event {

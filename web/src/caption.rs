@@ -16,7 +16,8 @@ pub struct Caption {
     pub numbers: String,
 }
 
-/// Chooses the event for the caption at `now_us`, among those from `since_us` on.
+/// Chooses the timeline event that the caption describes, among those from `since_us` to `now_us`.
+/// An important event is not replaced by a lesser one that follows soon after.
 pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
     let mut told: Option<(u64, &Event)> = None;
     for moment in moments.iter().filter(|moment| (since_us..=now_us).contains(&moment.at_us)) {
@@ -54,7 +55,7 @@ fn rank(event: &Event) -> u8 {
     }
 }
 
-/// The engine's words in the page's language.
+/// Returns the Korean or the English text of a headline from the simulation engine.
 pub(crate) fn wording(lang: Lang, headline: &Headline) -> &Wording {
     if lang == Lang::Ko { &headline.ko } else { &headline.en }
 }
@@ -210,7 +211,8 @@ fn of_transaction(lang: Lang, view: &View) -> Option<(String, String)> {
     })
 }
 
-/// The terminal of a `sim transaction` whose topic has an open transaction.
+/// Returns the id of the terminal that runs a `sim transaction` producer, if that producer's topic
+/// has an open transaction.
 pub fn open_transaction(view: &View) -> Option<u8> {
     let is_open =
         |one: &PartitionView| one.led().is_some_and(|log| log.last_stable_offset < log.high_watermark);
@@ -244,7 +246,7 @@ pub fn written(topic: &TopicView) -> i64 {
     topic.partitions.iter().filter_map(|partition| Some(partition.led()?.log_end_offset)).sum()
 }
 
-/// Returns the partitions of all topics that are not internal, each after its topic's name.
+/// Returns the partitions of all topics that are not internal, each paired with its topic's name.
 fn partitions(view: &View) -> impl Iterator<Item = (&str, &PartitionView)> {
     own_topics(view)
         .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.name.as_str(), partition)))

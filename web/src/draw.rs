@@ -19,7 +19,8 @@ const END_ROOM: f64 = 54.0;
 const WIDE_CELL: f64 = 58.0;
 const BARS_MAX: i64 = 12;
 
-/// A number as text, to two decimals. Formatting an `f64` itself adds much code to the shell.
+/// A number that is displayed to two decimals. It avoids the formatting code of `f64`, which would
+/// make the page's WebAssembly much larger.
 #[derive(Clone, Copy, Debug)]
 pub struct Px(pub f64);
 
@@ -34,7 +35,8 @@ impl fmt::Display for Px {
     }
 }
 
-/// Adds an item to a short, sorted list unless it is there. Each `sort` adds much code, too.
+/// Inserts an item into a short, sorted list unless it is already there. This avoids `sort`, each
+/// use of which makes the page's WebAssembly larger.
 pub fn insert_sorted<T: Ord>(list: &mut Vec<T>, item: T) {
     if let Err(at) = list.binary_search(&item) {
         list.insert(at, item);
@@ -83,7 +85,8 @@ impl Labels {
         self.taken.push((from, to));
     }
 
-    /// Takes the first of these left edges at which a label of `width` is free.
+    /// Reserves room for a label of `width` at the first of the x positions in `edges` where it
+    /// fits. Returns that left edge, or `None` if it fits at none.
     pub fn place(&mut self, width: f64, edges: &[f64]) -> Option<f64> {
         let is_free = |x: &f64| {
             *x >= 0.0
@@ -96,7 +99,8 @@ impl Labels {
     }
 }
 
-/// Hues for keys, in order of first appearance. After seven they repeat; the letters do not.
+/// The colours of record keys, assigned in order of first appearance. They repeat after seven keys,
+/// which then differ only by their letters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hues {
     keys: Vec<String>,
@@ -128,8 +132,9 @@ impl Hues {
     }
 }
 
-/// Whether a cell shows its value: it has no key, or is an entry such as `M-30` in a transaction,
-/// which begins with its key.
+/// Tells whether a record's cell shows its value rather than its key. It does if the record has no
+/// key. It also does for a transactional record whose value begins with its key, such as `M-30` for
+/// `M`.
 pub fn shows_value(cell: &CellView) -> bool {
     cell.key.as_ref().is_none_or(|key| cell.transactional.is_some() && cell.value.starts_with(key.as_str()))
 }
@@ -220,7 +225,8 @@ pub struct Missing {
     pub count: i64,
 }
 
-/// Maps offsets to positions, alike for all replicas of a partition so that their lengths compare.
+/// The mapping from a partition's offsets to x positions. All its replicas share it, so that the
+/// lengths of their logs can be compared.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scale {
     /// The width of a cell.
@@ -244,7 +250,8 @@ impl Scale {
         Self::annotated(partition, losses, width, &LogAnnotation::default())
     }
 
-    /// Lays out lanes with room for lost records and for the gaps of the log.
+    /// Computes the x positions of a partition's offsets, for logs drawn `width` wide. It leaves
+    /// room for lost records, and for the offset gaps listed in `log`.
     pub(crate) fn annotated(
         partition: &PartitionView,
         losses: &[LossView],
@@ -381,7 +388,8 @@ fn strip(replica: &ReplicaView, first: i64, hues: &Hues) -> Strip {
     Strip { first: start, last: end - 1, bars }
 }
 
-/// Formats a group's generation, which a real broker reports only to members.
+/// Formats a group's generation, or a dash if it is negative and so unknown. A real broker reports
+/// it only to the group's members.
 pub fn generation(number: i32) -> String {
     if number < 0 { "–".to_owned() } else { number.to_string() }
 }

@@ -39,13 +39,15 @@ const SLOW_STEP_US: f64 = 1_600_000.0;
 /// A longer solution is played faster, real µs.
 const RERUN_US: f64 = 20_000_000.0;
 
-/// Runs the engine in the worker's global scope; returns at once, the scope's events do the rest.
+/// Starts the simulation engine in the web worker. It returns at once, and the worker's event
+/// handlers then drive the engine.
 pub fn run() {
     let scope = scope();
     serve(&scope, Rc::new(RefCell::new(Engine::new(scope.clone()))));
 }
 
-/// Runs the engine with Connect and SQL, and takes over the first engine's session.
+/// Starts the larger build of the simulation engine, which includes Connect and SQL. It takes over
+/// the session of the smaller build that was loaded first.
 #[doc(hidden)]
 pub fn run_with(parts: Box<dyn Parts>) {
     let scope = scope();
@@ -140,7 +142,8 @@ impl Engine {
         }
     }
 
-    /// Handles a command that starts a world, and returns any other.
+    /// Handles a command that starts a scenario, a replay or a lesson. Any other command is
+    /// returned unhandled.
     fn begins(&mut self, command: Command) -> Option<Command> {
         match command {
             Command::Start { seed, setup } => {
@@ -268,7 +271,8 @@ impl Engine {
         }
     }
 
-    /// Switches to slow motion until the next leader election, and for as long again after it.
+    /// Switches to slow motion if a leader election is about to happen. It lasts twice the time
+    /// until the election, so that the election falls in the middle.
     fn slow_down(&mut self) {
         let Some(session) = &self.session else { return };
         let now_us = session.now_us();

@@ -67,7 +67,8 @@ impl Column {
     }
 }
 
-/// The line under a partition, on which its replicas fetch.
+/// The horizontal line under a partition's row in the cluster's picture, along which its replicas'
+/// fetches are drawn.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rail {
     /// `orders-0`.

@@ -62,7 +62,7 @@ pub fn spoken(lesson: &Lesson, lang: Lang) -> Option<&LessonText> {
     texts.iter().find(|(language, _)| language == lang.tag()).or(texts.first()).map(|(_, text)| text)
 }
 
-/// When the lesson of a recording began, virtual µs; 0 without one.
+/// Returns the virtual time in µs at which a recording's lesson began, or 0 if it has no lesson.
 pub fn lesson_start_us(recording: &Recording) -> u64 {
     recording
         .inputs

@@ -14,7 +14,8 @@ use crate::playground::{
     Recording, Sheet, Subject, TimelineView, View,
 };
 
-/// The details that the page shows besides the cluster.
+/// The extra data that the page asks the engine to report: the message history, the groups, and the
+/// details of a selected item.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 pub struct Look {
     pub has_history: bool,
@@ -22,7 +23,7 @@ pub struct Look {
     pub subject: Option<Subject>,
 }
 
-/// The data that a [`Look`] has requested.
+/// The extra data, such as the message history, that the engine reports in response to a [`Look`].
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 pub struct Looked {
     pub history: HistoryView,

@@ -19,6 +19,7 @@ pub fn view() -> View {
     View { brokers: (1..=3).map(broker).collect(), terminals: vec![terminal(0)], ..View::default() }
 }
 
+/// Creates an empty placeholder terminal, which is shown while the engine loads.
 fn terminal(id: u8) -> TerminalView {
     TerminalView { id, prompt: PROMPT.to_owned(), ..TerminalView::default() }
 }

@@ -16,8 +16,9 @@ pub struct Front {
 }
 
 impl Front {
-    /// Sorts a view's topics and groups. The first group that is seen behind stays in front, and
-    /// topics go by the digits of their lag, so that the pictures do not jump with every commit.
+    /// Sorts a view's topics and groups by lag, with the selected ones first. If no group is
+    /// selected, the one furthest behind becomes so, once any lags. Topics are compared only by
+    /// their lag's order of magnitude, so that they do not move with every commit.
     pub fn arrange(&mut self, view: &mut View) {
         if self.group.is_none() {
             self.group = groups(view).first().filter(|(_, lag)| *lag > 0).map(|(id, _)| (*id).to_owned());
@@ -54,7 +55,8 @@ fn ranked(lags: Vec<(&str, i64)>) -> Vec<(&str, i64)> {
     sorted(lags, |(name, lag)| (Reverse(*lag), *name))
 }
 
-/// A stable sort by insertion. Each use of the library's sorts adds 4 kB to the page's shell.
+/// Sorts items by `key` with a stable insertion sort. Each use of the standard library's sorts
+/// would add 4 kB to the page's WebAssembly.
 fn sorted<T, K: Ord>(items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
     let (mut keys, mut sorted) = (Vec::new(), Vec::new());
     for item in items {

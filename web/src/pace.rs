@@ -48,8 +48,9 @@ pub struct Debt {
 }
 
 impl Debt {
-    /// Adds what `real_ms` milliseconds at `speed` are worth; returns the whole microseconds to run
-    /// now. A tab that was hidden owes a quarter of a second at most.
+    /// Adds the virtual time that corresponds to `real_ms` at `speed`, and returns the whole
+    /// microseconds to run now. `real_ms` is capped at 250, so that a tab that was hidden does not
+    /// try to catch up.
     pub fn accrue(&mut self, real_ms: f64, speed: f64) -> u64 {
         self.owed_us += real_ms.clamp(0.0, 250.0) * 1_000.0 * speed;
         let whole = self.owed_us.floor();

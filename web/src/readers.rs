@@ -32,6 +32,7 @@ impl<'a> Reader<'a> {
         Some(Self { client, position, partition, log, printed })
     }
 
+    /// Returns the progress of each client that consumes a single partition with transactions.
     pub fn all(view: &'a View) -> impl Iterator<Item = Self> {
         view.clients.iter().filter_map(|client| Self::of(view, client))
     }

@@ -14,7 +14,8 @@ use crate::playground::{Annotations, Detail, HistoryView, MessageKind, Subject, 
 /// How long a picture is reused, in ms per record in it. Frames in flight still move meanwhile.
 const REUSE_MS_PER_RECORD: f64 = 0.15;
 
-/// Remembers the last reports, so that only changes are sent.
+/// The sender of reports from the web worker to the page. It remembers the last ones, so that only
+/// changes are sent.
 #[derive(Debug)]
 pub struct Reporter {
     scope: DedicatedWorkerGlobalScope,
@@ -48,6 +49,7 @@ impl Reporter {
         (self.view, self.revision, self.looked) = (None, None, Looked::default());
     }
 
+    /// Sends a report from the web worker to the page, ignoring failure.
     pub fn post(&self, report: &Report) {
         let bytes = js_sys::Uint8Array::from(encode(report).as_slice());
         let buffer = bytes.buffer();
@@ -75,8 +77,9 @@ impl Reporter {
         }
     }
 
-    /// Reports the view, or only its traffic if the last view will do. A change is never held back
-    /// right after a visitor's action.
+    /// Sends the view to the page. If it is unchanged, or the last one is very recent, only the
+    /// time and the frames in flight are sent. With `is_awaited`, as after a user's action, a
+    /// changed view is always sent.
     pub fn show(&mut self, mut view: View, is_awaited: bool) {
         let (now_us, flights, edges) = (view.now_us, take(&mut view.flights), take(&mut view.edges));
         let now_ms = wall_ms(&self.scope);
@@ -121,7 +124,8 @@ impl Reporter {
         }
     }
 
-    /// The frame that is open until the visitor chooses one: the last write, if there is any.
+    /// Returns the details of the frame to show until the user selects one. A frame that is already
+    /// shown stays. Otherwise it is the latest Produce request, or else the latest frame.
     fn first_frame(&self, playground: &Playground, history: &HistoryView) -> Option<Detail> {
         let flights = history.frames.iter().map(|said| &said.flight);
         let best = flights.max_by_key(|flight| flight.kind == MessageKind::Produce && !flight.is_response)?;

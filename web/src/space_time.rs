@@ -160,7 +160,9 @@ pub fn causes(frames: &[SaidView], number: u64) -> Vec<u64> {
     causes
 }
 
-/// Lists the periods in which a broker led a partition or had a fault, in µs.
+/// Lists the periods, in µs, in which a condition held, such as a broker leading a partition or
+/// having a fault. `is_so_now` tells whether it holds now. `turns` returns `Some(true)` for an
+/// event that starts it, and `Some(false)` for one that ends it.
 pub fn stretches(
     history: &HistoryView,
     is_so_now: bool,

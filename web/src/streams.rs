@@ -48,9 +48,9 @@ pub fn is_between(application: &ApplicationView, topic: &String) -> bool {
     parts().any(|it| it.outputs.contains(topic)) && parts().any(|it| it.sources.contains(topic))
 }
 
-/// Finds a repartition topic's newest record and the task that wrote it, by the timestamp that a
-/// record keeps from its input. Returns `None` unless the record has a key and just one task has an
-/// input of that time.
+/// Finds a repartition topic's newest record and the task that wrote it. The task is recognised by
+/// an input record with the same timestamp. Returns `None` if the record has no key, or there is
+/// not exactly one such task.
 pub fn crossing<'a>(view: &'a View, writer: &SubtopologyView, name: &str) -> Option<Crossing<'a>> {
     let last = |to| Some((to, cells(view, name, to).iter().rfind(|cell| !cell.is_marker())?));
     let (to, cell) = (0..partitions(view, name)).filter_map(last).max_by_key(|(_, cell)| cell.timestamp)?;

@@ -148,6 +148,7 @@ fn rank(moment: &Moment) -> u8 {
     }
 }
 
+/// Returns the short, translated label of an event on the timeline.
 fn name(lang: Lang, moment: &Moment) -> String {
     match &moment.event {
         Some(Event::Lost(loss)) => lang.fill(Text::LostCount, &[&loss.count]),

@@ -80,8 +80,8 @@ impl Line {
     }
 }
 
-/// The way from a partition's former leader to its new one, lane to lane. It passes under the lanes
-/// of the brokers between them.
+/// Returns the path of the arrow from a partition's former leader to its new one. It passes below
+/// the replicas of any brokers between them.
 pub fn succession(layout: &Layout, partition: &str, from: i32, to: i32) -> Option<Line> {
     let rail = layout.rails.iter().find(|rail| rail.partition == partition)?;
     let (from, to) = (layout.column(from)?, layout.column(to)?);
@@ -206,7 +206,7 @@ fn brokers_of(view: &View, client: &ClientView) -> Vec<i32> {
     brokers.map(|broker| broker.id).collect()
 }
 
-/// The state of a frame in the picture.
+/// The state of a frame in flight: moving, waiting at a paused receiver, or stuck on a cut link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Moves,
@@ -216,7 +216,7 @@ pub enum Fate {
     Stuck,
 }
 
-/// A frame, or several at one place, to be drawn.
+/// The symbol drawn for a frame in flight, or for several frames at the same position.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mark {
     /// The number of the newest frame.

@@ -8,9 +8,9 @@ use super::{Keys, Mechanism};
 /// The key of a JAAS line.
 pub const KEY: &str = "sasl.jaas.config";
 
-/// Returns a listener's settings, without `sasl.jaas.config` if `section`, its section of the JAAS
-/// file, has any modules. Kafka's brokers ignore that setting when it has no mechanism prefix, so
-/// it counts only without a section.
+/// Returns a listener's settings, leaving out `sasl.jaas.config` if the listener's `section` of the
+/// JAAS file has any modules. Kafka's brokers ignore that setting when it has no mechanism prefix,
+/// so here it is only a fallback.
 pub fn of_server(keys: &Keys, section: &[Module]) -> Keys {
     if section.is_empty() { keys.clone() } else { keys.without(KEY) }
 }
@@ -52,14 +52,15 @@ impl Module {
         self.options.get(name).map(String::as_str)
     }
 
-    /// Returns the options that begin with `prefix`, without it.
+    /// Returns the names and values of the options whose names begin with `prefix`, with the prefix
+    /// removed.
     pub fn prefixed<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.options.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, &**value)))
     }
 }
 
 impl File {
-    /// Reads a file. The error names path and line.
+    /// Parses the `text` of a JAAS file. The error message names `path` and the line.
     pub fn parse(path: &str, text: &str) -> Result<Self, String> {
         let mut reader = Reader(text);
         reader.sections().map(Self).map_err(|sentence| {
@@ -68,7 +69,8 @@ impl File {
         })
     }
 
-    /// Replaces each `${name}` in the options' values by that property, as Java does in files only.
+    /// Replaces each `${name}` in the options' values by `property(name)`. Java does this in JAAS
+    /// files, but not in `sasl.jaas.config`.
     pub fn expanded(mut self, property: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
         for (section, modules) in &mut self.0 {
             for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
@@ -206,7 +208,8 @@ impl Reader<'_> {
     }
 }
 
-/// Reads an escape of up to three octal digits, and at most 377.
+/// Decodes an octal escape whose first digit is `first`. It consumes up to two more digits, as long
+/// as the value stays within `\377`.
 fn octal(first: char, letters: &mut std::str::Chars<'_>) -> Option<char> {
     let mut code = first.to_digit(8)?;
     for _ in 0..2 {

@@ -137,7 +137,7 @@ impl Keys {
         self.0.iter().map(|(key, given)| (key.as_str(), given.value.as_str()))
     }
 
-    /// Returns an error message that names the file, line and key.
+    /// Builds an error message about a setting by prefixing `sentence` with the file, line and key.
     pub fn blame(&self, key: &str, sentence: impl std::fmt::Display) -> String {
         format!("{}: {sentence}", self.0.get(key).map_or(key, |given| &given.place))
     }

@@ -11,7 +11,8 @@ use super::jaas::Module;
 /// The setting that holds the URL of the identity provider's public keys.
 pub const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
-/// The identity provider's public keys, which the shell fetches and applies.
+/// The identity provider's public keys, which verify the signatures of OAuth tokens. The I/O layer
+/// fetches the keys and implements the check.
 pub trait Signers: Debug + Send + Sync {
     /// Tells whether one of the keys has signed `text`. `algorithm` and `key_id` come from the
     /// token, unverified.

@@ -105,7 +105,8 @@ fn xor(into: &mut [u8], other: &[u8]) {
     into.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
 }
 
-/// Returns the value of `name=` in a message.
+/// Returns the value of the attribute `name` in a SCRAM message, which consists of comma-separated
+/// `name=value` pairs.
 fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
     message.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
 }

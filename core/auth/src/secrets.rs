@@ -90,8 +90,8 @@ fn words_of(key: &str) -> Vec<String> {
     words
 }
 
-/// Tells whether a statement may hold a secret. It is not parsed, since a mistyped one holds it
-/// too.
+/// Tells whether the text of a statement may contain a secret, such as a password. The text is
+/// searched, not parsed, since a statement with a syntax error can contain one too.
 pub fn is_secret_statement(text: &str) -> bool {
     let lower = text.to_lowercase();
     let is_padding = |letter: char| letter.is_whitespace() || "'\"`".contains(letter);
@@ -101,8 +101,8 @@ pub fn is_secret_statement(text: &str) -> bool {
         || may_hold_password(text)
 }
 
-/// Tells whether a value may hold a password. This includes a URL whose password has `?`, `;` or a
-/// space, and so no certain end.
+/// Tells whether a configuration value may contain a password. It also detects a password in a URL
+/// whose end is ambiguous because it contains `?`, `;` or a space.
 pub fn may_hold_password(value: &str) -> bool {
     let mut logins = value.split("://").skip(1).filter_map(|rest| rest.split('/').next()?.rsplit_once('@'));
     logins.any(|(login, _)| login.contains(':')) || !passwords_in(value).is_empty()
@@ -144,8 +144,8 @@ pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Tells whether a name before a colon is an HTTP header, not a host, a provider's file or a
-/// column.
+/// Guesses whether `name`, which precedes a colon, is an HTTP header rather than a host, a config
+/// provider's file or a column. `before` is the text up to the colon.
 fn is_header(before: &str, name: &str) -> bool {
     (name.contains('-')
         || ["authorization", "apikey", "api_key", "cookie"].iter().any(|it| name.eq_ignore_ascii_case(it)))
@@ -160,8 +160,8 @@ fn name_before(text: &str) -> &str {
         .unwrap_or_default()
 }
 
-/// Returns the range of the value at the start of `rest`, up to one of `ends` outside quotes or
-/// braces.
+/// Returns the byte range of the value in `rest`, the text after the separator of a key-value pair.
+/// The value stops at the first of `ends` outside quotes or braces.
 fn assigned(rest: &str, ends: &[char]) -> Range<usize> {
     let text = rest.trim_start();
     let closing =

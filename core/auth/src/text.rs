@@ -27,7 +27,8 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     char::decode_utf16(units).map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
 }
 
-/// Converts bytes to text, from which [`bytes`] restores the same bytes.
+/// Converts bytes to text losslessly: each byte of invalid UTF-8 becomes a private-use character.
+/// [`bytes`] reverses this.
 pub fn of_bytes(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     push(&mut text, bytes);

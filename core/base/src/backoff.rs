@@ -37,8 +37,8 @@ impl Backoff {
         self.pause(std::mem::replace(failures, failures.saturating_add(1)))
     }
 
-    /// Tells whether work has run for as long as the longest pause, so that its failure count can
-    /// be reset.
+    /// Tells whether a retried task has run long enough for its failure count to be reset. That is
+    /// so once `ran` reaches the longest pause.
     pub fn has_recovered(self, ran: Duration) -> bool {
         ran >= self.pause(u32::MAX)
     }

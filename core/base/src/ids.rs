@@ -58,7 +58,8 @@ pub struct TopicIdPartition {
 }
 
 impl TopicIdPartition {
-    /// The shard that owns this partition among `shards` of them (FNV-1a over id and index).
+    /// Returns the shard that owns this partition on a node with `shards` shards. It is chosen by
+    /// an FNV-1a hash of the topic id and the partition index.
     pub fn shard(&self, shards: u16) -> ShardId {
         let bytes = self.topic_id.0.iter().copied().chain(self.partition.to_le_bytes());
         let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {

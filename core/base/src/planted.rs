@@ -323,7 +323,8 @@ impl Mutation {
     pub const AVAILABLE: bool = cfg!(feature = "mutations");
 }
 
-/// The bug that is planted in a node, if any. Takes no room without the feature.
+/// The bug, if any, that a simulation has deliberately switched on in a node. It is zero-sized
+/// without the `mutations` feature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted {
     #[cfg(feature = "mutations")]

@@ -3,7 +3,7 @@
 
 use rand::{Rng as _, SeedableRng as _};
 
-/// Seeded randomness. A clone goes on with the same numbers.
+/// A seeded random number generator. A clone yields the same numbers as the original.
 #[derive(Debug)]
 pub struct Rng(rand::rngs::ChaCha8Rng);
 

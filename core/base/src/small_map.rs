@@ -106,6 +106,8 @@ impl<Q: Ord + ?Sized, K: Ord + Borrow<Q>, V> std::ops::Index<&Q> for SmallMap<K,
 }
 
 impl<K: Ord, V> SmallMap<K, V> {
+    /// Searches for a key by binary search. Returns its index, or as `Err` the index at which to
+    /// insert it.
     pub(crate) fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<usize, usize>
     where
         K: Borrow<Q>,
@@ -305,6 +307,8 @@ impl<T> SmallSet<T> {
 }
 
 impl<T: Ord> SmallSet<T> {
+    /// Searches for a member by binary search. Returns its index, or as `Err` the index at which to
+    /// insert it.
     pub(crate) fn find<Q: Ord + ?Sized>(&self, member: &Q) -> Result<usize, usize>
     where
         T: Borrow<Q>,

@@ -41,7 +41,7 @@ pub enum Item {
     Optional(Vec<Item>),
 }
 
-/// The reason why a text is no pattern.
+/// A syntax error in a Java date and time pattern.
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
     OpenQuote,

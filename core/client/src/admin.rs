@@ -18,7 +18,8 @@ pub struct AdminLoop {
     requests: BTreeMap<RequestId, Option<Reply>>,
 }
 
-/// A request that is repeated, after a pause, for as long as its owner polls it.
+/// The retry state of one administrative request. The request is sent again after a backoff for as
+/// long as its owner keeps polling it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Call {
     request: Option<RequestId>,
@@ -49,7 +50,8 @@ pub enum Progress<T> {
     Unsupported(ApiKey),
 }
 
-/// A group's coordinator, and the search for it.
+/// The address of a group's coordinator, once known, and the state of the FindCoordinator request
+/// that looks it up.
 #[derive(Clone, Debug)]
 pub struct Coordinator {
     group_id: Str,
@@ -84,7 +86,8 @@ impl AdminLoop {
         }
     }
 
-    /// Drops the replies that were not taken. Their calls count as lost.
+    /// Drops the replies that have arrived but were not taken. Their requests are then treated as
+    /// having got no response.
     pub fn discard_replies(&mut self) {
         self.requests.retain(|_, reply| reply.is_none());
     }
@@ -108,8 +111,8 @@ impl AdminLoop {
         call.request.is_some_and(|id| !matches!(self.requests.get(&id), Some(None)))
     }
 
-    /// Ends an attempt and begins the pause before the next. The result is its reply, if that has
-    /// come; one that comes later is dropped.
+    /// Ends the call's current attempt and starts the backoff before the next. Returns the
+    /// attempt's reply if it has arrived. A reply that arrives later is dropped.
     pub fn finish(&mut self, now: Instant, call: &mut Call) -> Option<Reply> {
         let id = call.request.take()?;
         self.back_off(now, call);
@@ -203,7 +206,7 @@ impl Coordinator {
         self.target.as_ref()
     }
 
-    /// Returns the FindCoordinator call.
+    /// Returns the retry state of the FindCoordinator request.
     pub fn lookup(&mut self) -> &mut Call {
         &mut self.lookup
     }

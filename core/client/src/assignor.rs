@@ -17,7 +17,7 @@ pub struct Subscription {
     pub owned: Vec<TopicPartition>,
 }
 
-/// The strategies of Kafka's consumers.
+/// A strategy for assigning partitions to the members of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignor {
     /// Consecutive partitions of each topic to each member.

@@ -114,7 +114,8 @@ pub struct Node {
     pub voter: String,
 }
 
-/// The software version of each node that has registered one. Its lines follow a [`Report`]'s.
+/// The software version of each node that has registered one. It is sent as extra lines after the
+/// text of the balancer's [`Report`].
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

@@ -210,7 +210,8 @@ struct Position {
 }
 
 impl Position {
-    /// Creates a position that begins at the timestamp `look_up`, or else at the committed offset.
+    /// Creates the state of a partition whose starting offset is still to be found. `look_up` is
+    /// the timestamp to ask ListOffsets for; with `None` the group's committed offset is used.
     fn new(look_up: Option<i64>) -> Self {
         Self {
             topic_id: None,
@@ -406,14 +407,15 @@ impl Consumer {
         }
     }
 
-    /// Switches to a session that already knows the cluster, and makes it ask for this consumer's
-    /// topics.
+    /// Replaces the consumer's session by one that already knows the cluster. That session is told
+    /// to fetch the metadata of this consumer's topics.
     pub fn over(self, mut session: Session, now: Instant) -> Self {
         session.want_topics(now, self.session.topics().clone(), true);
         self.following(session)
     }
 
-    /// Switches to a session that tracks all topics, and leaves its choice of topics unchanged.
+    /// Replaces the consumer's session by one that already tracks the metadata of all topics. The
+    /// session is not narrowed to this consumer's topics.
     pub fn following(mut self, session: Session) -> Self {
         self.session = session;
         self
@@ -465,7 +467,7 @@ impl Consumer {
         std::mem::take(&mut self.events)
     }
 
-    /// Reads on from `offset`.
+    /// Moves a partition's position to `offset` and drops its buffered records.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) {
         self.seek_to(partition, Offset::At(offset));
     }
@@ -520,6 +522,7 @@ impl Consumer {
         self.commit_last(now);
     }
 
+    /// Starts leaving the consumer's group, if it has one.
     fn leave(&mut self, now: Instant) {
         if let Some(membership) = &mut self.membership {
             self.leaving = membership.leave(now, &mut self.session);

@@ -202,14 +202,15 @@ impl Membership {
         self.coordinator_backoff_ms = ms;
     }
 
-    /// Makes rebalances wait for the caller: the member keeps its session alive meanwhile, and
-    /// gives up no partition without [`MembershipEvent::Rebalancing`].
+    /// Makes each rebalance wait until the caller is ready, while heartbeats keep the member's
+    /// session alive. The member then always emits [`MembershipEvent::Rebalancing`] before it gives
+    /// up a partition.
     pub(crate) fn wait_for_caller(&mut self) {
         self.held_heartbeat.get_or_insert_default();
     }
 
-    /// Tells whether a commit would be sent now, and not behind a JoinGroup that ends its
-    /// generation.
+    /// Tells whether an offset commit can be sent now. The coordinator must be known, and the
+    /// commit must not follow a JoinGroup, which would end its generation.
     pub(crate) fn may_commit(&self) -> bool {
         let is_settled = match self.state {
             State::Stable { .. } | State::Standalone => true,
@@ -279,7 +280,8 @@ impl Membership {
         self.state = State::Joining { not_before: now };
     }
 
-    /// Lets the member rejoin, now that everything is committed. It is no longer the leader.
+    /// Releases the JoinGroup request that was held back for the last offset commit. If the member
+    /// was the group's leader, it drops that role.
     pub fn join_now(&mut self) {
         (self.is_held, self.shared) = (false, None);
     }
@@ -316,8 +318,8 @@ impl Membership {
         }
     }
 
-    /// Tells whether a rebalance is needed: the subscription has changed, or this member leads and
-    /// sees other partition counts.
+    /// Tells whether the member must start a rebalance. It must if its subscription has changed, or
+    /// if it is the leader and a topic's partition count has changed since the assignment.
     fn is_outdated(&mut self, session: &Session) -> bool {
         if self.joined_topics != self.topics {
             return true;
@@ -386,6 +388,7 @@ impl Membership {
         }
     }
 
+    /// Leaves the member idle for `retry.backoff.ms` before it tries to join again.
     fn back_off(&mut self, now: Instant, session: &Session) {
         self.state = State::Idle { not_before: now.plus_ms(session.config().retry_backoff_ms) };
     }
@@ -601,6 +604,7 @@ impl Membership {
         self.sync(now, session, assignments);
     }
 
+    /// Sends the SyncGroup request. `assignments` is empty unless this member is the leader.
     fn sync(&mut self, now: Instant, session: &mut Session, assignments: Vec<SyncGroupRequestAssignment>) {
         let Some(target) = self.coordinator.clone() else { return self.lose_coordinator(now) };
         let request = SyncGroupRequest {
@@ -699,6 +703,8 @@ fn unembed<M: ottla_protocol::Message>(bytes: &Bytes) -> Option<M> {
     M::decode(&mut input, version).ok()
 }
 
+/// Decodes a member's topics and owned partitions from its JoinGroup metadata. Malformed bytes give
+/// an empty subscription.
 fn subscription_of(metadata: &Bytes) -> Subscription {
     let read: ConsumerProtocolSubscription = unembed(metadata).unwrap_or_default();
     let owned = read.owned_partitions.iter().flat_map(|topic| {

@@ -131,7 +131,7 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// How far the attempt to connect got.
+/// The result of an attempt to connect to a broker: not reached, refused or accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     /// No connection was made, for a reason such as an unresolved name, no route or no free socket.
@@ -220,6 +220,7 @@ impl std::fmt::Debug for Encode {
     }
 }
 
+/// A request that has been sent and awaits its response.
 #[derive(Clone, Debug)]
 struct InFlight {
     id: RequestId,
@@ -258,8 +259,9 @@ impl Network {
         self.in_flight_max = requests.max(IN_FLIGHT_MAX);
     }
 
-    /// Sends a request to a broker at the highest version that both sides speak, opening a link
-    /// when there is none. `versions` bounds what this client can fill in.
+    /// Sends a request to a broker, opening a connection if there is none. `versions` is the lowest
+    /// and highest API version that the caller supports. The highest of them that the broker also
+    /// supports is used.
     pub fn send<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,

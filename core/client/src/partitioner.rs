@@ -77,7 +77,8 @@ pub fn partition_for_key(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & i32::MAX).checked_rem(partitions).unwrap_or(0)
 }
 
-/// The partition that records of one topic without a key stick to.
+/// The sticky partitioner's state for one topic: the current partition for records without a key,
+/// and the bytes sent to it.
 #[derive(Clone, Copy, Debug)]
 pub struct Sticky {
     partition: i32,

@@ -220,7 +220,8 @@ pub enum DeliveryError {
     Network(Failure),
 }
 
-/// The common outcome of records of one partition.
+/// The delivery outcome that the records of one batch share: where they were written, or their
+/// error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BatchDelivery {
@@ -387,8 +388,8 @@ impl Producer {
         self.flushing = true;
     }
 
-    /// Sends the records so far without lingering; later ones linger as usual. Returns the id of
-    /// the next record, for [`Producer::has_delivered_until`].
+    /// Flushes the records queued so far, without waiting for `linger.ms`; later records linger as
+    /// usual. Returns the id of the next record, to pass to [`Producer::has_delivered_until`].
     pub fn flush_sent(&mut self) -> RecordId {
         self.needs_tick |= self.flushed_until.0 < self.next_record;
         self.flushed_until = RecordId(self.next_record);
@@ -456,8 +457,8 @@ impl Producer {
         self.is_congested = is_congested;
     }
 
-    /// Fails all records but those of partitions with a request in flight, as after a refused
-    /// login. They are not sent afterwards.
+    /// Fails the queued records with `error`, for example after a refused login, so that they are
+    /// never sent. Partitions with a request in flight keep their batches.
     pub fn fail_waiting(&mut self, now: Instant, error: &DeliveryError) {
         for (id, topic) in self.unassigned.take_all() {
             self.fail(vec![id], topic, error.clone());
@@ -615,8 +616,8 @@ impl Producer {
         };
     }
 
-    /// Fails all batches that have no sequence yet, after InitProducerId was refused. Later batches
-    /// may still get a producer id, after a new ACL.
+    /// Fails all batches that have no sequence number yet, because InitProducerId was refused. The
+    /// producer stays usable, since a later attempt may succeed once an ACL has been added.
     fn refuse_unsent(&mut self, error: ErrorCode) {
         let mut refused = Vec::new();
         for ((topic, _), queue) in &mut self.queues {

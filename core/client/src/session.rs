@@ -232,15 +232,16 @@ impl Session {
         }
     }
 
-    /// Asks for metadata again at this time at the latest, unless it is being asked for.
+    /// Brings the next metadata refresh forward to `by`, if it is scheduled for later. Does nothing
+    /// while a refresh is in flight.
     pub fn refresh_by(&mut self, by: Instant) {
         if let Refresh::Due(at) = &mut self.refresh {
             *at = (*at).min(by);
         }
     }
 
-    /// Adopts the leader that a response names, unless a later one is known. Returns false if it
-    /// names none, or one without a known address.
+    /// Updates a partition's cached leader to the one named in a broker's response, if
+    /// `leader_epoch` is newer. Returns false if `leader` is not a broker with a known address.
     pub(crate) fn learn_leader(
         &mut self,
         topic: &str,
@@ -263,7 +264,8 @@ impl Session {
         self.refresh_by(now.plus_ms(self.config.retry_backoff_ms));
     }
 
-    /// Refreshes the metadata after the backoff from another broker, because this one is behind.
+    /// Schedules a metadata refresh after the backoff, and directs it to another broker. Call it
+    /// when the current broker's metadata is out of date.
     pub(crate) fn refresh_elsewhere(&mut self, now: Instant) {
         self.is_behind = true;
         self.refresh_after_backoff(now);
@@ -311,9 +313,8 @@ impl Session {
         }
     }
 
-    /// Returns the address for a request that any broker can serve: the current one in a rotation
-    /// of the known brokers, or if none is known, a bootstrap address or that of a previously known
-    /// broker.
+    /// Returns the address for a request that any broker can serve. The known brokers take turns.
+    /// While none is known, the bootstrap addresses and formerly known brokers are used.
     fn any(&self) -> Option<Target> {
         if self.cluster.brokers.is_empty() {
             let (bootstrap, (former, failures)) = (&self.config.bootstrap, &self.former);
@@ -381,7 +382,8 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         others
     }
 
-    /// Applies a metadata response and schedules the next refresh.
+    /// Applies a Metadata response and schedules the next refresh. `all` says that the request was
+    /// for all topics. If the response is already `stale`, the next refresh is due at once.
     fn take_metadata(&mut self, now: Instant, reply: &Reply, all: bool, stale: bool) {
         let answer = match self.config.controllers {
             true => reply.decode::<DescribeClusterResponse>().map(metadata_of),

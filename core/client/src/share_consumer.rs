@@ -32,7 +32,8 @@ pub struct ShareConsumerConfig {
     pub fetch_max_wait_ms: i32,
 }
 
-/// A record that is locked for this consumer.
+/// A record that a share consumer has acquired, with its delivery count and the receipt for
+/// acknowledging it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedRecord {
     pub record: ConsumerRecord,
@@ -104,6 +105,7 @@ impl AcknowledgeType {
 }
 
 impl ShareConsumer {
+    /// Creates a share consumer of `topics`, with a random member id.
     pub fn subscribe(config: ShareConsumerConfig, topics: Vec<Str>, rng: &mut Rng) -> Self {
         let mut session = Session::new(config.session.clone());
         session.want_topics(Instant(0), Topics::Named(topics.clone()), true);
@@ -118,7 +120,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Reads other topics from the next heartbeat on.
+    /// Replaces the subscribed topics. The coordinator learns of them with the next heartbeat.
     pub fn subscribe_to(&mut self, topics: Vec<Str>) {
         self.session.want_topics(Instant(0), Topics::Named(topics.clone()), true);
         self.heartbeat.topics = topics;

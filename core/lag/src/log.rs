@@ -58,8 +58,8 @@ impl Log {
         self.unreachable_since = None;
     }
 
-    /// Adds a log end offset from before the first sample, which was derived from record
-    /// timestamps.
+    /// Backfills the partition's history with the log end offset at a time before monitoring began,
+    /// as derived from record timestamps.
     pub(crate) fn recall(&mut self, at: Timestamp, end: i64) {
         let place = self.recent.partition_point(|sample| sample.at < at);
         if let Some(next) = self.recent.get(place).filter(|_| self.recent.len() < RECENT_MAX) {
@@ -72,20 +72,21 @@ impl Log {
         self.recent.back().filter(|_| self.unreachable_since.is_none()).map(|last| last.end)
     }
 
-    /// Returns whether one of the last [`BURROW_SAMPLES`] log end offsets was at or below `offset`.
+    /// Returns whether a consumer at `offset` was caught up recently: one of the last
+    /// [`BURROW_SAMPLES`] sampled log end offsets is at or below it.
     pub(crate) fn ended_recently_by(&self, offset: i64) -> bool {
         self.recent.iter().rev().take(BURROW_SAMPLES).any(|sample| sample.end <= offset)
     }
 
-    /// Returns the log end offset that Burrow would have known at a time: that of the preceding
-    /// sample, or else of the first one.
+    /// Returns the last log end offset sampled at or before `at`, or else the earliest one. This is
+    /// the value that the Burrow lag monitor would have used.
     pub(crate) fn end_known_at(&self, at: Timestamp) -> Option<i64> {
         self.recent.iter().rfind(|sample| sample.at <= at).or(self.recent.front()).map(|sample| sample.end)
     }
 
-    /// Returns the lag of an offset at a time, interpolated between the samples around it. Against
-    /// the earlier sample alone, the lag would seem to fall whenever two commits follow the same
-    /// sample.
+    /// Returns the lag of `offset` at time `at`, interpolating between the log end offsets sampled
+    /// before and after. Without interpolation, the lag would seem to fall whenever two commits lie
+    /// between the same two samples.
     pub(crate) fn lag_at(&self, at: Timestamp, offset: i64) -> Option<i64> {
         let next = self.recent.partition_point(|sample| sample.at <= at);
         let before = self.recent.get(next.checked_sub(1)?)?;

@@ -192,6 +192,7 @@ impl Monitor {
         Step::Metadata { epoch: self.session.metadata_epoch(), until: now.plus_ms(INTERVAL_MS) }
     }
 
+    /// Evaluates the lag of all groups at the end of a polling round.
     fn report(&mut self, now: Timestamp) -> Report {
         self.has_reported = true;
         self.tracker.report(now)

@@ -125,14 +125,16 @@ impl Case<'_> {
         self.window.status.max(if is_long && !self.is_burrow() { Status::Warn } else { Status::Ok })
     }
 
-    /// Warns if the offset stands still in a topic that the group's members no longer read.
+    /// Returns a warning status if the committed offset is not advancing and the group's members no
+    /// longer subscribe to the topic.
     fn left(&self) -> Option<(Status, Cause)> {
         (self.has_left_topic && self.stands_still() && !self.is_burrow())
             .then_some((Status::Warn, Cause::NotSubscribed))
     }
 
-    /// Gives only a warning if the offset stands still while its member is busy, since a slow
-    /// member works through one partition after another.
+    /// Returns a warning status if the committed offset is not advancing but the partition's owner
+    /// is making progress on others. This is no error, since a slow member works through one
+    /// partition after another.
     fn waiting_for_its_turn(&self) -> Option<(Status, Cause)> {
         let is_busy = self.member_busy_at.is_some_and(|at| self.since(at) < STOP_AFTER_MS);
         (is_busy && self.stands_still() && !self.is_burrow())
@@ -144,9 +146,9 @@ impl Case<'_> {
         (Status::Warn, Cause::Behind { seconds: (self.waited_ms() + self.commit_interval_ms) / 1_000 })
     }
 
-    /// Returns whether the oldest unread record was already old at the last commit, and the group
-    /// has not gained ground since it arrived. Bursts make a lag rise and fall, so this compares
-    /// the lowest lags of the two halves of that time.
+    /// Returns whether the group commits but does not catch up. Its oldest unread record must have
+    /// been old at the last commit, and its lag must not have fallen since that record arrived.
+    /// Bursts make lag fluctuate, so this compares the lowest lag in each half of that period.
     fn stays_behind(&self) -> bool {
         let span_ms = self.waited_ms().min(TREND_MS_MAX);
         if self.waited_ms() - self.standstill_ms() < STOP_AFTER_MS || self.is_burrow() {
@@ -220,7 +222,8 @@ impl Case<'_> {
         }
     }
 
-    /// Replaces the cause if the group is blocked by an open transaction.
+    /// Returns the given status and cause, but with `OpenTransaction` as the cause if the group is
+    /// waiting at the last stable offset.
     fn naming_a_transaction(&self, (status, cause): (Status, Cause)) -> (Status, Cause) {
         let stable =
             self.log.last_stable_offset.filter(|at| *at == self.window.next_record() && !self.is_burrow());
@@ -237,8 +240,8 @@ impl Case<'_> {
         self.waited_ms().min(self.since(self.window.moved_at))
     }
 
-    /// Returns a lower bound for the oldest unread record's age, minus the declared commit
-    /// interval.
+    /// Returns the least time, in ms, that the oldest unread record has waited. Any commit interval
+    /// that the group declares in its commit metadata is subtracted.
     fn waited_ms(&self) -> i64 {
         (age_ms(self.now, self.window.arrival(self.log)) - self.commit_interval_ms).max(0)
     }
@@ -259,8 +262,9 @@ pub(crate) fn is_backlog(now: Timestamp, arrival: Option<Arrival>) -> bool {
     age_ms(now, arrival) >= WARN_AFTER_MS
 }
 
-/// Returns the lag in offsets and in seconds, if records have waited long for a member that has
-/// never committed. It may have started at the end, so only records since its assignment count.
+/// Returns the lag, in offsets and in seconds, on a partition whose owner has never committed, or
+/// `None` unless records have waited too long. The owner may have started at the log's end, so only
+/// records from `assigned_at_offset` on count.
 pub(crate) fn never_committed(
     rules: Rules,
     now: Timestamp,

@@ -106,8 +106,9 @@ impl Tracker {
         }
     }
 
-    /// Records the log start offset of a partition that was sampled. Fetch it before the commits,
-    /// because Streams deletes records as soon as it has committed them.
+    /// Records a partition's log start offset, if the partition is already tracked. Request this
+    /// offset before reading the commits, because Kafka Streams deletes records as soon as it has
+    /// committed them.
     pub fn sample_start(&mut self, partition: &(String, i32), start: i64) {
         if let Some(log) = self.logs.get_mut(partition) {
             log.start = Some(start);
@@ -174,9 +175,9 @@ impl Tracker {
         }
     }
 
-    /// Records all offsets of a group whose commits cannot be read. An offset that has moved counts
-    /// as a commit. A share group reports its own lag with each offset, and counts as committing
-    /// while it has members.
+    /// Records the polled offsets of a group whose commits cannot be read from
+    /// `__consumer_offsets`. An offset that has moved counts as a commit. A share group reports its
+    /// own lag with each offset, and counts as committing while it has members.
     pub(crate) fn poll(
         &mut self,
         now: Timestamp,
@@ -309,8 +310,9 @@ impl Tracker {
 }
 
 impl Group {
-    /// Updates each partition's recent commits from the newly sampled log offsets. Returns, by
-    /// member index, when each member last made progress in a backlog.
+    /// Recomputes the lag at each partition's recent commits from the newly sampled log end
+    /// offsets. Returns, by member index, when each member last advanced on a partition with a
+    /// backlog.
     fn follow(
         &mut self,
         now: Timestamp,

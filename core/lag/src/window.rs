@@ -99,9 +99,9 @@ impl Window {
         self.earlier.iter().chain([&self.last]).map(|slot| slot.commit).collect()
     }
 
-    /// Returns the known lags at the window's commits, the oldest first. Ottla's rules leave out
-    /// the last if it closely follows the previous commit, because its lag then differs only by
-    /// chance.
+    /// Returns the known lag at each of the window's commits, oldest first. With `RuleSet::Ottla`,
+    /// the last commit is left out if it closely follows the previous one, since any difference in
+    /// lag would be noise.
     pub(crate) fn lags(&self, rules: RuleSet) -> Vec<i64> {
         let is_close =
             |before: &Slot| self.last.committed_at.saturating_sub(before.committed_at) < INTERVAL_MS / 2;
@@ -109,8 +109,8 @@ impl Window {
         self.earlier.iter().chain(counts.then_some(&self.last)).filter_map(|slot| slot.commit.lag).collect()
     }
 
-    /// Computes the lag at each of the window's commits from the sampled log end offsets, and notes
-    /// when the oldest unread record arrived, if they show it.
+    /// Computes the lag at each of the window's commits from the sampled log end offsets. Also
+    /// records when the oldest unread record was appended, if those offsets reveal it.
     pub(crate) fn follow(&mut self, log: &Log, rules: RuleSet) {
         if self.own_lag.is_none() {
             for Slot { commit, committed_at } in self.earlier.iter_mut().chain([&mut self.last]) {
@@ -133,6 +133,8 @@ impl Window {
         self.probe.filter(|probe| probe.from <= offset).map_or(offset, |probe| probe.next.max(offset))
     }
 
+    /// Returns the offset of the oldest record that the group has not read, at least the log start
+    /// offset.
     fn oldest_unread(&self, log: &Log) -> i64 {
         self.next_record().max(log.start.unwrap_or(0))
     }
@@ -147,8 +149,9 @@ impl Window {
         Some(known.map_or(Arrival::Before(first_sample), Arrival::At))
     }
 
-    /// Returns the time of the last probe, and the offset at which a fetch would reveal more about
-    /// the oldest unread record: its timestamp, or that only markers are left.
+    /// Decides whether a fetch is needed to learn the oldest unread record's timestamp, or that
+    /// only transaction markers are left. If so, returns the time of the previous such fetch and
+    /// the offset to fetch.
     pub(crate) fn wanted_probe(&self, now: Timestamp, log: &Log) -> Option<(Option<Timestamp>, i64)> {
         let (next, end) = (self.oldest_unread(log), log.end()?);
         let is_found = |probe: Probe| (probe.from..=probe.next).contains(&next) && probe.timestamp.is_some();

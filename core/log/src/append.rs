@@ -14,8 +14,8 @@ use super::store::LogStore;
 
 use crate::record::{BatchHeader, NO_SEQUENCE, TimestampType, ValidatedBatch, batch_views, up_convert};
 
-/// A batch to be appended by a leader: final but for base offset and leader epoch, which are
-/// outside its checksum.
+/// A batch that a leader is about to append. Only its base offset and leader epoch are still to be
+/// set, and its checksum does not cover them.
 #[derive(Clone, Copy, Debug)]
 pub struct AppendBatch<'a> {
     /// The 61 bytes before the records.
@@ -383,6 +383,7 @@ impl<S: LogStore> Log<S> {
         }
     }
 
+    /// Builds the result of an append that wrote no batches, with −1 as its first and last offset.
     fn nothing_appended(&self) -> LogAppendInfo {
         LogAppendInfo {
             first_offset: -1,

@@ -43,7 +43,8 @@ impl fmt::Display for CheckpointError {
 
 impl std::error::Error for CheckpointError {}
 
-/// Reads `topic partition offset` lines. Kafka creates these files empty: that is no entries.
+/// Parses a checkpoint file of `topic partition offset` lines. An empty file has no entries, since
+/// Kafka creates these files empty.
 pub fn parse_offsets(bytes: &[u8]) -> Result<OffsetCheckpoint, CheckpointError> {
     if bytes.is_empty() {
         return Ok(OffsetCheckpoint::new());

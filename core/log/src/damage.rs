@@ -83,8 +83,9 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Returns the producers at a segment's base offset, from which a check can derive its aborted
-    /// transactions. Returns `None` if a repair has derived them already, or if damage prevents it.
+    /// Returns the producer state at a segment's base offset, from which a corruption check can
+    /// recompute the segment's aborted transactions. Returns `None` if a repair has already
+    /// recomputed them, or if the segment is damaged.
     pub fn producers_to_check_with(
         &mut self,
         store: &mut S,
@@ -101,8 +102,9 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Checks the batches of a read at `offset`. Their neighbours are checked too, because only
-    /// those reveal a wrong base offset. A wrong leader epoch counts only `for_replica`.
+    /// Checks the batches of a read at `offset` for corruption. The adjacent batches are checked
+    /// too, because only they reveal a wrong base offset. Leader epochs are checked only if
+    /// `for_replica` is true.
     pub fn check_read(
         &self,
         store: &mut S,
@@ -143,10 +145,10 @@ impl<S: LogStore> Log<S> {
         Ok((size, store.prefetch(&segment.log, start.position..end)))
     }
 
-    /// Writes the integrity files that Kafka's formats lack: checksums of transaction indexes and
-    /// base offsets, and the list of segments. It does so if a segment was completed or replaced
-    /// since the last call, or if the log `is_idle`, so that a restart may trust its active segment
-    /// too.
+    /// Writes the integrity files that Kafka's formats lack: the checksums of transaction indexes
+    /// and base offsets, and the list of segments. Normally it writes only after a segment was
+    /// completed or replaced. With `is_idle` it always writes, so that a restart can trust the
+    /// active segment too.
     pub fn save_checksums(&mut self, store: &mut S, is_idle: bool) -> Result<(), StoreError> {
         let segments_key = (self.layout, self.active().map_or(0, |active| active.base_offset));
         if self.checksums_key.replace(segments_key) == Some(segments_key) && !is_idle {
@@ -191,8 +193,8 @@ impl<S: LogStore> Log<S> {
         BatchCheck::new(base_offset..end, size, WINDOW_BYTES).followed_by(self.written_epoch_at(end))
     }
 
-    /// Returns the leader epoch at an offset, or the largest epoch while recovery is rebuilding
-    /// them.
+    /// Returns the leader epoch at an offset. Returns `i32::MAX` if it is unknown, or while
+    /// recovery is rebuilding the epochs.
     pub(crate) fn written_epoch_at(&self, offset: i64) -> i32 {
         let is_rebuilding = self.epochs_unwritten.is_some_and(|from| from < self.log_end_offset);
         self.epochs.epoch_for_offset(offset).filter(|_| !is_rebuilding).unwrap_or(i32::MAX)

@@ -77,7 +77,8 @@ pub struct Writer<F> {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Tells whether the bytes after `synced` are all that a sync of this log would have to cover.
+    /// Tells whether the log's only unsynced changes are appends to the active segment after the
+    /// position `synced`.
     #[doc(hidden)]
     pub fn has_only_grown_since(&self, synced: SegmentPosition) -> bool {
         let has_other_changes =
@@ -174,8 +175,8 @@ impl<F> Writer<F> {
         Ok(true)
     }
 
-    /// Continues writing at the start of the journal file's other half. That half's erasure, and
-    /// all frames written so far, must be durable.
+    /// Continues writing at the start of the journal file's other half. The caller must first erase
+    /// that half and sync the file, so that the erasure and all earlier writes are durable.
     pub fn switch_halves(&mut self) {
         self.generation = self.generation.wrapping_add(1);
         self.used = 0;

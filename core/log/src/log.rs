@@ -249,8 +249,8 @@ impl<S: LogStore> Log<S> {
         (new > self.high_watermark).then(|| self.set_high_watermark(new))
     }
 
-    /// Moves the high watermark, up or down, within the log (a follower does what its leader says).
-    /// Returns what it is now.
+    /// Sets the high watermark, clamped to the log's range, and returns the new value. It may go
+    /// down, since a follower adopts its leader's value.
     pub fn set_high_watermark(&mut self, high_watermark: i64) -> i64 {
         let mut new = high_watermark.max(self.local_log_start_offset()).min(self.log_end_offset);
         if self.config.planted.is(Mutation::HighWatermarkTooHigh) {
@@ -297,9 +297,9 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Creates the marker file that makes recovery distrust the recovery point `checkpointed`. Call
-    /// it before changing synced data: after a kill, the page cache could show a log that ends at
-    /// that recovery point although the disk does not have it.
+    /// Creates a marker file that tells recovery not to trust the recovery point `checkpointed`.
+    /// Call it before changing synced data. Otherwise, after a kill, recovery could take the log
+    /// for synced up to that point while the changes are only in the page cache.
     pub(super) fn unsettle(&mut self, store: &mut S, checkpointed: i64) -> Result<(), LogError> {
         self.unsettled = true;
         self.unsettled_below = self.unsettled_below.max(Some(checkpointed));
@@ -328,6 +328,7 @@ impl<S: LogStore> Log<S> {
         self.segments.partition_point(|segment| segment.base_offset <= offset).checked_sub(1)
     }
 
+    /// Returns the path of the file `name` in the partition's directory.
     pub(super) fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.dir)
     }

@@ -57,8 +57,9 @@ pub struct FoundPartition {
     pub topic_id: Option<Uuid>,
 }
 
-/// Looks at a log directory, creating it if need be. Directories whose deletion or arrival was
-/// interrupted and the clean-shutdown file are removed: sync the directory before counting on that.
+/// Scans a log directory for its replicas and checkpoints, creating the directory if needed. It
+/// removes leftover `-delete` and `-future` folders, and the clean-shutdown file. Sync the
+/// directory to make those removals durable.
 pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, LogError> {
     store.create_dir(path)?;
     let mut contents = LogDirContents::default();
@@ -124,9 +125,10 @@ pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, Lo
     Ok(contents)
 }
 
-/// Lists as absent the replicas whose records are missing. It relies on the recovery points, which
-/// are rewritten as soon as a partition is deleted. A folder that was never synced may be empty
-/// after a power loss, whatever its high watermark.
+/// Adds to `contents.absent` the replicas that had records but whose folder or segments are gone.
+/// It relies on the checkpointed recovery points, from which a deleted partition is removed at
+/// once. An empty folder that was never synced does not count, whatever its high watermark, since a
+/// power loss explains it.
 fn note_absent<S: LogStore>(
     store: &mut S,
     path: &str,

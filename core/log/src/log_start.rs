@@ -92,9 +92,9 @@ fn read_if_present<S: LogStore>(store: &mut S, path: &str) -> Result<Vec<u8>, St
     }
 }
 
-/// Creates an empty first segment if the one that held the log start offset is lost, for a repair
-/// to fill. Otherwise the start would move up, and the followers would delete their copies of those
-/// records.
+/// Preserves the log start offset `start` if the segment that held it is lost, by creating an empty
+/// segment for a repair to fill. Otherwise the start would move up, and the followers would delete
+/// their copies of those records.
 pub fn keep<S: LogStore>(store: &mut S, dir: &str, start: i64) -> Result<(), LogError> {
     let path = segment_path(dir, start);
     if store.modified_ms(&path).is_some() {

@@ -81,8 +81,8 @@ impl Content {
         self.pages.len()
     }
 
-    /// Replaces a page that is there by another of the same length; anything else changes nothing.
-    /// For simulated disks.
+    /// Returns a copy with the page at `index` replaced, for simulated disks. The copy is unchanged
+    /// if there is no such page or its length differs.
     #[must_use]
     pub fn with_page(&self, index: usize, page: Bytes) -> Self {
         match self.pages.get(index) {
@@ -289,6 +289,7 @@ impl MemoryStore {
         self.kept.remove_mut(&inode.0);
     }
 
+    /// Applies `change` to a file's content. Fails with `NotFound` if the file was removed.
     fn edit(&mut self, file: Inode, change: impl FnOnce(&mut Content)) -> Result<(), StoreError> {
         let content = self.files.get_mut(&file.0).ok_or(StoreError::NotFound)?;
         change(content);

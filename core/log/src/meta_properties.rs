@@ -33,7 +33,8 @@ impl MetaProperties {
         text
     }
 
-    /// Reads the file's text. The error is a sentence.
+    /// Parses the text of a `meta.properties` file, which must be of version 1. The error is a
+    /// message for the user.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut properties = BTreeMap::new();
         for line in text.lines().map(str::trim) {

@@ -24,8 +24,8 @@ impl<S: LogStore> Log<S> {
         Ok(Self::open(store, now, options)?.0)
     }
 
-    /// Appends about `bytes_max` bytes that `source` has and this copy lacks, at least one batch.
-    /// Returns the bytes appended; 0 when the copy has caught up.
+    /// Copies the next batches from `source` to the end of this log: about `bytes_max` bytes, and
+    /// at least one batch. Returns the bytes appended, which is 0 once this log has caught up.
     pub fn copy(
         &mut self,
         store: &mut S,

@@ -9,7 +9,7 @@ use super::store::{LogStore, StoreError};
 /// Bytes in an entry.
 pub const OFFSET_INDEX_ENTRY_SIZE: usize = 8;
 
-/// An entry: the batch at `position` ends with `offset`.
+/// An entry of the offset index: a batch's last offset, and its byte position in the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetPosition {
     /// The batch's last offset: absolute, not relative to the segment.
@@ -102,8 +102,9 @@ impl<F: Clone> OffsetIndex<F> {
         self.before(store, after)
     }
 
-    /// Returns the slot and the entry of the last indexed batch that begins at or below `position`,
-    /// or else the start of the segment. `from` is a slot that is known to lie below.
+    /// Finds the last index entry at or below the byte `position`, and returns its number with the
+    /// entry. Without one it returns the segment's start. The search begins at entry number `from`,
+    /// which must lie below `position`.
     pub fn lookup_position<S: LogStore<File = F>>(
         &self,
         store: &mut S,

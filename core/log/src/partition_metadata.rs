@@ -7,8 +7,8 @@ use super::error::LogError;
 use super::file_names::PARTITION_METADATA;
 use super::store::{LogStore, StoreError};
 
-/// Reads the topic id of a partition's directory; `None` if the file is missing, or as empty as a
-/// power loss soon after its creation can leave it.
+/// Reads the topic id from a partition's `partition.metadata`. Returns `None` if the file is
+/// missing, empty or all zeros, as a power loss soon after its creation can leave it.
 pub fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<Option<Uuid>, LogError> {
     let path = format!("{dir}/{PARTITION_METADATA}");
     let bytes = match store.read(&path) {

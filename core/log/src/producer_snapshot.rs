@@ -23,8 +23,9 @@ pub fn encode(state: &ProducerState) -> Vec<u8> {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Encodes a snapshot for this log. A compacted or tiered log includes all batches that may be
-    /// in flight, since it can lose a batch from its local segments before the retry arrives.
+    /// Encodes a producer snapshot. For a compacted or tiered log it includes all of each
+    /// producer's recent batches, not only the last. Such a log may drop a batch from its local
+    /// segments before the producer retries it.
     pub(crate) fn encode_snapshot(&self, state: &ProducerState) -> Vec<u8> {
         encode_entries(state, self.config.compact || self.is_tiered)
     }
@@ -132,7 +133,8 @@ pub fn read(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, SnapshotError> {
     entries.iter().map(|entry| producer(entry).ok_or(SnapshotError::Malformed)).collect()
 }
 
-/// Returns the byte positions at which a snapshot file's entries begin, without end.
+/// Returns an endless iterator over the byte positions at which the entries of a producer snapshot
+/// file begin.
 pub fn positions() -> impl Iterator<Item = u64> {
     // After version, checksum and count.
     (10_u64..).step_by(ENTRY_SIZE)
@@ -160,6 +162,7 @@ fn producer(entry: &[u8; ENTRY_SIZE]) -> Option<(i64, ProducerEntry)> {
     Some((producer_id, entry))
 }
 
+/// Consumes and returns the first `N` bytes, or returns `None` if there are fewer.
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     let (taken, rest) = bytes.split_first_chunk::<N>()?;
     *bytes = rest;

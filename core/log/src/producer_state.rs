@@ -226,8 +226,8 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// Reads the body of a control batch; `None` if it holds no marker (a cleaned batch, a record
-    /// of the quorum).
+    /// Reads the commit or abort marker from the body of a control batch. Returns `None` if there
+    /// is none, as in a batch emptied by compaction or a KRaft control batch.
     pub fn read(header: &BatchHeader, body: &[u8]) -> Option<Self> {
         let record = record_views(body, header.records_count).next()?.ok()?;
         let marker = EndTxnMarker::read(record.key?, record.value?)?;
@@ -244,8 +244,8 @@ pub enum Checked {
     Duplicate(BatchMetadata),
 }
 
-/// A transaction that has ended. The index of aborted transactions is to be written before
-/// [`ProducerState::complete`].
+/// A transaction whose marker has been appended. If it was aborted, add it to the index of aborted
+/// transactions before calling [`ProducerState::complete`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompletedTxn {
     pub producer_id: i64,
@@ -404,7 +404,8 @@ impl ProducerState {
         }
     }
 
-    /// Takes account of a stored batch. Returns the index entry of the transaction that it aborts.
+    /// Applies a batch that is already in the log. If it aborts a transaction, returns the entry
+    /// for the index of aborted transactions.
     pub(super) fn replay(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> Option<AbortedTxn> {
         let completed = self.append(header, marker)?;
         let aborted = completed.is_aborted.then(|| self.index_entry(&completed));
@@ -474,7 +475,8 @@ impl ProducerState {
         self.producers.is_empty() && self.unreplicated.is_empty()
     }
 
-    /// Adds a producer from a snapshot. It keeps the batches of its earlier entries.
+    /// Adds a producer's entry from a snapshot. A snapshot may have several entries for one
+    /// producer, whose recent batches are then merged.
     pub fn load(&mut self, producer_id: i64, mut entry: ProducerEntry) {
         if let Some(earlier) = self.producers.get(&producer_id)
             && earlier.producer_epoch == entry.producer_epoch

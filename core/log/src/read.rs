@@ -6,7 +6,8 @@ use super::segment::{BatchAt, Segment};
 use super::store::LogStore;
 use super::txn_index::AbortedTxn;
 
-/// How far a reader may see.
+/// The offset up to which a fetch may read: the log end offset, the high watermark or the last
+/// stable offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchIsolation {
     /// To the end of the log: followers.
@@ -31,8 +32,8 @@ pub struct ReadHint {
 /// The number of read positions that a log remembers.
 const READERS_MAX: usize = 8;
 
-/// The positions of a log's latest readers, so that a sequential read needs no search even without
-/// a hint. Empty until the first read.
+/// A cache of the file positions at which a log's latest reads ended. It lets a sequential read
+/// skip the index search even if the caller passes no `ReadHint`. It is empty until the first read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readers {
     hints: Vec<ReadHint>,
@@ -41,8 +42,8 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    /// Returns the remembered file position for a read at `offset`, if it was stored under the same
-    /// `layout`, which changes when a segment is cut or replaced.
+    /// Returns the cached file position for a read at `offset`. `layout` is a counter that changes
+    /// whenever a segment is cut or replaced; positions cached under another value are ignored.
     fn find(&self, offset: i64, layout: u32) -> Option<ReadHint> {
         self.hints.iter().find(|hint| hint.offset == offset && hint.layout == layout).copied()
     }
@@ -261,8 +262,9 @@ impl<S: LogStore> Log<S> {
         Ok(None)
     }
 
-    /// Returns the position of the known damage that a read from `start` has to stop at. Fails if
-    /// the search for `offset` has stepped over damage, since the reader would miss records.
+    /// Returns the byte position of the next known corrupt range after `start`, at which the read
+    /// must stop. Fails if a corrupt range lies between `offset` and `start`, since the reader
+    /// would miss records.
     fn damage_ahead(&self, offset: i64, start: Option<&(usize, Start)>) -> Result<Option<u64>, LogError> {
         let (last, position) = start.map_or((usize::MAX, 0), |(index, start)| (*index, start.position));
         let from_offset = self.segments.iter().enumerate().skip(self.segment_index(offset).unwrap_or(0));
@@ -328,8 +330,8 @@ impl<S: LogStore> Log<S> {
         Some(ReadHint { offset, at, slot, layout: self.layout })
     }
 
-    /// Returns the aborted transactions that overlap the records of `read`. Only a `read_committed`
-    /// read lists them itself.
+    /// Looks up the aborted transactions that overlap the records of `read`. This is for reads
+    /// other than `read_committed`, whose results do not include them.
     #[doc(hidden)]
     pub fn aborted_among(
         &self,

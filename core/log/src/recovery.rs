@@ -126,8 +126,8 @@ pub struct Recovery<S: LogStore> {
     started: Now,
 }
 
-/// The options that make recovery keep doubtful parts of a log as damaged ranges instead of
-/// truncating there: corrupt unsynced records, and synced records missing at the end.
+/// The kinds of damage that recovery records instead of ending the log there. One is a corrupt
+/// batch among unsynced records; the other is synced records missing at the end.
 #[derive(Clone, Copy, Debug, Default)]
 struct KeptDamage {
     unsynced_damage: bool,
@@ -337,9 +337,9 @@ impl<S: LogStore> Recovery<S> {
         })
     }
 
-    /// Makes recovery keep a corrupt batch among unsynced records instead of truncating there, even
-    /// in a sole replica, unless it may be a torn write. The log's owner must be able to serve a
-    /// damaged log.
+    /// Makes recovery keep a corrupt batch among the unsynced records instead of truncating there,
+    /// even if there is no other replica. A batch that may be a torn write is still cut off. The
+    /// caller must be able to serve a damaged log.
     #[doc(hidden)]
     pub fn keep_unsynced_damage(&mut self) {
         self.keeps.unsynced_damage = true;
@@ -352,9 +352,9 @@ impl<S: LogStore> Recovery<S> {
         self.keeps.missing_tail = true;
     }
 
-    /// Sets the offset up to which the log was compacted, from the cleaner's checkpoint. In a
-    /// directory of Apache Kafka or an earlier release, it alone explains the offset gaps of a log
-    /// that is no longer compacted.
+    /// Sets the offset up to which the log was compacted, from the cleaner's checkpoint. Recovery
+    /// needs it to accept the offset gaps of a formerly compacted log. Directories written by
+    /// Apache Kafka or an earlier release record this nowhere else.
     #[doc(hidden)]
     pub fn set_cleaned_up_to(&mut self, offset: Option<i64>) {
         self.log.set_cleaned_up_to(offset);
@@ -384,7 +384,8 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
-    /// Returns the base offsets of the segments that are gone from a sole, compacted replica.
+    /// Returns the base offsets of a compacted log's missing segments that cannot be repaired,
+    /// because there is no other replica.
     #[doc(hidden)]
     pub fn lost_segments(&self) -> &[i64] {
         &self.lost_segments
@@ -410,8 +411,9 @@ impl<S: LogStore> Recovery<S> {
         self.begin_again(store, from).map(drop)
     }
 
-    /// Returns the offset up to which the log was synced, if the scan has ended short of it and
-    /// `keep_missing_tail` was called. Later calls return `None`.
+    /// Returns the end offset that the log had when it was last synced, if recovery found it
+    /// shorter than that. This needs an earlier call of `keep_missing_tail`, and the offset is
+    /// returned only once.
     fn take_missing_end(&mut self) -> Option<i64> {
         self.synced_end.take().filter(|end| self.keeps.missing_tail && self.next_offset < *end)
     }
@@ -429,8 +431,8 @@ impl<S: LogStore> Recovery<S> {
         Ok(false)
     }
 
-    /// Tells whether a bad batch at the scan's position may be repairable corruption rather than a
-    /// torn write, in a segment that is not yet being checked for damage.
+    /// Tells whether an invalid batch at the scan's position may be repairable corruption rather
+    /// than a torn write. Returns false if the current segment is already being checked for damage.
     fn may_have_repairable_damage(&self) -> bool {
         self.checked_from.is_none_or(|first| self.current < first)
             && self.unconfirmed_from.unwrap_or(self.next_offset) < self.repairable_below
@@ -815,8 +817,9 @@ pub(super) fn replay_producers<S: LogStore>(
     }
 }
 
-/// Loads the producer state that the scan starts from: the newest snapshot up to the first segment
-/// that is read whole. Later snapshots are removed, since their records may turn out to be missing.
+/// Loads the producer snapshot from which recovery replays. `whole` says which segments will be
+/// scanned in full, and the newest snapshot up to the first of them is used. Later snapshots are
+/// removed, since their records may turn out to be missing.
 fn load_producers<S: LogStore>(
     store: &mut S,
     log: &mut Log<S>,
@@ -841,7 +844,7 @@ fn load_producers<S: LogStore>(
     log.load_snapshot(store, end)
 }
 
-/// Ignores a full disk, for a write that only speeds up the next recovery.
+/// Turns a `NoSpace` error into success. Use it for a write that only speeds up the next recovery.
 fn room_or_later(written: Result<(), LogError>) -> Result<(), LogError> {
     match written {
         Err(LogError::Store(StoreError::NoSpace)) => Ok(()),

@@ -14,8 +14,8 @@ use crate::record::{BatchHeader, decrement_sequence};
 const SEARCHED_MAX: usize = 4_096;
 
 impl<S: LogStore> Log<S> {
-    /// Searches the log for the batch that `header` repeats, among those older than the producer
-    /// state remembers. Returns `None` if it finds none.
+    /// Searches the log for the original of a retried batch that is older than the batches in the
+    /// producer state. Returns `None` if it finds none.
     pub(super) fn find_repeated(
         &self,
         store: &mut S,

@@ -16,15 +16,15 @@ const STEP_BYTES: usize = 64 * 1024;
 /// With less, it would be full again at once.
 const SPARE_BYTES_MIN: u64 = 64 * 1024;
 
-/// Grows the log directory's reserve file, which holds space to free when the disk is full, to
-/// `bytes`, or deletes it for 0. A failed write, such as [`StoreError::NoSpace`], leaves no
+/// Reserves `bytes` of disk space in a file of the log directory, to be freed when the disk is
+/// full. With 0 the file is deleted. A failed write, such as [`StoreError::NoSpace`], leaves no
 /// reserve.
 pub fn take<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
     if bytes == 0 { give_back(store, directory) } else { grow(store, directory, bytes) }
 }
 
-/// Recreates the file that reserves `bytes` of space, on a disk that was full. Fails unless as much
-/// again, and at least `SPARE_BYTES_MIN`, stays free.
+/// Recreates the file that reserves `bytes` of space, after the disk was full. Fails unless the
+/// free space left afterwards is at least `bytes` and at least `SPARE_BYTES_MIN`.
 pub fn take_with_spare<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
     grow(store, directory, bytes.saturating_add(bytes.max(SPARE_BYTES_MIN)))?;
     let file = store.open(&path(directory))?;
@@ -61,6 +61,7 @@ pub fn give_back<S: LogStore>(store: &mut S, directory: &str) -> Result<(), Stor
     }
 }
 
+/// Returns the path of the file that reserves disk space in a log directory.
 fn path(directory: &str) -> String {
     format!("{directory}/{RESERVE_FILE}")
 }

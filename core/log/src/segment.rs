@@ -287,8 +287,8 @@ impl<F: Clone> Segment<F> {
         Ok(())
     }
 
-    /// Notes a batch that is in the file; the indexes get an entry about every
-    /// `index_interval_bytes`.
+    /// Updates the segment's largest timestamp and its indexes for a batch that has been written.
+    /// The indexes get an entry about every `index_interval_bytes`.
     pub(super) fn index_batch(&mut self, batch: &BatchAt, index_interval_bytes: u64) {
         let header = &batch.header;
         if batch.position == 0 && header.max_timestamp >= 0 {
@@ -320,8 +320,8 @@ impl<F: Clone> Segment<F> {
         Ok(self.time_index.write_out(store)? || offsets)
     }
 
-    /// Reads the header of the batch at `position`, or behind the known damage there. Returns
-    /// `None` at the end of the segment.
+    /// Reads the header of the batch at `position`. If that lies in a known corrupt range, reads
+    /// the first one after the range. Returns `None` at the end of the segment.
     pub fn batch_at<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -378,8 +378,9 @@ impl<F: Clone> Segment<F> {
         Ok(found)
     }
 
-    /// Returns an indexed position from which a walk misses no record from `offset` on. The index
-    /// has no checksum, so an entry that its batch contradicts gives way to the one before it.
+    /// Looks up in the offset index the byte position at which to start scanning for `offset`. The
+    /// index has no checksum, so the entry is checked against its batch. If it points past
+    /// `offset`, the previous entry is tried.
     pub(crate) fn position_before<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -398,8 +399,9 @@ impl<F: Clone> Segment<F> {
         Ok(entry.position)
     }
 
-    /// Finds the last batch boundary in `start..=end`; `start` must be a boundary itself. `slot` is
-    /// an index slot at or before `start`, and the returned slot serves the next call.
+    /// Finds the last batch boundary in the byte range `start..=end`; `start` must be a boundary
+    /// itself. The offset index is searched from entry number `slot`, which must lie at or before
+    /// `start`. The result holds the `slot` for the next call.
     pub fn batch_boundary<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -426,9 +428,9 @@ impl<F: Clone> Segment<F> {
         Ok(self.walk_tail(store)?.next_offset)
     }
 
-    /// Scans the batches from the last index entry on, and tells whether their offsets rise and end
-    /// at `end`. A torn write can zero a base offset, which no checksum covers, so that the last
-    /// batch only seems to end there.
+    /// Tells whether the batches from the last index entry on have increasing offsets and end at
+    /// the offset `end`. Checking only the last batch is not enough: a torn write can zero its base
+    /// offset, which no checksum covers.
     pub(super) fn tail_ends_at<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,

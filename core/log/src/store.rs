@@ -79,8 +79,8 @@ pub trait LogStore: Debug {
     /// Removes a file, or a directory with all it holds. Existing slices keep their bytes.
     fn remove(&mut self, path: &str) -> Result<(), StoreError>;
 
-    /// Removes a file or directory, but may return before it is gone. The name must be one that
-    /// only deleted files get, and that the next start removes.
+    /// Removes a file or directory, but may return before it is gone. Its name must already mark it
+    /// as deleted, so that the next start removes it if this is interrupted.
     #[doc(hidden)]
     fn remove_in_background(&mut self, path: &str) -> Result<(), StoreError> {
         self.remove(path)

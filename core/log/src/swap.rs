@@ -16,9 +16,10 @@ use super::store::{LogStore, StoreError};
 use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 
 impl<S: LogStore> Log<S> {
-    /// Replaces the segments at `replaced` (rising base offsets, starting with its own) by
-    /// `cleaned`, whose `.cleaned` files must be synced. Slices of the old files stay readable;
-    /// sync the directory before relying on the swap.
+    /// Replaces segments with their compacted version `cleaned`, whose `.cleaned` files must be
+    /// synced. `replaced` lists their base offsets in ascending order, starting with that of
+    /// `cleaned`. Slices of the old files stay readable. Sync the directory to make the swap
+    /// durable.
     pub(super) fn replace_segments(
         &mut self,
         store: &mut S,
@@ -74,8 +75,8 @@ impl<S: LogStore> Log<S> {
     }
 }
 
-/// Finishes or undoes a swap that an interrupted cleaner (Apache Kafka's too) left. Returns true if
-/// it finished one.
+/// Completes or rolls back a segment replacement whose `.swap` files were left by an interrupted
+/// compaction, whether Ottla's or Apache Kafka's. Returns true if it completed one.
 pub fn finish<S: LogStore>(store: &mut S, dir: &str) -> Result<bool, LogError> {
     let names: Vec<_> =
         store.list(dir)?.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect();

@@ -49,7 +49,8 @@ impl<S: LogStore> Log<S> {
         self.is_tiered
     }
 
-    /// Turns tiering on or off. A log that is no longer tiered starts with its local records.
+    /// Turns tiered storage on or off for this log. Turning it off moves the log start offset up to
+    /// the local log start offset.
     pub fn set_tiered(&mut self, is_tiered: bool) {
         if self.is_tiered && !is_tiered {
             self.log_start_offset = self.local_log_start_offset();
@@ -96,8 +97,8 @@ impl<S: LogStore> Log<S> {
         })
     }
 
-    /// Lists the producers with a committed transaction that is open at the base offset `offset`,
-    /// which must not be above the last stable offset.
+    /// Returns the ids of the producers whose transactions are open at `offset` and commit later.
+    /// `offset` must be a segment's base offset, and not above the last stable offset.
     pub fn committed_after(&mut self, store: &mut S, offset: i64) -> Result<Vec<i64>, LogError> {
         let state = self.producers_at(store, offset)?;
         let open = state.producers().filter(|(_, entry)| entry.current_txn_first_offset.is_some());
@@ -110,9 +111,9 @@ impl<S: LogStore> Log<S> {
         Ok(ids)
     }
 
-    /// Returns the end offset of the closed segments that are past local retention, or 0. Segments
-    /// up to damage that no replica can repair count as expired, since an earlier upload may have
-    /// those records.
+    /// Returns the offset below which the closed segments are past local retention, or 0 if none
+    /// is. A segment with damage that no replica can repair counts as expired, as do those before
+    /// it. An earlier upload may still have those records.
     pub fn locally_expired_end(&self, now: Now, retention: Retention) -> i64 {
         let damaged = self.damage().filter(|damage| damage.has_no_copy).last();
         let damaged_end = damaged.map_or(0, |damage| damage.offsets.end);
@@ -125,14 +126,16 @@ impl<S: LogStore> Log<S> {
         self.closed_segments().take(count).last().map_or(0, |(offsets, _)| offsets.end)
     }
 
-    /// Returns the first damaged offset that was skipped when the producer state was built, while
-    /// its segment must be kept: only a repair can decide the transactions whose markers it hides.
+    /// Returns the first damaged offset that was skipped when the producer state was built, if its
+    /// segment must be kept for a repair. Only a repair can recover the transaction markers that
+    /// the damage may hide.
     fn pending_replay_offset(&self) -> Option<i64> {
         let is_repairable = || self.damage().any(|damage| !damage.has_no_copy);
         self.producers.skipped_offset().filter(|_| self.producers.has_unknown_outcomes() || is_repairable())
     }
 
-    /// Deletes the files below `tiered_end` that local retention does not cover.
+    /// Deletes the local segments that are past local retention and already in remote storage,
+    /// which has the offsets below `tiered_end`.
     pub fn delete_tiered_segments(
         &mut self,
         store: &mut S,
@@ -150,7 +153,8 @@ impl<S: LogStore> Log<S> {
         self.delete_segments(store, now, &deleted)
     }
 
-    /// Closes a sole segment that is past local retention, or a quiet log would never be copied.
+    /// Rolls the log's only segment if it is past local retention. Otherwise a log with few writes
+    /// would never be uploaded to remote storage.
     pub fn roll_if_expired(&mut self, store: &mut S, now: Now, retention: Retention) -> Result<(), LogError> {
         match &self.segments[..] {
             [it] if it.size > 0 && retention.expiry(it.size)(it.size, it.local_age_ms(now.wall)) => {
@@ -160,7 +164,9 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Drops all local records, and continues where the snapshot `producers` was taken.
+    /// Deletes all local segments, and restarts the log as a tiered one with the given leader
+    /// epochs and producer state. Its end offset becomes the offset at which the snapshot
+    /// `producers` was taken.
     pub fn restore(
         &mut self,
         store: &mut S,

@@ -71,8 +71,8 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Returns the offset to truncate to: `offset`, or the start of the corrupt range that holds
-    /// it. Reads all the headers that the truncation will need, so that unknown corruption shows
-    /// before a file is changed.
+    /// it. It also reads every batch header that the truncation will need. Undetected corruption
+    /// thus causes an error before any file is changed.
     fn intact_cut(&self, store: &mut S, offset: i64) -> Result<i64, LogError> {
         let Some(segment) = self.segment_index(offset).and_then(|index| self.segments.get(index)) else {
             return Ok(offset);
@@ -85,8 +85,9 @@ impl<S: LogStore> Log<S> {
         Ok(offset)
     }
 
-    /// Runs `operation`, which cannot wait for a repair. If it fails on a corrupt batch, marks that
-    /// segment's corrupt ranges at once and retries, so that they are skipped.
+    /// Runs `operation` in spite of corrupt batches, for work that cannot wait for a repair. If it
+    /// fails on one, that segment's corrupt ranges are found and marked. The operation is then
+    /// retried, and skips them.
     fn around_damage<T>(
         &mut self,
         store: &mut S,
@@ -195,8 +196,9 @@ impl<S: LogStore> Log<S> {
         Ok(state)
     }
 
-    /// Opens the aborted transactions that begin in tiered storage and end in a local segment. A
-    /// replay of the local batches alone would drop their remote records from the index.
+    /// Marks as open in `state` the aborted transactions that begin in tiered storage and end in a
+    /// local segment. Otherwise a replay of the local batches would index them as beginning later,
+    /// and their remote records would not count as aborted.
     fn open_aborts_of_remote_records(
         &self,
         store: &mut S,

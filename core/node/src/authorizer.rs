@@ -132,9 +132,9 @@ impl Access<'_> {
         authorizer.is_none_or(|it| it.super_users.iter().any(|user| self.context.principal == *user))
     }
 
-    /// Tells whether the client has the permission: it is exempt from ACLs, an ACL allows the
-    /// operation and none denies it, or the resource has no ACL and
-    /// `allow.everyone.if.no.acl.found` is set.
+    /// Tells whether the client may perform `operation` on `resource`. Unless the client is exempt
+    /// from ACLs, one must allow it and none deny it. For a resource without ACLs,
+    /// `allow.everyone.if.no.acl.found` decides.
     pub fn allows(self, operation: Operation, resource: Resource<'_>) -> bool {
         self.is_unlimited() || self.is_granted(operation as i8, resource)
     }
@@ -217,8 +217,8 @@ impl Access<'_> {
     }
 }
 
-/// Tells whether an ACL's host matches an address or its subnet. An IPv6 address has many
-/// spellings.
+/// Tells whether an ACL's `host` is the client's `address`, or a subnet that contains it. Addresses
+/// are parsed for the comparison, since an IPv6 address has many spellings.
 fn is_at(host: &str, address: &str) -> bool {
     host == address
         || address

@@ -157,7 +157,7 @@ pub enum LinkOwner {
     Balancer,
 }
 
-/// A piece of a frame.
+/// A piece of a response frame: bytes in memory, or a slice of a log file.
 #[derive(Clone, Debug)]
 pub enum Chunk<L> {
     /// Bytes in memory.
@@ -166,7 +166,8 @@ pub enum Chunk<L> {
     Slice(L),
 }
 
-/// A response, header first, as a list of pieces; its total length is known.
+/// An encoded response of known total length, as a list of in-memory buffers and slices of log
+/// files. The header comes first.
 #[derive(Clone, Debug)]
 pub struct Frame<L> {
     /// The pieces, in the order in which they are sent.

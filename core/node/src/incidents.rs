@@ -24,7 +24,7 @@ pub enum IncidentKind {
 }
 
 impl IncidentKind {
-    /// Names several incidents of this kind, for a summary.
+    /// Returns the plural name of this kind of incident, for a summary line in the server's log.
     pub fn plural(self) -> &'static str {
         match self {
             Self::Node => "changes of brokers and controllers",
@@ -129,7 +129,8 @@ impl PartitionChange<'_> {
         format!("{}, because {}", changes.join(", "), causes.join(" and "))
     }
 
-    /// Lists what has happened to each broker whose part in the partition has changed.
+    /// Lists the reasons for the change of leader or ISR, one phrase per broker involved, such as
+    /// "broker 2 has caught up".
     fn causes(&self) -> impl Iterator<Item = String> {
         let Self { old, new, .. } = *self;
         let added = new.replicas.iter().filter(|id| !old.replicas.contains(id));
@@ -153,7 +154,8 @@ impl PartitionChange<'_> {
         })
     }
 
-    /// Returns the reason why the metadata keeps a broker out of the ISR, if it has one.
+    /// Returns why broker `id` cannot be in the partition's ISR, such as "is fenced"; `None` if the
+    /// metadata shows no reason.
     fn obstacle(&self, id: i32) -> Option<&'static str> {
         let directory = self.new.directory(id);
         Some(match self.image.broker(id) {

@@ -70,6 +70,8 @@ pub enum Step {
 }
 
 impl<'a> Survey<'a> {
+    /// Reads a stopped node's identity, metadata, voters and partition folders from its log
+    /// directories. The error is a message for the operator.
     pub fn read<S: LogStore>(store: &mut S, config: &'a BrokerConfig) -> Result<Self, String> {
         let (mut cluster_id, mut directory_id) = (None, Uuid::ZERO);
         for path in log_dirs(config) {
@@ -106,6 +108,8 @@ impl<'a> Survey<'a> {
         &self.stored.image
     }
 
+    /// Tells whether any cluster metadata was found on disk, judged by whether it has a
+    /// `metadata.version`.
     pub fn has_metadata(&self) -> bool {
         self.image().features.metadata_version.is_some()
     }

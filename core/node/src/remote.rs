@@ -21,6 +21,8 @@ pub const METADATA_TOPIC: &str = "__remote_log_metadata";
 pub(crate) const METADATA_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
+/// A request to the remote store of tiered storage: to upload, delete or verify segments, or to
+/// load a part of one.
 #[derive(Clone, Debug)]
 pub enum StoreRequest<L> {
     /// Checks the batches of a segment, and stores all its objects durably.
@@ -42,6 +44,8 @@ pub enum StoreRequest<L> {
     },
 }
 
+/// A result from the remote store of tiered storage: a finished job, a loaded part of a segment, or
+/// the outcome of a check of the store.
 #[derive(Clone, Debug)]
 pub enum StoreResponse {
     Done {

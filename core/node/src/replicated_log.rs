@@ -69,6 +69,8 @@ pub struct ReplicatedLog<S: LogStore, C: LogFormat> {
     timestamp: Timestamp,
 }
 
+/// A replica's role in a replicated log, follower or leader, with the state that it keeps in that
+/// role.
 #[derive(Clone, Debug)]
 enum Role<C: LogFormat> {
     /// A follower, with the state replayed from the records below `next_offset`.
@@ -79,6 +81,8 @@ enum Role<C: LogFormat> {
     Leader(Box<Leader<C>>),
 }
 
+/// The state that a replica keeps while it leads: its epoch, the coordinator's runtime and the
+/// uncommitted writes.
 #[derive(Clone, Debug)]
 struct Leader<C: LogFormat> {
     epoch: i32,
@@ -110,6 +114,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         self.quorum.set_committed_before(end_offset);
     }
 
+    /// Passes an event to the Raft quorum, and returns the effects to carry out.
     pub fn handle<M>(&mut self, cx: &mut Cx<'_, S, M>, event: QuorumEvent) -> Vec<QuorumEffect<S>> {
         let (mut effects, planted) = (Vec::new(), cx.traces.planted());
         self.quorum
@@ -117,7 +122,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         effects
     }
 
-    /// Wraps a request as an event for the quorum. [`ReplicatedLog::take_asker`] returns its token.
+    /// Wraps an incoming Raft request as an event for the quorum. Its reply token and version are
+    /// kept until [`ReplicatedLog::take_asker`] takes them for the response.
     pub fn request(&mut self, token: Token, version: i16, request: Request) -> QuorumEvent {
         let from = RequestId(self.next_request);
         self.next_request = self.next_request.saturating_add(1);
@@ -153,6 +159,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         if let Role::Leader(leader) = &mut self.role { Some(&mut leader.runtime) } else { None }
     }
 
+    /// Returns the coordinator's state with only the committed records applied.
     pub fn committed(&self) -> &C::State {
         match &self.role {
             Role::Leader(leader) => leader.runtime.committed(),
@@ -258,8 +265,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         Ok(records)
     }
 
-    /// Returns the latest state, including uncommitted writes, and treats their records as already
-    /// handed to the caller: [`ReplicatedLog::commit`] will not return them.
+    /// Returns the latest state, including uncommitted writes. The caller has then seen those
+    /// writes, so [`ReplicatedLog::commit`] will not return their records later.
     pub fn take_tip(&mut self) -> &C::State {
         if let Role::Leader(leader) = &mut self.role {
             leader.uncommitted.clear();

@@ -24,6 +24,7 @@ const JAVA_SLOTS_MAX: usize = 1 << 20;
 /// The line terminators that Java knows besides `\n` and `\r\n`.
 const OTHER_LINE_ENDS: &str = r"\r\x{85}\x{2028}\x{2029}";
 
+/// The regex syntax in which a pattern is written: Java's or RE2's.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Java,
@@ -37,6 +38,8 @@ pub(crate) struct Translated {
     pub(crate) group_names: Vec<String>,
 }
 
+/// Rewrites a Java or RE2 pattern in the syntax of Rust's regex engines. Fails if it is invalid or
+/// too large.
 pub(crate) fn translate(text: &str, dialect: Dialect) -> Result<Translated, PatternError> {
     let unquoted = without_quotes(text);
     let flags = Flags { unicode_case: dialect == Dialect::Re2, ..Flags::default() };
@@ -192,8 +195,8 @@ impl Translator<'_> {
         Ok(Some(Piece { text: format!("({kind}{})", inner.text), size: inner.size, is_assertion }))
     }
 
-    /// Registers a capturing group, and returns the text to emit after its `(`: nothing for Java,
-    /// and `?:` for RE2, whose groups capture nothing here.
+    /// Returns the text to emit after a capturing group's `(`. For Java it is empty, and the
+    /// group's name is recorded. For RE2 it is `?:`, which makes the group non-capturing.
     fn capture(&mut self, name: String) -> &'static str {
         if !self.is_java() {
             return "?:";
@@ -213,7 +216,8 @@ impl Translator<'_> {
         Ok(name.to_owned())
     }
 
-    /// Reads `flags-flags)` or `flags-flags:`. Returns `true` if a group follows.
+    /// Reads and applies the inline flags after `(?`, as in `(?i-m)` or `(?i-m:…)`. Returns `true`
+    /// if they end in `:`, so that a group's body follows.
     fn set_flags(&mut self) -> Result<bool, PatternError> {
         let mut is_on = true;
         loop {
@@ -305,9 +309,10 @@ impl Translator<'_> {
         Piece { text, size: self.size_of(properties), is_assertion: false }
     }
 
-    /// Estimates how much a character class with this many Unicode properties counts towards the
-    /// pattern's size limit. RE2's limit is on time, and a class takes one step. Java's is on
-    /// memory: in UTF-8 a class needs several states, and a property hundreds.
+    /// Estimates a character class's cost towards the pattern's size limit, given its number of
+    /// Unicode properties. For RE2 the limit bounds matching time, so a class costs one step. For
+    /// Java it bounds memory: a class needs several automaton states in UTF-8, and each property
+    /// hundreds.
     fn size_of(&self, properties: usize) -> usize {
         if self.is_java() { 8 + 400 * properties } else { 1 }
     }

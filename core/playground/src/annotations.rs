@@ -41,8 +41,8 @@ pub struct Annotations {
     pub shared_files: Vec<String>,
 }
 
-/// The offsets at which to draw gaps, tombstones, segment starts and labels, for a partition that
-/// is compacted or trimmed, or holds a tombstone.
+/// The offsets at which the page marks gaps, tombstones, segment starts and labels on a partition's
+/// log. A partition has one only if it is compacted or trimmed, or holds a tombstone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LogAnnotation {
@@ -88,7 +88,8 @@ impl Playground {
     }
 }
 
-/// Lists the brokers that a lesson hides. Added, drained and unhealthy brokers stay visible.
+/// Lists the brokers that the page hides during a lesson because they hold no replicas. Brokers
+/// that were added or drained, or are unhealthy, stay visible.
 fn spare(progress: &Progress, view: &View, cuts: &[cuts::Cut]) -> Vec<i32> {
     let holders: Vec<i32> = view::replica_holders(view).chain(progress.holders.iter().copied()).collect();
     let spare = view.brokers.iter().filter(|broker| {

@@ -102,7 +102,8 @@ impl Files {
         self.links.contains_key(path)
     }
 
-    /// Whether a directory was made, or holds a file.
+    /// Tells whether a directory exists, either because it was created or because there is a file
+    /// or directory under it.
     pub(crate) fn has_directory(&self, directory: &str) -> bool {
         self.directories.iter().chain(self.texts.keys()).any(|path| below(directory, path).is_some())
     }

@@ -65,8 +65,8 @@ pub fn news(flight: &Flight, names: Names<'_>) -> Option<String> {
     Some(if others.is_empty() { first.clone() } else { format!("{first} +{}", others.len()) })
 }
 
-/// Returns whether a frame is background traffic, such as a heartbeat or an empty fetch, and the
-/// first partition that a Produce or Fetch is about.
+/// Returns whether a network frame is background traffic, such as a heartbeat or an empty fetch.
+/// For a Produce or Fetch, also returns the name of the first partition concerned.
 pub fn classify(flight: &Flight, names: Names<'_>) -> (bool, Option<String>) {
     let partition = |said: &String| said.split_once(' ').map(|(partition, _)| partition.to_owned());
     match (flight.question.map(|question| question.api), flight.is_response) {

@@ -140,6 +140,7 @@ pub struct Sight<'a> {
 }
 
 impl Goal {
+    /// Tells whether this lesson goal is met in the current state of the cluster and its clients.
     pub fn holds(&self, sight: &Sight<'_>) -> bool {
         let topic = |name: &String| sight.topic(name);
         let group = |name: &String| sight.groups.iter().find(|group| group.id == *name);
@@ -302,7 +303,8 @@ impl Sight<'_> {
         })
     }
 
-    /// Finds a retried record that is in the log `copies` times, and returns each copy.
+    /// Finds a record of topic `name` that a producer retried and that is stored exactly `copies`
+    /// times. Returns each copy with its partition index.
     fn resent(&self, name: &str, copies: usize) -> Option<Vec<(i32, &CellView)>> {
         let topic = self.topic(name)?;
         let resent = cells(topic).filter(|(_, cell)| self.receipts.is_resent(name, cell));
@@ -348,7 +350,8 @@ impl Sight<'_> {
         })
     }
 
-    /// Whether all records that the group's members have printed are still remembered.
+    /// Tells whether the list of records printed by the group's members is known to be complete.
+    /// Only the first `FIRST_READ_MAX` of each consumer are kept.
     fn knows_all_of(&self, group: &str) -> bool {
         let mut readings = self.readings.iter().filter(|reading| *reading.group == *group);
         readings.all(|reading| reading.records.len() < FIRST_READ_MAX)

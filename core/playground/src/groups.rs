@@ -78,6 +78,7 @@ impl GroupPasts {
         }
     }
 
+    /// Returns each consumer group's id with its recent lag and assignments.
     pub fn view(&self) -> Vec<(String, GroupPast)> {
         self.by_id.iter().map(|(id, past)| (id.clone(), past.clone())).collect()
     }

@@ -20,7 +20,7 @@ pub struct HistoryView {
     pub deeds: Vec<DeedView>,
 }
 
-/// A frame with its summary.
+/// A network frame in the displayed history, with a summary of its contents in a few words.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SaidView {
     pub flight: FlightView,

@@ -19,6 +19,7 @@ pub enum Job {
 }
 
 impl Job {
+    /// Returns the Kafka command-line tool, if the job is one.
     pub fn tool(&self) -> Option<&Tool> {
         if let Self::Tool(tool) = self { Some(tool) } else { None }
     }

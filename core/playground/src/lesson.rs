@@ -74,7 +74,8 @@ pub struct LessonText {
     pub predictions: Vec<Prediction>,
 }
 
-/// A question about what will happen, for which the clock stops.
+/// A lesson's multiple-choice question about what will happen next. The simulation pauses while it
+/// is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prediction {
     /// The number of goals that are reached before the question is asked.
@@ -87,7 +88,7 @@ pub struct Prediction {
     pub why: String,
 }
 
-/// Why a file holds no lesson.
+/// An error in a lesson's file: invalid JSON or an invalid field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LessonFault {
     /// The position of a JSON syntax error, counted from 1.
@@ -191,7 +192,8 @@ impl Lesson {
         self.begin_with(None)
     }
 
-    /// Starts the lesson in a session that has Connect and SQL.
+    /// Starts a session and runs the lesson's setup in it. `parts` supplies the optional Connect
+    /// and SQL components.
     #[doc(hidden)]
     pub fn begin_with(&self, parts: Option<Box<dyn crate::parts::Parts>>) -> Session {
         let mut session = Session::new(self.seed).with_parts(parts);
@@ -214,6 +216,8 @@ impl fmt::Display for LessonFault {
 }
 
 impl LessonText {
+    /// Parses a lesson's texts in one language from JSON. Fails unless there is a text for each of
+    /// `lesson`'s goals and forbidden conditions.
     fn read(json: &Json, lesson: &Lesson) -> Result<Self, String> {
         let Some(Json::Text(title)) = json.get("title") else {
             return Err("title: a text is missing".to_owned());
@@ -334,7 +338,8 @@ pub fn type_slowly(session: &mut Session, lines: &[String], pause_us: u64) {
     }
 }
 
-/// The wait that a line such as `+5` asks for.
+/// Parses a lesson's wait line, such as `+5`, into seconds, capped at `WAIT_MAX`. Returns `None`
+/// for any other line.
 fn seconds_to_wait(line: &str) -> Option<u64> {
     line.strip_prefix('+')?.parse::<u64>().ok().map(|seconds| seconds.min(WAIT_MAX))
 }
@@ -367,6 +372,8 @@ pub struct ProgressView {
 }
 
 impl Progress {
+    /// Starts tracking a lesson whose `goals` must be reached in order, while no condition in
+    /// `forbid` may come true.
     pub fn new(goals: Vec<Goal>, forbid: Vec<Goal>) -> Self {
         let polls = goals.iter().any(Goal::is_about_work).then(Polls::default);
         Self { goals, forbid, polls, ..Self::default() }
@@ -418,7 +425,8 @@ impl Progress {
         is_due
     }
 
-    /// Checks the goals against the cluster, and tells `watcher` of those that have come true.
+    /// Checks the lesson's goals and forbidden conditions against the cluster, and tells `watcher`
+    /// of those that have come true. `of_parts` checks a goal about Connect or SQL.
     pub fn look(
         &mut self,
         world: &Machines,

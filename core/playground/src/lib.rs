@@ -218,7 +218,8 @@ impl Playground {
         self.replay(input.recorded());
     }
 
-    /// Applies an input in its recorded form.
+    /// Applies a user's input as a session recording stores it. A typed line runs in the shell
+    /// dialect in which it was recorded.
     fn replay(&mut self, input: Input) {
         match input {
             Input::OpenTerminal { terminal } => {
@@ -268,7 +269,8 @@ impl Playground {
         self.notice();
     }
 
-    /// Handles a line that the visitor typed, and tells the lesson's progress unless it is blank.
+    /// Passes a line that the visitor typed to its terminal. Unless it is blank, it counts towards
+    /// the lines typed in the lesson.
     fn typed(&mut self, terminal: u8, text: &str, dialect: Dialect) {
         if !text.trim().is_empty() {
             self.progress.iter_mut().for_each(Progress::typed);
@@ -433,7 +435,8 @@ impl Playground {
         self.group_pasts.view()
     }
 
-    /// Describes a subject. `None` if it no longer exists.
+    /// Builds the detail panel of a broker, partition, record, group member or network frame.
+    /// Returns `None` if it no longer exists.
     pub fn inspect(&self, subject: &Subject) -> Option<Detail> {
         match (subject, &self.elsewhere) {
             (Subject::Frame(number), _) => {

@@ -68,8 +68,9 @@ impl Losses {
         self.lost.iter().map(|(_, loss)| loss.clone()).collect()
     }
 
-    /// Checks whether a leader change has lost acknowledged records, if a check is due or the
-    /// metadata is new. Returns the total loss of a replica that has newly lost some.
+    /// Checks whether a leader change has lost acknowledged records. It runs only periodically or
+    /// on new metadata. If a replica has newly lost records, returns all of that replica's losses
+    /// so far.
     pub fn look(&mut self, world: &Machines, has_new_metadata: bool) -> Option<LossView> {
         let now_us = world.now().monotonic.0;
         if now_us < self.look_at_us && !has_new_metadata {
@@ -142,8 +143,9 @@ fn add(all: &mut Vec<(Uuid, LossView)>, topic: Uuid, loss: LossView) -> LossView
 }
 
 impl Batch {
-    /// Tells whether the partition's new leader lacks this acknowledged batch. Returns `None` until
-    /// a new leader knows that it leads: before that it may still fetch the batch.
+    /// Tells whether the partition's new leader lacks this acknowledged batch. Returns `None` if
+    /// there is no new leader, or it has yet to learn of its election and so may still fetch the
+    /// batch.
     fn is_lost(&mut self, world: &Machines, topic: &TopicImage) -> Option<bool> {
         let led = topic.partitions.get(&self.partition).filter(|led| led.leader_epoch > self.found_in)?;
         let (_, leader) = world.hosts().find(|(id, _)| *id == led.leader)?;

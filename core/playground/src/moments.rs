@@ -16,6 +16,8 @@ use super::removals::Removal;
 use super::scaling::Scaling;
 use super::{Headline, LossView, Machines, View};
 
+/// The category of an event on the playground's timeline, such as a command, a fault or an
+/// election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MomentKind {
     /// The visitor typed a command, or a program has committed or aborted.
@@ -157,7 +159,8 @@ impl Watcher {
         self.deeds.push_back(DeedView { at_us, broker, kind, partition });
     }
 
-    /// Records a moment that has no trace event.
+    /// Adds an entry to the timeline with only a kind and the description `what`, and no structured
+    /// `Event`.
     pub fn note(&mut self, at_us: u64, kind: MomentKind, what: String) {
         self.add(Moment { at_us, kind, what, event: None });
     }
@@ -178,7 +181,7 @@ impl Watcher {
         self.add(Moment { at_us, kind, what, event: Some(event) });
     }
 
-    /// Records a notice event with this headline.
+    /// Adds a notice with this headline to the playground's timeline.
     pub fn announce(&mut self, at_us: u64, headline: Headline) {
         self.record_event(at_us, headline.en.sentence.clone(), Event::Notice(Box::new(headline)));
     }
@@ -240,8 +243,8 @@ impl Watcher {
         }
     }
 
-    /// Records a commit event if the group is a Streams application and its previous commit is not
-    /// within `COMMIT_PAUSE_US`.
+    /// Adds a group's offset commit to the timeline if the group is a Streams application. A commit
+    /// within `COMMIT_PAUSE_US` of the previous one is left out.
     fn hear_commit(&mut self, world: &Machines, at: u64, group: Str) {
         let mut instances = world.programs().filter_map(|(_, program)| program.job.instance());
         if instances.any(|instance| group == instance.application_id())

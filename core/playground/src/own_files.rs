@@ -82,9 +82,9 @@ impl FileEdit {
         Self { path: path.to_owned(), before: before.map(str::to_owned), after: after.map(str::to_owned) }
     }
 
-    /// Returns the path at which to store the edit: its own, or a copy's if the stored file has
-    /// changed meanwhile, for example in another tab. Returns `None` if the edit would delete such
-    /// a changed file.
+    /// Returns the path under which to save the edit in the browser's storage. If the stored file
+    /// has changed meanwhile, for example in another tab, this is a new path for a copy. Returns
+    /// `None` if the edit would delete such a changed file.
     pub fn destination(&self, stored: &dyn Fn(&str) -> Option<String>) -> Option<String> {
         let is_free = |path: &str| [&None, &self.before, &self.after].contains(&&stored(path));
         if is_free(&self.path) {
@@ -146,8 +146,8 @@ impl OwnFiles {
         self.seen = None;
     }
 
-    /// Returns an input that copies the visitor's stored files into the session, if `next` may use
-    /// files and the session lacks any.
+    /// Returns an input that copies the visitor's saved files into the session before the input
+    /// `next`. Returns `None` if `next` uses no files, or the session already has them all.
     pub fn supply(&mut self, session: &Session, next: &Input) -> Option<Input> {
         let playground = session.playground();
         self.brought = self.brought.min(session.position());
@@ -196,8 +196,9 @@ impl OwnFiles {
         }
     }
 
-    /// Takes back the last line, as [`Session::undo`] does, and its changes to the visitor's files.
-    /// False if there is no such line.
+    /// Undoes the last typed line, as [`Session::undo`] does, and reverts its changes to the
+    /// visitor's files. The first `setup` inputs are kept. Returns false if there is nothing to
+    /// undo.
     pub fn undo(&mut self, session: &mut Session, setup: usize) -> bool {
         let before = copy(&session.playground().files);
         let inputs = session.inputs().inputs;
@@ -261,8 +262,9 @@ impl OwnFiles {
 }
 
 impl Playground {
-    /// Writes the visitor's stored files into the playground, for an `Input::Files`. With
-    /// `keeps_others`, a shared link's file at the same path is kept under another name.
+    /// Writes the visitor's stored files into the playground, for an `Input::Files`. A file that
+    /// came with a shared link may have the same path. With `keeps_others` it is renamed rather
+    /// than overwritten.
     pub(crate) fn put_files(&mut self, terminal: u8, changes: &FileChanges, keeps_others: bool) {
         let others = if keeps_others { changed_paths(&self.files) } else { Vec::new() };
         self.with_terminal(terminal, |shell, _, files| {

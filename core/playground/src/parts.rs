@@ -77,7 +77,7 @@ pub trait Process: Any + Debug + Send {
     /// Clones the state for a checkpoint.
     fn fork(&self) -> Box<dyn Process>;
 
-    /// Its name for `jps`.
+    /// Returns the Java class name under which `jps` lists the process.
     fn class(&self) -> &'static str;
 
     /// Handles one event; the first is a `Tick`.
@@ -89,10 +89,10 @@ pub trait Process: Any + Debug + Send {
     /// The connections to open or close and the requests to send, since the last call.
     fn take_effects(&mut self) -> Vec<LinkEffect>;
 
-    /// `None` while it runs.
+    /// Returns the process's exit code, or `None` while it runs.
     fn exit_code(&self) -> Option<i32>;
 
-    /// Its prompt, while it waits for a line.
+    /// Returns the prompt to show while the process waits for an input line.
     fn prompt(&self) -> Option<&'static str> {
         None
     }
@@ -119,8 +119,8 @@ pub enum PartJob {
     Ended(i32),
 }
 
-/// The holder of the playground's optional Connect and SQL components, which counts how often they
-/// were needed while not loaded.
+/// The playground's optional Connect and SQL components, if they are loaded. It also counts the
+/// commands and lessons that needed them while they were not.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Slot {
     pub(crate) parts: Option<Box<dyn Parts>>,

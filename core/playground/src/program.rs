@@ -25,7 +25,8 @@ const POLL_EXPIRED: &str = "WARN consumer poll timeout has expired. This means t
 const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFailedException: Offset commit \
     cannot be completed since the consumer is not part of an active group\n";
 
-/// A tool, and its output that is not printed yet.
+/// A client program that runs in the simulation, such as a Kafka tool, with the output that has yet
+/// to be printed.
 #[derive(Clone, Debug)]
 pub struct ToolProgram {
     pub job: Job,
@@ -58,7 +59,8 @@ pub fn is_container(host: &str) -> bool {
     host.starts_with("kafka-")
 }
 
-/// An application that drives a console tool.
+/// The simulated application behind `sim producer` or `sim consumer`. It writes records at a steady
+/// rate, or processes a record too slowly to stay in its group.
 #[derive(Clone, Copy, Debug)]
 pub enum Script {
     /// Writes `rate` records a second: these lines in turn, or else records with keys.
@@ -72,6 +74,8 @@ pub enum Script {
 }
 
 impl ToolProgram {
+    /// Wraps a job as a simulated program. With `is_on_host` it runs on the Docker host, where
+    /// container names do not resolve.
     pub fn new(job: Job, is_on_host: bool) -> Self {
         Self {
             job,
@@ -118,7 +122,7 @@ impl ToolProgram {
         matches!(&self.job, Job::Tool(Tool::ConsoleConsumer(consumer)) if !consumer.first_read().is_empty())
     }
 
-    /// `None` while it runs.
+    /// Returns the program's exit code, or `None` while it runs.
     pub fn exit_code(&self) -> Option<i32> {
         match self.script {
             Some(Script::Left) => None,

@@ -214,8 +214,8 @@ pub fn request_of<'a>(world: &'a Machines, answer: &Flight) -> Option<&'a Flight
     requests.rfind(|flight| (flight.connection, flight.question) == (answer.connection, answer.question))
 }
 
-/// Reads a record's leader epoch from the log of the responding broker, which may be cut off and
-/// still act as leader.
+/// Returns the leader epoch in which the record at `offset` was written. It reads the log of
+/// `broker`, which acknowledged the record and may be an isolated former leader.
 fn written_in(world: &Machines, broker: Party, topic: &str, index: i32, offset: i64) -> Option<i32> {
     let Party::Host(broker) = broker else { return None };
     let topic = view::newest(world)?.image.topic(topic)?;

@@ -22,7 +22,8 @@ const BRANCHES_MAX: usize = 3;
 /// Moments that a branch keeps; the oldest go first.
 const MOMENTS_MAX: usize = 300;
 
-/// A playground with its history and its other branches.
+/// A playground with its recorded inputs, so that it can be rewound and replayed. A new input after
+/// a rewind starts another branch of the timeline.
 #[derive(Clone, Debug)]
 pub struct Session {
     seed: u64,
@@ -56,7 +57,8 @@ struct Checkpoint {
     playground: Rc<Playground>,
 }
 
-/// The past, as a timeline shows it.
+/// The contents of the page's timeline: the session's time span, its notable events and its other
+/// branches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimelineView {
     /// Where it begins, virtual µs.
@@ -98,8 +100,9 @@ impl Session {
         session
     }
 
-    /// Encodes the session for a shareable URL: the recording up to now, then `.FORK.RECORDING` for
-    /// each other branch. Inputs that lie ahead after a rewind count as such a branch, too.
+    /// Encodes the session for a shareable URL. The recording up to now comes first, then
+    /// `.FORK.RECORDING` for each other branch, where `FORK` is its branching time in µs. After a
+    /// rewind, the inputs still ahead are saved as one more branch.
     pub fn link(&mut self) -> String {
         let mut text = self.record().to_text();
         let ahead = (self.position < self.branch.inputs.len()).then_some((self.now_us(), &self.branch));
@@ -115,7 +118,8 @@ impl Session {
         text
     }
 
-    /// Lists the stored files that a [`link`](Self::link) contains, also those removed since.
+    /// Lists the paths of the visitor's saved files that a [`link`](Self::link) to this session
+    /// would contain. Files that were deleted later are included.
     #[doc(hidden)]
     pub fn shared_files(&self) -> Vec<String> {
         let mut paths = Vec::new();
@@ -209,7 +213,8 @@ impl Session {
         }
     }
 
-    /// Applies a user's input at the current time. In the past that begins another branch.
+    /// Applies and records a user's input at the current time. After a rewind, this starts a new
+    /// branch of the timeline.
     pub fn input(&mut self, input: Input) {
         self.fork();
         // Due events run before the input, as they do in a replay.
@@ -221,8 +226,9 @@ impl Session {
         self.collect_moments();
     }
 
-    /// Goes back to just before the last line, key or saved file, and forgets it and all after it.
-    /// The first `setup` inputs stay, and so does a lesson's beginning. False if there is none.
+    /// Rewinds to just before the last typed line, key press or file save, and discards that input
+    /// and all later ones. The first `setup` inputs and the start of a lesson cannot be undone.
+    /// Returns false if there is nothing to undo.
     pub fn undo(&mut self, setup: usize) -> bool {
         let done = self.branch.inputs.iter().enumerate().take(self.position).skip(setup).rev();
         let mut own = done.take_while(|(_, done)| !matches!(done.input, Input::Learn { .. }));
@@ -355,7 +361,8 @@ impl Session {
         }
     }
 
-    /// Adds the playground's new moments, except those that an earlier run has added.
+    /// Moves the playground's new timeline events to the current branch. Events that are only being
+    /// replayed after a rewind are not added again.
     fn collect_moments(&mut self) {
         let moments = &mut self.branch.moments;
         let (before, known_us) = (moments.len(), moments.last().map_or(0, |last| last.at_us));

@@ -89,6 +89,8 @@ pub enum Dialect {
     Current,
 }
 
+/// A playground terminal with its emulated shell: the screen, working directory, variables and
+/// running program.
 #[derive(Clone, Debug)]
 pub struct Terminal {
     id: u8,
@@ -194,7 +196,8 @@ impl Terminal {
         self.running.as_ref().map(|(id, _)| *id)
     }
 
-    /// The value that its last tool was given as `NAME VALUE` or `NAME=VALUE`.
+    /// Returns the value of option `name` in the arguments of the terminal's most recent tool,
+    /// given as `NAME VALUE` or `NAME=VALUE`.
     pub fn option(&self, name: &str) -> Option<String> {
         let joined = || self.arguments.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
         let next = self.arguments.iter().skip_while(|word| *word != name).nth(1);
@@ -263,6 +266,7 @@ impl Terminal {
         if self.inside { format!("broker1:{}$ ", self.shown_directory()) } else { "$ ".to_owned() }
     }
 
+    /// Returns the working directory for display, with Kafka's `bin` directory shortened to `bin`.
     fn shown_directory(&self) -> &str {
         if self.directory == BIN { "bin" } else { &self.directory }
     }
@@ -485,6 +489,7 @@ impl Terminal {
         }
     }
 
+    /// Starts `job` in the simulation as this terminal's running program, under the name `tool`.
     fn spawn(&mut self, world: &mut Machines, tool: &str, job: Job, arguments: &[String]) {
         // A real cluster has no hosts in this world, and its own names.
         let is_on_host = !self.inside && world.hosts().next().is_some();

@@ -108,7 +108,7 @@ pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<
     Ok(done?)
 }
 
-/// Fails with an explanation if `was` is false, meaning that the message was not in flight.
+/// Returns the error "that message is not in flight" unless `was` is true.
 fn on_its_way(was: bool) -> Result<(), String> {
     was.then_some(()).ok_or_else(|| "that message is not in flight".to_owned())
 }

@@ -85,10 +85,12 @@ impl Sketch {
         self.width >= WIDE
     }
 
+    /// Adds a text label at this position, with the given CSS class.
     fn text(&mut self, class: &str, x: i64, y: i64, text: &str) {
         self.shapes.push(Shape { class: class.to_owned(), x, y, text: text.to_owned(), ..Shape::default() });
     }
 
+    /// Adds a shape from SVG path data, with the given CSS class.
     fn path(&mut self, class: &str, path: String) {
         self.shapes.push(Shape { class: class.to_owned(), path, ..Shape::default() });
     }

@@ -16,7 +16,8 @@ pub const STATUSES: [&str; 6] = ["OK", "WARN", "ERR", "STOP", "STALL", "REWIND"]
 /// A group is missing while its coordinator moves. After this long it counts as deleted.
 const UNSEEN_MS_MAX: i64 = 30_000;
 
-/// The status of a group on a partition where it is behind.
+/// A consumer group's lag status on a partition where it has not caught up, with the reason, for
+/// display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct VerdictView {
@@ -143,7 +144,7 @@ impl Verdicts {
         views.collect()
     }
 
-    /// A partition on which a group has the status of this name.
+    /// Finds a partition on which the consumer group has the lag status named `status`.
     pub fn find(&self, group: &str, status: &str) -> Option<&PartitionStatus> {
         self.report.group(group)?.partitions.iter().find(|it| it.status.name() == status)
     }

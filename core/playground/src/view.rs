@@ -151,7 +151,8 @@ pub struct CellView {
     pub transactional: Option<Transactional>,
 }
 
-/// A record or a marker of a transaction.
+/// The transaction details of a displayed record: its producer id and, for a transaction marker,
+/// whether it commits or aborts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transactional {
     pub producer_id: i64,
@@ -311,7 +312,8 @@ pub struct FlightView {
     pub partition: Option<String>,
 }
 
-/// A count of the frames between two places that are not listed one by one.
+/// The number of network frames from one endpoint to another that the view has no room to list
+/// individually.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EdgeView {
     pub from: Place,
@@ -633,7 +635,8 @@ pub fn tail(partition: &Partition<MemoryStore>, store: &MemoryStore) -> Option<V
     Some(reads)
 }
 
-/// Adds the records from an offset on, and returns the offset after the last complete batch.
+/// Decodes record batches, and appends a view of each record from offset `from` on to `cells`.
+/// Returns the offset after the last complete batch, if any.
 pub fn read_cells(batches_of: &Bytes, from: i64, cells: &mut Vec<CellView>) -> Option<i64> {
     let mut behind = None;
     for batch in batches(batches_of).map_while(Result::ok) {

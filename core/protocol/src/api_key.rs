@@ -91,10 +91,14 @@ impl ApiKey {
         generated::facts(self).controller
     }
 
+    /// Returns the specification of the API's request, or `None` if this codec has no messages for
+    /// the API.
     pub fn request(self) -> Option<&'static MessageSpec> {
         generated::facts(self).specs.map(|(request, _)| request)
     }
 
+    /// Returns the specification of the API's response, or `None` if this codec has no messages for
+    /// the API.
     pub fn response(self) -> Option<&'static MessageSpec> {
         generated::facts(self).specs.map(|(_, response)| response)
     }

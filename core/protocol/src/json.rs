@@ -60,6 +60,7 @@ fn member(out: &mut String, field: &Field, value: Ref<'_>, version: i16, embedde
     }
 }
 
+/// Appends a field's value as JSON. Bytes are written in base64, and record batches as `null`.
 fn value(out: &mut String, value: Ref<'_>, version: i16, embedded: Embedded<'_>) {
     let _ = match value {
         Ref::Null | Ref::Records(_) => write!(out, "null"),

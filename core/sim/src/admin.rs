@@ -70,8 +70,9 @@ impl Known {
         *self = Self { acknowledged: Some(value), or: Vec::new() };
     }
 
-    /// Notes an acknowledged deletion that may have had no effect. As in Apache Kafka, a
-    /// coordinator that has been replaced without knowing it may find nothing to delete.
+    /// Records a deletion that found nothing to delete, and keeps the previous value as still
+    /// possible. As in Apache Kafka, the response may come from a stale coordinator that does not
+    /// know it has been replaced.
     fn is_not_found(&mut self) {
         if let Some(before) = self.acknowledged.replace(ABSENT) {
             self.may_be(before);

@@ -8,7 +8,8 @@ use ottla_base::tree::BTreeMap;
 /// An event's time and sequence number. Events of one instant happen in the order of scheduling.
 pub type Place = (Instant, u64);
 
-/// The scheduled events, in order. Faults may change an event's time, but keep its number.
+/// The simulation's event queue, ordered by time and then by sequence number. An event that a fault
+/// reschedules keeps its sequence number.
 #[derive(Clone, Debug)]
 pub struct Agenda<E> {
     events: BTreeMap<Place, E>,
@@ -59,7 +60,7 @@ impl<E> DerefMut for Agenda<E> {
     }
 }
 
-/// FNV-1a, which is the same on every target.
+/// A running 64-bit FNV-1a hash, which gives the same result on every platform.
 #[derive(Clone, Copy, Debug)]
 pub struct Digest(pub u64);
 

@@ -233,8 +233,9 @@ impl Checkers {
         &self.violations
     }
 
-    /// Notes a flipped bit in the batch at `offset`. If the log is truncated before that batch, it
-    /// ends at `fresh_from`.
+    /// Records that a bit flip was injected into the batch at `offset`. `fresh_from` is where the
+    /// log will end if recovery truncates that batch. `is_cold` means that the batch was synced, so
+    /// recovery need not read it.
     pub fn damaged(&mut self, topic: &str, partition: i32, offset: i64, fresh_from: i64, is_cold: bool) {
         let partition = TopicPartition { topic: topic.into(), partition };
         self.damage = Some(Damage { partition, offset, fresh_from, is_cold, is_told: false });
@@ -291,8 +292,9 @@ impl Checkers {
         self.histories.entry(partition).or_default().deletes(digest(&[&key]));
     }
 
-    /// Notes that an administrator or retention deletes records. A leader that is cut off moves its
-    /// log start alone, and so leads groups past records that the next leader still has.
+    /// Notes that an administrator or retention deletes the records before offset `below`, so that
+    /// groups may skip them. An isolated leader can advance its log start alone, and make groups
+    /// skip records that the next leader still has.
     pub fn deletes_records(&mut self, partition: &TopicPartition, below: i64) {
         let pass = |up_to: &mut i64| *up_to = (*up_to).max(below);
         pass(self.forgiven.entry(partition.clone()).or_default());
@@ -307,8 +309,9 @@ impl Checkers {
         self.ledger.clone_from(ledger);
     }
 
-    /// Checks that a producer whose records all arrived needed no new producer id, unless a power
-    /// loss or damage explains it.
+    /// Checks that a producer whose records were all delivered never needed a new producer id.
+    /// `times` is how often it got one. That is allowed only after a power loss or injected
+    /// corruption.
     pub fn renewed(&mut self, producer: u32, times: u64) {
         let holds = times == 0 || self.power_losses > 0 || self.damage.is_some();
         self.check(Checker::SequencesAccepted, holds, || {
@@ -388,9 +391,10 @@ impl Checkers {
         }
     }
 
-    /// Returns whether a member may restart at a lower offset, which it may once per power loss. On
-    /// topics with deletion a cut-off leader can cause it too: only its log start has moved, so it
-    /// turns readers away to a leader whose log still starts lower.
+    /// Counts a group member's rewind from `next` to `offset`, and returns whether it is allowed.
+    /// One is allowed per power loss, or per restart on a topic whose records get deleted. There an
+    /// isolated leader may advance its log start alone, so that readers reset on a leader whose log
+    /// starts lower.
     fn may_go_back(&mut self, member: usize, partition: &TopicPartition, offset: i64, next: i64) -> bool {
         let times = self.went_back.entry((member, partition.clone())).or_default();
         *times += 1;
@@ -666,8 +670,8 @@ impl Checkers {
         }
     }
 
-    /// Checks that the corrupt batch found at `offset` is the one into which a bit flip was
-    /// injected after its sync, which recovery need not have read.
+    /// Checks that a corrupt batch still found at `offset` is the one with the injected bit flip.
+    /// It must also have been synced before the flip, since recovery may skip only synced batches.
     fn check_refusal(&mut self, name: &TopicPartition, offset: i64) {
         let Some(damage) = self.damage.clone() else { return };
         let holds = damage.is_cold && damage.offset == offset;
@@ -787,8 +791,9 @@ impl Checkers {
         self.restarts += 1;
     }
 
-    /// Compares the snapshots from before and after a node was killed. `weak` is a device that
-    /// failed.
+    /// Checks that a node has kept its data across a kill and restart, by comparing snapshots.
+    /// `death` says how much must survive. `weak` is a failed device, which need keep only its
+    /// synced data.
     pub fn restarted(&mut self, before: &Snapshot, after: &Snapshot, death: Kept, weak: Option<usize>) {
         for (name, log) in &after.logs {
             self.check(Checker::NothingLeftOver, log.leftovers.is_empty(), || {

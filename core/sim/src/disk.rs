@@ -40,8 +40,8 @@ pub trait Disk: LogStore + Clone {
         Ok((formatted.cluster_id, formatted.directories))
     }
 
-    /// Takes the disk's state at the moment of an injected crash, if the process died in the middle
-    /// of its latest writes.
+    /// Takes the copy of the disk that was saved when an injected crash interrupted the process's
+    /// writes. Returns `None` if there was no such crash.
     fn take_remains(&mut self) -> Option<Self> {
         None
     }

@@ -122,8 +122,8 @@ impl<S: LogStore + Clone> Host<S> {
         zookeeper(&self.config).filter(|_| self.serves_zookeeper)
     }
 
-    /// Starts ZooKeeper beside the running broker and at every later start, if a listener is
-    /// configured for it.
+    /// Starts the running broker's ZooKeeper server, if a listener is configured for it. From then
+    /// on it also starts whenever the broker does.
     pub fn open_zookeeper(&mut self, now: Now) -> Result<Vec<Effect<S>>, String> {
         if self.serves_zookeeper || zookeeper(&self.config).is_none() {
             return Ok(Vec::new());
@@ -205,8 +205,9 @@ impl<S: LogStore + Clone> Host<S> {
         self.node.is_some() && self.opening == 0
     }
 
-    /// Returns the name of a port's listener, if it accepts connections. A controller listener does
-    /// once the node is open, and a broker listener once the cluster has admitted the broker.
+    /// Returns the name of the listener on `port`, if it accepts connections now. A controller
+    /// listener accepts them once the node has started up. A broker listener also waits until the
+    /// cluster has admitted the broker.
     pub fn admits(&mut self, port: u16) -> Option<&str> {
         if !self.is_open() {
             return None;
@@ -260,8 +261,8 @@ impl<S: LogStore + Clone> Host<S> {
         self.node.as_ref().and_then(Node::deadline)
     }
 
-    /// Returns copies of the broker and its disk in which all waiting partitions are opened, for
-    /// checkers.
+    /// Clones the running broker and its disk, and opens every partition log in the clone that is
+    /// not open yet. Checkers can then inspect all logs without affecting the run.
     pub fn all_open(&self) -> Option<(Node<S>, S)> {
         let (mut node, mut store) = (self.node.clone()?, self.store.clone());
         let (mut effects, mut traces) = (Effects::default(), Traces::default().with(self.traces.planted()));

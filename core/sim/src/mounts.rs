@@ -49,8 +49,9 @@ pub(crate) fn without(log_dirs: &[String], index: usize, is_dropped: bool) -> Ve
 }
 
 impl Scenario {
-    /// Starts the broker without one of its disks, and then with all of them in another order. The
-    /// first start must be refused and change nothing, or else keep every record.
+    /// Restarts the broker with one of its disks missing. It must either refuse to start and change
+    /// no file, or keep every record. After a refusal, it is started with all its disks in another
+    /// order.
     pub(super) fn mix_up_disks(&mut self) {
         let own = self.host().map(|host| host.config.log_dirs.clone()).unwrap_or_default();
         if own.len() < 2 {

@@ -55,7 +55,8 @@ pub enum LogFault {
 }
 
 impl LogFault {
-    /// Returns all faults. Directories are created and files truncated only while a log is opened.
+    /// Returns all faults to inject. Crashes at directory creation or file truncation are not
+    /// listed separately, since those operations happen only while a log is being opened.
     pub fn all() -> Vec<Self> {
         let only_opening = |op: &DiskOp| matches!(op, DiskOp::CreateDirectory | DiskOp::Truncate);
         let ops = DiskOp::ALL.into_iter().filter(|op| !only_opening(op));
@@ -207,6 +208,7 @@ impl Run {
         Now { monotonic: Instant(self.clock_ms.unsigned_abs() * 1_000), wall: self.clock_ms }
     }
 
+    /// Counts an injected fault for the run's report.
     fn count(&mut self, fault: LogFault) {
         *self.report.faults.entry(fault).or_default() += 1;
     }
@@ -225,8 +227,9 @@ impl Run {
         self.model.last().map_or(0, |last| last.last_offset + 1).max(self.checkpoint.log_start_offset)
     }
 
-    /// Returns the first offset of each producer's open transaction, and the producer id, first
-    /// offset and marker offset of each aborted one.
+    /// Returns the open and the aborted transactions that the log should have. The open ones map a
+    /// producer id to its first offset. Each aborted one is a producer id, a first offset and a
+    /// marker offset.
     fn transactions(&self) -> (BTreeMap<i64, i64>, Vec<(i64, i64, i64)>) {
         let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
         for batch in self.model.iter().filter(|batch| batch.is_transactional) {
@@ -524,8 +527,9 @@ impl Run {
         }
     }
 
-    /// Opens the log and checks it against the model. `flipped` is the offset of a corrupted batch,
-    /// at which the log must be truncated.
+    /// Opens the log and checks it against the expected batches. `flipped` is the offset of a
+    /// corrupted batch, at which the log must be truncated. With `may_be_shorter`, unsynced batches
+    /// may be missing.
     fn open(&mut self, flipped: Option<i64>, may_be_shorter: bool) {
         let (now, options) = (self.now(), self.options());
         let (mut log, report) = match Log::open(&mut self.disk, now, options) {
@@ -685,6 +689,7 @@ impl Run {
         }
     }
 
+    /// Checks that every third batch of the log can be found by its offset and by its timestamp.
     fn check_lookups(&mut self, log: &mut Log<SimDisk>) {
         let start = log.log_start_offset();
         let from = self.model.partition_point(|batch| batch.last_offset < start);

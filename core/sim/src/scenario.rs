@@ -275,7 +275,8 @@ impl Scenario {
         &self.world
     }
 
-    /// Runs one step of load, perhaps with a random fault, and returns the next phase.
+    /// Runs one step of client traffic, perhaps with a random fault, and returns the run's next
+    /// phase. `left` is the number of steps that remain.
     fn load(&mut self, left: u64) -> Phase {
         self.produce();
         self.administer();
@@ -322,7 +323,8 @@ impl Scenario {
         self.die(left, death)
     }
 
-    /// Kills the broker, and returns the phase in which it is down.
+    /// Kills the broker as `death` specifies, and returns `Phase::Down`. `left` is the number of
+    /// load steps that remain in the run.
     fn die(&mut self, left: u64, death: Death) -> Phase {
         let (before, kept) = self.kill(death);
         Phase::Down { left, death, kept, before: before.map(Box::new) }
@@ -333,10 +335,12 @@ impl Scenario {
         DiskOp::ALL[self.below(DiskOp::ALL.len())]
     }
 
+    /// Counts an injected fault for the run's report.
     pub(super) fn count(&mut self, fault: Fault) {
         *self.faults.entry(fault).or_default() += 1;
     }
 
+    /// Makes randomly chosen producers send a few random records.
     fn produce(&mut self) {
         for _ in 0..self.rng.below(9) {
             let index = self.below(self.clients.producers.len());
@@ -525,7 +529,8 @@ impl Scenario {
         (before, kept)
     }
 
-    /// Stops the broker, and returns the machine as it was before the broker's last event.
+    /// Shuts the broker down cleanly, and checks that it exits in time. Returns a copy of its host
+    /// from just before the exit.
     fn stop(&mut self) -> Option<Host<SimDisk>> {
         self.world.stop_host(BROKER);
         let before = self.run_until_dead(STOP_MAX_US);
@@ -590,9 +595,9 @@ impl Scenario {
         self.checkers.learn_acknowledged();
     }
 
-    /// Restarts the broker after a random downtime, and checks that as much of the snapshot
-    /// `before` survived as `kept` requires. It may flip a bit first, or crash again during the
-    /// start.
+    /// Restarts the broker after a random downtime, and compares its data with the snapshot
+    /// `before`. `kept` says how much must have survived. A bit flip may be injected first, or
+    /// another crash during the start.
     fn start_again(&mut self, death: Death, mut kept: Kept, mut before: Option<Box<Snapshot>>) {
         self.pass_down();
         let mut weak = self.repair(death);

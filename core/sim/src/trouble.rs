@@ -26,8 +26,8 @@ pub struct Injected {
 }
 
 impl Scenario {
-    /// Injects a fault into a device unless one is active. An active full disk may get room again
-    /// instead.
+    /// Injects a random fault into a disk, unless a disk fault is already active. If that active
+    /// fault is a full disk on which no partition has failed, it is cleared.
     pub(super) fn begin_trouble(&mut self) {
         if let Some(Injected { fault: Fault::DiskFull, device, .. }) = self.trouble {
             // There is room again.
@@ -53,8 +53,8 @@ impl Scenario {
         self.trouble = Some(Injected { device, fault, has_struck: false });
     }
 
-    /// Advances time. Returns the next phase if the broker exits because a directory that it needs
-    /// failed.
+    /// Advances time, and checks the effects of any active disk fault. Returns `Phase::Down` if the
+    /// broker exits, which is allowed only if a log directory that it needs has failed.
     pub(super) fn pass_in_trouble(&mut self, left: u64, microseconds: u64) -> Option<Phase> {
         let Some(trouble) = self.trouble else {
             self.pass(microseconds);
@@ -154,7 +154,8 @@ impl Scenario {
     }
 }
 
-/// The location of a byte within a batch.
+/// The byte of a record batch that was chosen for an injected bit flip, with its file position and
+/// the batch's offset.
 pub(super) struct Found {
     pub file: <SimDisk as LogStore>::File,
     /// The position of the byte in the file.

@@ -236,11 +236,12 @@ impl Order {
     }
 }
 
-/// Returns the bootstrap address of a single broker.
+/// Returns the bootstrap servers of the single-broker simulation.
 pub fn alone() -> Vec<Target> {
     vec![Target { host: "localhost".into(), port: 9092 }]
 }
 
+/// Builds the connection settings of a simulated client.
 fn session(bootstrap: &[Target], client_id: String) -> SessionConfig {
     SessionConfig {
         bootstrap: bootstrap.to_vec(),

@@ -67,13 +67,15 @@ static SPECS: [OptionSpec; 25] = [
     value("zookeeper", "host:port", "In the place of --bootstrap-server."),
 ];
 
+/// The change that `kafka-acls` makes: adding ACLs, or removing them with or without confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     Add,
     Remove { asks: bool },
 }
 
-/// The steps of `--add` and `--remove`, which handle one resource at a time.
+/// The progress of `kafka-acls --add` or `--remove`, which changes the ACLs of one resource at a
+/// time.
 #[derive(Clone, Debug)]
 struct Change {
     action: Action,

@@ -65,7 +65,8 @@ enum State {
     Asked,
 }
 
-/// What a tool does next.
+/// The admin client's instruction to its tool: wait, send requests, handle their replies or give
+/// up.
 #[derive(Clone, Debug)]
 pub enum Turn {
     /// Wait for the next event.
@@ -101,8 +102,9 @@ impl Admin {
         }
     }
 
-    /// Creates an admin client that sends its requests to the ZooKeeper address `connect`, if one
-    /// is given and `needs` allows it, and otherwise to brokers.
+    /// Creates an admin client for a tool that accepts `--zookeeper`. If that address is given in
+    /// `connect`, Kafka requests are sent to it. They go to brokers if it is not, or if `needs` is
+    /// `Needs::Brokers`.
     pub(crate) fn by_zookeeper(config: SessionConfig, connect: Option<&str>, needs: Needs) -> Self {
         let port = connect.filter(|_| needs != Needs::Brokers);
         let port = port.map(|connect| Box::new(ZooKeeperPort::new(connect, needs == Needs::SomeBroker)));
@@ -163,7 +165,8 @@ impl Admin {
         }
     }
 
-    /// Counts a failure towards giving up, if the tool was given ZooKeeper's address.
+    /// Records a failed attempt to reach the cluster, so that the tool eventually warns and gives
+    /// up. Does nothing unless the tool was given `--zookeeper`.
     fn failed(&mut self, now: Instant, trouble: &Trouble) {
         if let Some(patience) = &mut self.patience {
             patience.failed(self.step_began.unwrap_or(now), now, trouble);

@@ -24,6 +24,8 @@ const MANUAL: Manual =
 
 static SPECS: [OptionSpec; 1] = [BOOTSTRAP];
 
+/// The state of `kafka-broker-api-versions`, which prints the API versions that each broker or
+/// controller supports.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BrokerApiVersions {
     brokers: Vec<MetadataResponseBroker>,

@@ -61,7 +61,8 @@ struct Balancing {
     fallback: Option<Fallback>,
 }
 
-/// A step that uses only Kafka's own requests, for a controller without a balancer.
+/// A step that the tool takes with standard Kafka requests when the controller has no balancer:
+/// describing the cluster or unregistering a node.
 #[derive(Clone, Copy, Debug)]
 enum Fallback {
     Describe,
@@ -199,8 +200,9 @@ impl Steps for Balancing {
 }
 
 impl Balancing {
-    /// Handles the responses to the standard Kafka requests used when the controller has no
-    /// balancer: shows the status, or unregisters a node that is ready for removal.
+    /// Handles the responses to the standard Kafka requests that are sent when the controller has
+    /// no balancer. It then shows the cluster's status, or unregisters a node that is ready for
+    /// removal.
     fn without_balancer(
         &mut self,
         cx: &mut ToolCx<'_>,
@@ -287,6 +289,8 @@ fn reasons(report: &Report) -> String {
     report.reasons.iter().flat_map(|(_, sentence)| ["  ", sentence, "\n"]).collect()
 }
 
+/// Formats the table of nodes, with each one's state, voter role, replica and leader counts,
+/// address and version.
 fn table(nodes: &[Node], versions: &NodeVersions) -> String {
     let width = nodes.iter().map(|node| address(node).len()).max().unwrap_or(0);
     let mut text = format!("\nNODE  STATE       VOTER  REPLICAS  LEADERS  {:<width$}  VERSION\n", "ADDRESS");

@@ -135,6 +135,7 @@ impl Properties {
         self.0.group_protocol(rng)
     }
 
+    /// Builds a share consumer's settings from these properties.
     pub(crate) fn share_consumer(
         &self,
         client_id: &str,

@@ -300,6 +300,7 @@ impl<S: LogStore> Dump<'_, S> {
         self.store.open(path).map_err(|error| storage(path, &error))
     }
 
+    /// Resolves a path against the working directory.
     fn absolute(&self, path: &str) -> String {
         match path.starts_with('/') {
             true => path.to_owned(),
@@ -311,6 +312,7 @@ impl<S: LogStore> Dump<'_, S> {
         (self.say)(Output { stdout, ..Output::default() });
     }
 
+    /// Prints a line to standard output.
     fn line(&mut self, text: fmt::Arguments<'_>) {
         self.print(format!("{text}\n"));
     }

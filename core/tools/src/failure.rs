@@ -37,7 +37,8 @@ impl Refusal {
         if self.class.is_empty() { format!("{message}\n") } else { format!("{message}\n{self}\n") }
     }
 
-    /// Creates an error from an exception's simple class name, whose package it looks up.
+    /// Creates an error from a message and a Java exception's simple class name, such as
+    /// `ConfigException`. The class's package is added automatically.
     pub fn new(class: &str, message: impl Into<String>) -> Self {
         let package = match class {
             "IllegalArgumentException"

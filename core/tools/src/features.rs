@@ -231,8 +231,8 @@ fn dependencies_of(feature: &str) -> Result<String, String> {
         .map_err(|known| known.unwrap_or_else(|| format!("No feature:{name} with feature level {level}")))
 }
 
-/// Formats the dependencies of a feature level. The error is `None` if the feature is known but has
-/// no such level.
+/// Formats the dependencies of a feature level. Fails with a message for an unknown feature or
+/// `metadata.version` level, and with `None` for an unknown level of another feature.
 pub fn requirements(name: &str, level: i16) -> Result<String, Option<String>> {
     let release = |level: i16| releases().find(|(other, _)| *other == level).map(|(_, release)| release);
     if name == METADATA_VERSION {

@@ -15,8 +15,8 @@ pub fn is_wanted(options: &Options) -> bool {
     options.value("output") == Some("json")
 }
 
-/// Checks that `--output`, if given, is `json`, `table` or `text`. Refuses `json` if `applies` is
-/// false, which means that the command has a JSON form only with `--list`.
+/// Checks that `--output`, if given, is `json`, `table` or `text`. `applies` says whether the
+/// chosen action can print JSON. If it cannot, `json` is refused as valid only with `--list`.
 pub fn check(options: &Options, applies: bool) -> Result<(), String> {
     match options.value("output") {
         Some("json") if !applies => Err("--output json goes only with --list.".into()),

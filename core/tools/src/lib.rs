@@ -172,7 +172,8 @@ pub enum Tool {
     Machine(Box<dyn machine::Machine>),
 }
 
-/// The output and exit code of a tool that finished without running.
+/// The output and exit code of a tool that ends at once, for example after `--help` or a usage
+/// error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {
     /// For standard output.
@@ -194,8 +195,8 @@ impl Exit {
         Self { stdout: String::new(), stderr: format!("{message}\n"), code: 1 }
     }
 
-    /// Builds an exit that prints `sentence` and the error's message on standard output, and the
-    /// whole error on standard error.
+    /// Builds an exit with code 1 for a failed command. Standard output gets `sentence` followed by
+    /// the error's message, and standard error gets the whole error.
     fn refused(sentence: &str, reason: &failure::Refusal) -> Self {
         let stdout = format!("{sentence}{}\n", reason.message);
         Self { stdout, stderr: format!("ERROR {reason}\n"), code: 1 }

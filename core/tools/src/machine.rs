@@ -32,7 +32,8 @@ pub trait Machine: Debug + Send + Sync + Duplicate {
     }
 }
 
-/// Clones a boxed tool, since simulated worlds are cloned with the tools that run in them.
+/// A helper trait for cloning a `Box<dyn Machine>`. The simulator needs it to clone a simulation
+/// together with its running tools.
 pub trait Duplicate {
     /// Returns a boxed clone.
     fn duplicate(&self) -> Box<dyn Machine>;

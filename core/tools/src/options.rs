@@ -96,7 +96,8 @@ impl Options {
         self.order.push(name);
     }
 
-    /// Uses a `zookeeper.connect` as the cluster's address, unless `--bootstrap-server` is given.
+    /// Stores a `zookeeper.connect` string, and derives `--bootstrap-server` from it. Does nothing
+    /// if that option was already given.
     pub(crate) fn give_zookeeper(&mut self, connect: Option<String>) {
         if let Some(connect) = connect.filter(|_| !self.has(BOOTSTRAP.name)) {
             self.give(BOOTSTRAP.name, servers_behind(&connect));
@@ -176,8 +177,8 @@ pub struct Manual {
 }
 
 impl Manual {
-    /// Parses the arguments. `--help`, `--version` or no arguments end the tool, and `unread` turns
-    /// a parse error into an exit.
+    /// Parses the arguments into options. Returns an `Exit` for `--help`, `--version` or no
+    /// arguments. After a parse error, calls `unread` with the message to build the `Exit`.
     pub fn read(&self, arguments: &[String], unread: impl Fn(String) -> Exit) -> Result<Options, Exit> {
         self.read_with(&[], arguments, unread)
     }
@@ -189,8 +190,9 @@ impl Manual {
         Ok(options)
     }
 
-    /// Parses the arguments, also accepting the options in `more`, and converts a parse error with
-    /// `unread`. Returns an `Exit` for `--help`, `--version` or no arguments too.
+    /// Parses the arguments, also accepting the options in `more`. Returns an `Exit` for `--help`,
+    /// `--version` or no arguments. After a parse error, calls `unread` with the message to build
+    /// the `Exit`.
     fn read_with(
         &self,
         more: &'static [OptionSpec],
@@ -215,7 +217,8 @@ impl Manual {
     }
 }
 
-/// Returns the `--bootstrap-server` value that stands for a `zookeeper.connect`.
+/// Converts a `zookeeper.connect` string to a list of `host:port` addresses for
+/// `--bootstrap-server`.
 pub fn servers_behind(connect: &str) -> String {
     let (servers, fallback) = zookeeper_addresses(connect);
     let servers = servers.into_iter().chain(fallback);

@@ -70,7 +70,8 @@ impl Reader {
         self.look(cx.now);
     }
 
-    /// Starts consuming once a topic matches, and subscribes to topics that match later.
+    /// Matches the reader's topic pattern, if it has one, against new metadata. Starts the consumer
+    /// at the first match, and later subscribes it to further matching topics.
     fn look(&mut self, now: Now) {
         if let Phase::Looking(session) = &mut self.phase {
             session.tick(now.monotonic);
@@ -136,6 +137,7 @@ impl Reader {
         }
     }
 
+    /// Returns the reader's client session with the cluster, whether or not consuming has started.
     fn session(&mut self) -> &mut Session {
         match &mut self.phase {
             Phase::Looking(session) => session,

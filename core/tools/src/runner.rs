@@ -41,7 +41,8 @@ pub trait Steps: Debug + Send + Sync + Boxed {
         false
     }
 
-    /// Handles the line that the tool waited for. The end of input counts as an empty line.
+    /// Handles a line of standard input that the tool was waiting for. The end of input counts as
+    /// an empty line.
     fn hear(&mut self, _line: &str) -> Next {
         Next::Proceed
     }
@@ -58,7 +59,8 @@ pub trait Steps: Debug + Send + Sync + Boxed {
     }
 }
 
-/// Clones boxed steps, since simulated worlds are cloned with the tools that run in them.
+/// A helper trait for cloning a `Box<dyn Steps>`. The simulator needs it to clone a simulation
+/// together with its running tools.
 pub trait Boxed {
     /// Returns a boxed clone.
     fn boxed(&self) -> Box<dyn Steps>;

@@ -211,7 +211,8 @@ fn format(options: &Options, is_lenient: bool, disks: &mut impl Disks) -> Exit {
     carry_out(command, disks).map_or_else(|sentence| Exit::error(&sentence), said)
 }
 
-/// Parses the options of the `format` command.
+/// Parses the options of the `format` command. `is_lenient` selects the defaults of `ottla format`
+/// instead of those of `kafka-storage`.
 fn read_format(options: &Options, is_lenient: bool) -> Result<FormatCommand, Exit> {
     let metadata_version = match options.value("release-version") {
         None => MetadataVersion::LATEST,

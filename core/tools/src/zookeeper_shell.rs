@@ -104,6 +104,7 @@ impl ZooKeeperShell {
         self.wakes = Some(cx.now.monotonic.plus_ms(PATIENCE_MS));
     }
 
+    /// Closes the connection and sets the exit code, unless one is already set.
     fn exit(&mut self, code: i32) {
         self.effects.push(LinkEffect::Close { link: self.link });
         self.wakes = None;
@@ -240,7 +241,8 @@ fn recent(history: &[String]) -> String {
     lines.concat()
 }
 
-/// Returns the earlier line that a `redo` refers to. The `redo` is the last line of the history.
+/// Returns the history line that the command `redo NUMBER` repeats. `history` already ends with
+/// that command. Fails if the number is out of range or names another `redo`.
 fn redone(history: &[String], number: &str) -> Result<String, &'static str> {
     let number = number.parse::<usize>().ok().filter(|number| *number < history.len().saturating_sub(1));
     let line = number.and_then(|number| history.get(number)).ok_or("Command index out of range")?;

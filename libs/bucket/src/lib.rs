@@ -17,7 +17,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 /// The default request timeout, long enough for one part of an upload on a slow link.
 const REQUEST_TIMEOUT: &str = "5m";
 
-/// A bucket as a user's settings describe it.
+/// The settings for reaching an S3 bucket: its name, region, endpoint and access keys.
 #[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct Bucket<'a> {
@@ -31,7 +31,7 @@ pub struct Bucket<'a> {
     pub secret: Option<&'a str>,
 }
 
-/// The field of a [`Bucket`] that is at fault.
+/// The name of a [`Bucket`] field, used in an error to say which setting is invalid.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setting {
@@ -91,7 +91,8 @@ impl Bucket<'_> {
     }
 }
 
-/// Returns the `Code` or the `Message` of S3's response, if a response has caused the error.
+/// Returns the text of the XML element `name`, such as `Code` or `Message`, in the S3 response that
+/// caused `error`. Returns `None` if there is no such response or element.
 #[doc(hidden)]
 pub fn response_element<'a>(error: &'a (dyn std::error::Error + 'static), name: &str) -> Option<&'a str> {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
@@ -113,8 +114,9 @@ impl Setting {
     }
 }
 
-/// Checks a name that becomes part of a URL or a header, where `object_store` panics at other
-/// characters.
+/// Checks that a setting's value has only ASCII letters, digits, `.`, `-` and `_`, and returns it.
+/// The value becomes part of a URL or a header, where other characters can make `object_store`
+/// panic.
 fn name(name: &str, setting: Setting) -> Result<&str, Fault> {
     match name.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-_".contains(letter)) {
         true => Ok(name),

@@ -49,6 +49,8 @@ impl Options<'_> {
         Ok(tls)
     }
 
+    /// Returns the HTTP proxy that the options name, or else the proxies from the environment
+    /// variables.
     pub(crate) fn proxies(&self) -> Result<Proxies, InvalidOption> {
         let Some(url) = self.0.get_config_value(&Key::ProxyUrl) else {
             return Ok(Proxies::from_environment());
@@ -78,6 +80,7 @@ impl Options<'_> {
         Ok(pool)
     }
 
+    /// Returns whether an option is set to `1`, `true`, `on`, `yes` or `y`, ignoring case.
     pub(crate) fn is_on(&self, key: Key) -> bool {
         ["1", "true", "on", "yes", "y"].contains(&&*self.text(key).to_lowercase())
     }
@@ -86,6 +89,7 @@ impl Options<'_> {
         Ok(self.parse::<humantime::Duration>(key)?.map(|duration| DURATION_MAX.min(*duration)))
     }
 
+    /// Parses an option's value, or returns `None` if it is not set.
     pub(crate) fn parse<T: FromStr<Err: Display>>(&self, key: Key) -> Result<Option<T>, InvalidOption> {
         let parsed = self.0.get_config_value(&key).map(|text| text.parse::<T>()).transpose();
         parsed.map_err(|error| format!("AWS_{}: {error}", key.as_ref().to_uppercase()).into())

@@ -27,8 +27,9 @@ impl Upload {
     }
 }
 
-/// Returns once a request has made no progress for `limit`. Socket buffers hide the last megabytes
-/// of an upload, so the limit grows by the time that the earlier ones have taken.
+/// Waits until a request stalls, which means no progress for `limit` plus the time that it had
+/// already taken. The extra time is needed because the last megabytes of an upload leave the socket
+/// buffers without signalling progress.
 pub(crate) async fn silence(mut progress: watch::Receiver<()>, limit: Duration) {
     let began = Instant::now();
     loop {

@@ -263,8 +263,8 @@ impl Catalogue {
         Ok(Step { plugin: plugin.clone(), settings: below(config, &prefix), prefix, is_inherited: false })
     }
 
-    /// Returns whether built-in plugins are preferred, by the connector's runtime setting or else
-    /// the worker's default.
+    /// Returns whether a connector prefers built-in plugins to installed ones of the same class.
+    /// The connector's runtime setting decides; without it, the worker's default applies.
     fn is_native(&self, config: &Properties) -> bool {
         let own = config.get(common::RUNTIME).map(|runtime| runtime.trim().eq_ignore_ascii_case("native"));
         own.unwrap_or(self.prefers_built_in)

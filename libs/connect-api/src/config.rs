@@ -68,7 +68,8 @@ impl ConfigDef {
         self
     }
 
-    /// Accepts only one value, usually the default, for a key of the original Java plugin.
+    /// Marks a key of the original Java plugin as supported only with `value`, which is usually its
+    /// default. Other values are refused.
     #[must_use]
     pub fn only(mut self, name: &str, value: &str) -> Self {
         self.not_built.push((name.to_owned(), Some(value.to_owned())));
@@ -222,8 +223,8 @@ impl Config {
         self.values.get(key).unwrap_or(&Parsed::Null)
     }
 
-    /// Returns the type's default for a key without a value of that type. In strict mode, panics if
-    /// the key has a value of another type.
+    /// Returns `T::default()`, the fallback of a typed getter when `key` has no value of that type.
+    /// In strict mode, panics if the key has a value of another type.
     fn empty<T: Default>(&self, key: &str) -> T {
         assert!(!self.is_strict || !self.has(key), "the ConfigDef has another type for {key}");
         T::default()

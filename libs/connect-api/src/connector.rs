@@ -86,8 +86,9 @@ pub trait Connector: Send + Sync {
         Ok(validation::validate_keys(self, config, context))
     }
 
-    /// Starts a task, which may take transforms and converters out of `steps` to run them in its
-    /// own process. The default takes none and calls `start_task`.
+    /// Starts a task. A connector that runs transforms and converters in its own process removes
+    /// them from `steps`, so that the worker does not run them too. The default removes none and
+    /// calls `start_task`.
     #[doc(hidden)]
     fn start_pipeline(
         &self,
@@ -157,7 +158,8 @@ pub trait SourceTask {
         Ok(())
     }
 
-    /// Runs every few seconds while the task is paused, until it returns `false`.
+    /// Lets a paused task do periodic work. The worker calls it every few seconds during a pause,
+    /// until it returns `false`.
     #[doc(hidden)]
     fn while_paused(&mut self) -> bool {
         false

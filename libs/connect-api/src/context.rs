@@ -64,7 +64,8 @@ struct Shared {
     topics: Mutex<BTreeMap<TopicPartition, TopicInfo>>,
 }
 
-/// A request that a task made during a call. The pipeline acts on it when the call returns.
+/// An action that a task asks of the worker through its `Context`, such as a seek or a commit. It
+/// is carried out after the task's current method returns.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
@@ -132,8 +133,8 @@ impl Context {
         self.0.stopping.load(Ordering::Relaxed)
     }
 
-    /// Returns the saved offset of a source partition, which is an object written with
-    /// [`json!`](crate::json).
+    /// Returns the saved offset of a source partition. `partition` is the JSON object that
+    /// identifies it, usually built with [`json!`](crate::json).
     pub fn offset(&self, partition: &serde_json::Value) -> Option<Fields> {
         locked(&self.0.offsets).get(&partition.to_string())?.offset.clone()
     }

@@ -48,7 +48,8 @@ fn registry_class(format: &str) -> &'static str {
     }
 }
 
-/// Appends to `error` which converter could read `bytes`, unless that is `class` itself.
+/// Appends a hint to a decoding error, naming a converter that could read `bytes`. `class` is the
+/// converter that failed, and is never suggested.
 fn suggest_converter(mut error: Error, bytes: &[u8], class: &str) -> Error {
     let [avro, protobuf, json_schema] = ["AVRO", "PROTOBUF", "JSON"].map(registry_class);
     let has_registry = [avro, protobuf, json_schema].contains(&class);

@@ -75,7 +75,8 @@ impl Error {
         Self { kind, message: message.to_string(), key: None, notices: None }
     }
 
-    /// Names the key to change. Converters and transforms give it without their prefix.
+    /// Sets the configuration key that the user should change to fix the error. Converters and
+    /// transforms give it without their prefix, such as `value.converter.`.
     #[must_use]
     pub fn with_key(self, key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..self }

@@ -188,8 +188,9 @@ pub struct Notices {
 // `Command` and `Event` are public and exhaustive, so `TopicInfo` and `Notices` are carried in
 // existing variants.
 impl TopicInfo {
-    /// Builds the command that tells a sink an open partition's start offset, before its first
-    /// record. If the topic is recreated, it is sent again once all puts are processed.
+    /// Builds the command that tells a sink task a partition's start offset and this topic
+    /// metadata. It is sent before the open partition's first record. If the topic is recreated, it
+    /// is sent again once the task has processed all pending `put` calls.
     pub fn position(&self, partition: &TopicPartition, offset: i64) -> Command {
         let partition = json!({"topic": *partition.topic, "partition": partition.partition});
         let offset = json!({"offset": offset, "id": self.id, "partitions": self.partitions});
@@ -213,7 +214,8 @@ impl TopicInfo {
 }
 
 impl Notices {
-    /// Wraps the notices in an `Event::Retrying`, which carries them to the worker.
+    /// Wraps the warnings and counters in an event for the worker. `Event::Retrying` serves only as
+    /// their carrier: nothing is retried.
     pub(crate) fn into_event(self) -> Event {
         Event::Retrying(Error {
             notices: Some(Box::new(self)),

@@ -13,11 +13,13 @@ pub trait Transform {
     /// Transforms a record, or returns `None` to drop it.
     fn apply(&mut self, record: Record) -> Result<Option<Record>>;
 
-    /// Sets the source offset of the next record, which Java's records carry.
+    /// Tells the transform the source offset of the next record. Java plugins need this, because
+    /// their records include that offset and `Record` does not.
     #[doc(hidden)]
     fn set_source_offset(&mut self, _offset: Option<&SourceOffset>) {}
 
-    /// Sets the partition from which a sink's next record was read, which Java's records carry.
+    /// Tells the transform the partition from which a sink's next record was read. Java plugins
+    /// need this, because their records include the original partition.
     #[doc(hidden)]
     fn set_original_partition(&mut self, _partition: &crate::TopicPartition) {}
 }
@@ -27,11 +29,13 @@ pub trait Predicate {
     /// Returns whether the transform applies to the record. `negate=true` inverts the result.
     fn test(&mut self, record: &Record) -> Result<bool>;
 
-    /// Sets the source offset of the next record, which Java's records carry.
+    /// Tells the predicate the source offset of the next record. Java plugins need this, because
+    /// their records include that offset and `Record` does not.
     #[doc(hidden)]
     fn set_source_offset(&mut self, _offset: Option<&SourceOffset>) {}
 
-    /// Sets the partition from which a sink's next record was read, which Java's records carry.
+    /// Tells the predicate the partition from which a sink's next record was read. Java plugins
+    /// need this, because their records include the original partition.
     #[doc(hidden)]
     fn set_original_partition(&mut self, _partition: &crate::TopicPartition) {}
 }

@@ -77,7 +77,8 @@ impl SourceOffset {
     }
 }
 
-/// The end of a transaction, where `transaction.boundary=connector`.
+/// A source task's request to commit or abort the current transaction. It applies only with
+/// `transaction.boundary=connector`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Boundary {
     /// The records so far become visible.
@@ -100,8 +101,8 @@ pub struct SourceRecord {
     pub(crate) verdict: Option<Verdict>,
 }
 
-/// The outcome of a source record that was already dropped or failed before the worker's pipeline:
-/// by its task, or by a transform or converter in the plugin process.
+/// A mark on a source record that was dropped or failed before it reached the worker's pipeline. It
+/// comes from the task, or from a transform or converter in the plugin process.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a native worker has other processes"))]
 pub(crate) enum Verdict {
@@ -115,7 +116,8 @@ impl SourceRecord {
         Self { record, source_offset: source_offset.into(), boundary: None, verdict: None }
     }
 
-    /// Marks input that the source cannot convert, for `errors.tolerance` and the dead letters.
+    /// Marks this record as failed, for input that the source cannot convert. The worker then
+    /// applies `errors.tolerance` and the dead letter queue settings to it.
     #[doc(hidden)]
     #[must_use]
     pub fn failed(self, error: Error) -> Self {

@@ -24,6 +24,7 @@ use crate::{Config, ConfigDef, Record, Result, SchemaAndValue, Transform, Transf
 pub(crate) const KEEP_TRUNCATES: &str = "ottla.keep.truncates";
 const PACKAGE: &str = "org.apache.kafka.connect.transforms";
 
+/// Returns the plugins of the built-in transforms.
 pub(crate) fn plugins() -> Vec<TransformPlugin> {
     let of_parts = [
         of_parts("Cast", cast::definition(), cast::Cast::new),

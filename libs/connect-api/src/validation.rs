@@ -156,7 +156,9 @@ impl Validation {
         }
     }
 
-    /// Validates and adds the keys that select the class of a transform or a predicate.
+    /// Validates a transform's or predicate's `type` and `plugin.version` keys under `prefix`, and
+    /// the keys in `more`. Adds the results to `group`, with `classes` as the recommended values
+    /// for `type`.
     fn add_class(
         &mut self,
         group: &str,
@@ -240,6 +242,8 @@ impl Validation {
         }
     }
 
+    /// Adds an error if `exactly.once.support=required` or `transaction.boundary=connector` is set
+    /// but not supported.
     fn check_exactly_once(&mut self, connector: &dyn Connector, config: &Properties, worker: &Properties) {
         let is = |properties: &Properties, key: &str, value: &str| {
             properties.get(key).is_some_and(|text| text.trim().eq_ignore_ascii_case(value))

@@ -165,6 +165,7 @@ impl ClientKeys {
         keys
     }
 
+    /// Creates a Kafka client session with these settings.
     pub(crate) fn session(&self, client_id: &str) -> Result<Session, String> {
         let mut session = Session::new(self.session_config(client_id)?);
         session.set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
@@ -238,6 +239,8 @@ impl ClientKeys {
         Ok(io.client(owner, &self.0, consumer))
     }
 
+    /// Creates a consumer from `config` that subscribes to `topics`, with the
+    /// `retry.backoff.max.ms` of these settings.
     fn consumer(&self, config: ConsumerConfig, topics: Vec<Str>) -> Result<Consumer, String> {
         let mut options = ConsumerOptions::default();
         options.coordinator_backoff_ms = config.session.retry_backoff_ms;
@@ -253,6 +256,7 @@ impl ClientKeys {
         properties
     }
 
+    /// Parses the addresses in `bootstrap.servers`.
     fn bootstrap(&self) -> Result<Vec<Target>, String> {
         Target::parse_list(self.0.get(BOOTSTRAP_SERVERS).unwrap_or_default())
             .map_err(|_| self.0.blame(BOOTSTRAP_SERVERS, "it is host:port, with commas between several"))

@@ -146,8 +146,9 @@ impl Group {
         Some(if self.is_leader() { Leader::This } else { Leader::Other(&assignment.leader_url) })
     }
 
-    /// Returns whether this worker leads a stable group whose assignment is up to date, with no
-    /// revoked connector or task that may still be running.
+    /// Returns whether this worker is the leader and the group has settled. That means that no
+    /// rebalance is under way, the assignment is up to date, and no revoked connector or task may
+    /// still be running.
     pub(crate) fn leads_at_rest(&self, config: &ConfigStore) -> bool {
         matches!(self.leader(), Some(Leader::This)) && !self.has_revoked && !self.is_outdated(config)
     }
@@ -313,8 +314,9 @@ impl Group {
         io.wake();
     }
 
-    /// Computes and sends the assignments once the leader has reached the highest config offset of
-    /// any member. Sends failed assignments if that times out.
+    /// Computes and sends the members' assignments, if this worker leads a rebalance. It first
+    /// waits until it has read the config topic as far as any member has. If that times out, the
+    /// assignments are sent marked as failed.
     fn lead(&mut self, io: &mut Io, config: &ConfigStore) {
         let Some((members, give_up)) = &self.leading else { return };
         let newest = members.iter().map(|(_, member)| member.config_offset).fold(config.offset, i64::max);

@@ -74,7 +74,8 @@ pub(crate) trait Machine {
     fn tick(&mut self, now: Now, compressors: &Compressors);
     fn deadline(&self) -> Option<Instant>;
 
-    /// Runs the first tick after the client's connection events were handled.
+    /// Lets the client process the responses that have just arrived on its connections. By default,
+    /// it calls `tick`.
     fn receive(&mut self, now: Now, compressors: &Compressors) {
         self.tick(now, compressors);
     }
@@ -110,7 +111,8 @@ impl Io {
         self.deadline = self.deadline.into_iter().chain(at).min();
     }
 
-    /// Requests another tick at once, for a component that got input after its turn.
+    /// Requests another tick of the worker at once. This is needed when a component gets input
+    /// after it has already run in the current tick.
     pub(crate) fn wake(&mut self) {
         self.deadline = Some(Instant(0));
     }
@@ -260,7 +262,8 @@ impl<T: Machine> Client<T> {
 
 /// A response is kept for only one tick, so poll every call in flight in every tick.
 impl Client<AdminLoop> {
-    /// Sends the request if it is due, or takes its response. A lost one is sent again.
+    /// Polls one admin request, whose progress `call` tracks. Sends the request when it is due, and
+    /// again if it is lost. Returns the response, or `None` until it arrives.
     pub(crate) fn call<R: Request + Send + Sync + 'static>(
         &mut self,
         io: &mut Io,
@@ -273,8 +276,8 @@ impl Client<AdminLoop> {
         response(progress)
     }
 
-    /// Sends the request to a group's coordinator if it is due, or takes its response. A lost
-    /// request is sent again.
+    /// Polls one request to a group's coordinator, whose progress `call` tracks. Sends the request
+    /// when it is due, and again if it is lost. Returns the response, or `None` until it arrives.
     pub(crate) fn call_group<R: Request + Send + Sync + 'static>(
         &mut self,
         io: &mut Io,

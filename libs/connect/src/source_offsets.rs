@@ -73,6 +73,7 @@ impl SourceOffsets {
         Ok(true)
     }
 
+    /// Returns the connector's known source offsets. Fails if a stored one is not a JSON object.
     pub(crate) fn list(&self) -> Result<Vec<SourceOffset>> {
         self.known.list().map_err(|key| {
             Error::record(format!(

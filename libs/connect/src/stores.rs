@@ -107,12 +107,15 @@ impl Entry {
         Self { key: key.into(), value: None }
     }
 
+    /// Converts the entry to a producer record for `topic`.
     pub(crate) fn record(self, topic: &Str) -> ProducerRecord {
         ProducerRecord { topic: topic.clone(), key: Some(self.key), value: self.value, ..Default::default() }
     }
 }
 
 impl State {
+    /// Applies one record of the config, status or offset store to the in-memory state. A malformed
+    /// config or status record is skipped with a warning.
     fn apply(&mut self, store: Store, offset: i64, key: &[u8], value: Option<&[u8]>) {
         let is_understood = match store {
             Store::Config => {
@@ -170,8 +173,9 @@ impl Stores {
         }
     }
 
-    /// Returns whether the config store reflects all writes of this worker and earlier leaders.
-    /// Only then may a change be checked and written, which serializes changes.
+    /// Returns whether a configuration change may be checked and written now. The config store must
+    /// first reflect all writes of this worker and of earlier leaders, so changes happen one at a
+    /// time.
     pub(crate) fn takes_config(&self) -> bool {
         match &self.backend {
             Backend::Local(_) => true,

@@ -216,7 +216,8 @@ impl Creation {
         }
     }
 
-    /// Builds a configuration error about this topic, at `key` under its prefix.
+    /// Builds a configuration error that says why this topic is unsuitable. The setting that it
+    /// names is `key`, appended to the prefix of the topic's settings.
     fn unfit(&self, key: &str, why: &str) -> Error {
         Error::setting(format!("{}{key}", self.topic.prefix), format!("The topic {} {why}", self.topic.name))
     }

@@ -258,7 +258,8 @@ impl Worker {
         self.declare(path, properties.into_iter().map(|property| (property.key, property.value)).collect())
     }
 
-    /// Declares a connector from a JSON configuration, or from a body of `POST /connectors`.
+    /// Gives the worker a connector to create at start-up. `json` is a plain configuration or a
+    /// body of `POST /connectors`. `origin` says where it came from, for error messages.
     fn declare_json(&mut self, origin: &str, json: &[u8]) -> Result<(), String> {
         let blame = |refusal: Refusal| format!("{origin}: {}", refusal.message);
         let json = body::parse(json).map_err(blame)?;
@@ -456,6 +457,8 @@ impl Worker {
         }
     }
 
+    /// Begins the worker's shutdown, with `outcome` as its final result. Does nothing if it is
+    /// already stopping.
     fn stop(&mut self, outcome: Result<(), String>) {
         if !self.is_stopping() {
             self.life = Lifecycle::Stopping(outcome);

@@ -112,7 +112,7 @@ impl Database {
     }
 }
 
-/// Fails at `key` unless a condition of the settings holds.
+/// Returns a configuration error with `message` for the setting `key`, unless `holds` is true.
 fn require(holds: bool, key: &str, message: &str) -> Result<()> {
     if holds { Ok(()) } else { Err(Error::setting(key, message)) }
 }

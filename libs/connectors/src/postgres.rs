@@ -307,6 +307,8 @@ fn write_text(text: Option<&str>, out: &mut BytesMut) -> IsNull {
     if text.is_some() { IsNull::No } else { IsNull::Yes }
 }
 
+/// Appends to `out` a Bind message for the prepared `statement`, with each parameter encoded by
+/// `write`.
 fn bind<T>(
     statement: &str,
     parameters: impl IntoIterator<Item = T>,

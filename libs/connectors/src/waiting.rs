@@ -14,7 +14,8 @@ pub(crate) fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
-/// Blocks on `call`. Returns `None` if it is still pending at a check that finds the task stopping.
+/// Blocks on `call`, and checks every `STOP_CHECK_INTERVAL` whether the task is stopping. If it is,
+/// abandons the call and returns `None`.
 pub(crate) fn unless_stopped<T>(
     runtime: &Runtime,
     context: &Context,

@@ -54,7 +54,8 @@ pub async fn accept<Served: Future + Send + 'static>(
     }
 }
 
-/// Closes the oldest connection of the address that has the most; an idle one if there is any.
+/// Closes one connection of the client address that has the most. It picks that client's oldest
+/// idle connection, or its oldest if none is idle.
 fn close_one(open: &mut Vec<Connection>) {
     let mut counts = HashMap::<IpAddr, usize>::new();
     open.iter().for_each(|connection| *counts.entry(connection.client).or_default() += 1);

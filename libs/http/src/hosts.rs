@@ -9,7 +9,8 @@ use std::net::{IpAddr, SocketAddr};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 
-/// Whether the `Host` is an address, a loopback name, or one of `own_names` in lower case.
+/// Returns whether the `Host` header names this server: by an IP address, a loopback name or one of
+/// `own_names`. Those must be in lower case.
 pub fn is_own(headers: &HeaderMap, own_names: &[String]) -> bool {
     let name = host_of(authority(headers)).trim_end_matches('.').to_ascii_lowercase();
     name.parse::<IpAddr>().is_ok() || is_loopback(&name) || own_names.contains(&name)
@@ -21,8 +22,8 @@ pub(crate) fn local_name(headers: &HeaderMap) -> Option<String> {
     (!name.is_empty() && !name.contains('.')).then(|| name.to_ascii_lowercase())
 }
 
-/// Whether the request's `Origin`, if it has one, is this server, or both it and the `Host` are
-/// loopback.
+/// Returns whether a request's `Origin` header is absent or acceptable. To be acceptable it must
+/// match the `Host`, or both must be loopback. The `Host` must then also name this server.
 pub fn allows_origin(headers: &HeaderMap, own_names: &[String]) -> bool {
     let mut origins = headers.get_all(header::ORIGIN).iter();
     let Some(origin) = origins.next() else { return true };
@@ -33,8 +34,9 @@ pub fn allows_origin(headers: &HeaderMap, own_names: &[String]) -> bool {
     is_own(headers, own_names) && (is_on_this_machine || origin.eq_ignore_ascii_case(host))
 }
 
-/// Whether the request's `Origin`, if it has one, is exactly this server. A browser adds its user's
-/// login to any page's requests, so with logins even another local port is foreign.
+/// Returns whether the request's `Origin` is absent or exactly this server. With logins, even
+/// another local port counts as foreign, because a browser adds its user's login to any page's
+/// requests.
 pub fn is_same_origin(headers: &HeaderMap) -> bool {
     let is_own = |origin: &str| {
         origin.split_once("://").is_some_and(|(_, it)| it.eq_ignore_ascii_case(authority(headers)))
@@ -42,8 +44,8 @@ pub fn is_same_origin(headers: &HeaderMap) -> bool {
     headers.get_all(header::ORIGIN).iter().all(|origin| origin.to_str().is_ok_and(is_own))
 }
 
-/// Whether a client is on this machine. One behind a proxy is not; a forwarding header or a `Host`
-/// that is not loopback reveals it.
+/// Returns whether a request comes directly from this machine. A request through a proxy does not
+/// count. It is recognised by a forwarding header, or by a `Host` that is not loopback.
 pub fn is_on_this_machine(client: IpAddr, headers: &HeaderMap) -> bool {
     let is_passed_on = headers.contains_key(header::FORWARDED) || headers.contains_key("x-forwarded-for");
     client.is_loopback() && is_loopback(host_of(authority(headers))) && !is_passed_on

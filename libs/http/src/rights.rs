@@ -95,7 +95,7 @@ struct Verdicts {
     failed: Option<Instant>,
 }
 
-/// The type of a resource, by its code.
+/// The type of a Kafka ACL resource. The discriminant is its protocol code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Kind {
     Topic = 2,
@@ -113,7 +113,7 @@ struct Verdict {
     given: Instant,
 }
 
-/// A handle with which a route that checks logins itself authenticates the request's client.
+/// A handle for authenticating a request's client, used by the routes that check logins themselves.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Login {
@@ -171,8 +171,8 @@ impl Cluster {
         &self.bootstrap
     }
 
-    /// Asks one broker for the list of all brokers, as the part's own user. That needs no
-    /// permission.
+    /// Asks one broker for the list of all brokers, using this service's own Kafka login. That
+    /// needs no permission.
     #[doc(hidden)]
     pub async fn brokers_known_to(&self, target: &Target) -> io::Result<Vec<Target>> {
         let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
@@ -286,8 +286,8 @@ impl Cluster {
         Err(Refusal::NoLogin)
     }
 
-    /// Lists ACLs as the part's own user. If that login is refused, the error is `Unreachable`,
-    /// since it is not the caller's fault.
+    /// Lists ACLs using this service's own Kafka login. If that login is refused, the error is
+    /// `Unreachable`, since it is not the HTTP caller's fault.
     async fn acls(&self, resources: Option<(Kind, &[&str])>) -> Result<Acls, Refusal> {
         let acls = self.ask_any_broker(|target| Acls::describe(&self.dialer, target, resources)).await;
         acls.map_err(|_| Refusal::Unreachable)
@@ -338,7 +338,8 @@ fn credentials(headers: &HeaderMap) -> Option<Credentials> {
     by_password(name, secret)
 }
 
-/// Builds credentials from a password. They count as PLAIN until the cluster has been asked.
+/// Builds credentials from a user name and a password, or returns `None` if either contains a zero
+/// byte. Their SASL mechanism is assumed to be PLAIN until the cluster has been asked.
 fn by_password(name: &str, secret: &str) -> Option<Credentials> {
     // A zero byte would add a field to PLAIN's message.
     (!name.contains('\0') && !secret.contains('\0')).then(|| Credentials {

@@ -71,14 +71,16 @@ impl Server {
         self
     }
 
-    /// Leaves the bodies of these paths unread: their routes bound them.
+    /// Makes the server pass request bodies on these paths to their routes unread. Those routes
+    /// must limit the body size themselves.
     #[must_use]
     pub fn with_streamed_bodies(mut self, paths: &'static [&'static str]) -> Self {
         self.checks.streamed = paths;
         self
     }
 
-    /// Gives the routes below these paths a [`Login`](crate::Login) in place of a [`Caller`].
+    /// Lets the routes below these paths authenticate requests themselves. They get a
+    /// [`Login`](crate::Login) in place of a [`Caller`].
     #[doc(hidden)]
     #[must_use]
     pub fn with_own_logins(mut self, prefixes: &'static [&'static str]) -> Self {

@@ -141,7 +141,7 @@ impl Column {
         }
     }
 
-    /// Tells whether JSON has the column's values as strings.
+    /// Returns whether the column's values are written as JSON strings, as text and dates are.
     pub(crate) fn is_string(&self) -> bool {
         matches!(self.reading, None | Some(Reading::Time(_)))
     }
@@ -232,7 +232,8 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
     Ok(columns)
 }
 
-/// Finds the column that an option names. The case matters only if it tells two apart.
+/// Returns the index of the column `name`, preferring an exact match to one that ignores case.
+/// `option` is the command-line option to name in the error.
 pub(crate) fn position(names: &[String], name: &str, option: &str) -> Result<usize> {
     let wanted: String = name.trim().nfc().collect();
     let exact = names.iter().position(|other| *other == wanted);
@@ -293,8 +294,9 @@ impl Observations {
         self.trials.iter().filter(|trial| trial.fits > 0 && trial.misfits == 0).collect()
     }
 
-    /// Tells whether a decimal comma is doubtful although it fits: `1,2` in a file with commas may
-    /// be a list, and `192.168.100.200` an address.
+    /// Returns whether it is unsafe to assume a decimal comma, even if the column's values parse
+    /// with one. In a comma-separated file `1,2` may be a list, and `192.168.100.200` may be an
+    /// address.
     fn doubts_comma(&self, table: &Table, options: &Options) -> bool {
         options.decimal.is_none() && (table.separator == b',' || self.first_with_comma.is_none())
     }
@@ -313,8 +315,9 @@ impl Observations {
         }
     }
 
-    /// Chooses the column's type and notation, or `None` for text; `evidence` has the notations
-    /// that the file's columns have proved. The error is a line number and a message.
+    /// Chooses the column's type and notation, or `None` for text. `evidence` has the notations of
+    /// the file's unambiguous columns. If the column stays ambiguous, fails with a line number and
+    /// a message.
     fn choose(
         &self,
         name: &str,
@@ -475,8 +478,9 @@ fn refuse_missing_header(input: &Input, all: &[Observations], header: &[String],
     Err(input.fault(line, format_args!("this row looks like a record, and not like a header. {advice}")))
 }
 
-/// Refuses a title right above the header if it could be the header itself, and no column's type
-/// tells the header from a record. A single text that is padded with separators is a title.
+/// Fails if the line just above the detected header could be either a title or the real header. It
+/// is accepted as a title if any column has a type other than text, or if it is a single text
+/// padded with separators.
 fn refuse_doubtful_title(input: &Input, all: &[Observations], table: &Table, line: u64) -> Result<()> {
     let Some((above, title)) = table.title.last().filter(|(above, _)| above + 1 == line) else {
         return Ok(());

@@ -7,6 +7,7 @@ use crate::summary::{Field, Summary};
 use crate::table::{Row, Table};
 use crate::{Result, json_lines, quoted};
 
+/// A Kafka record made from the input file, with the number of the line on which it begins.
 pub(crate) struct Record {
     /// The line on which it begins.
     pub(crate) line: u64,
@@ -149,9 +150,9 @@ impl<'a> Document<'a> {
     }
 }
 
-/// Builds a record key from field names and their JSON values: an object for several, `None` for
-/// none, an error for a null. A single value stands alone, and a string then has no quotes, so that
-/// other producers of this key choose the same partition.
+/// Builds a record key from field names and their JSON values, failing on a null value. Several
+/// fields give a JSON object, and no fields give `None`. A single field gives its value without
+/// quotes, so that other producers of this key choose the same partition.
 pub(crate) fn key(fields: &[(&str, &str)]) -> Result<Option<String>> {
     if let Some((name, _)) = fields.iter().find(|(_, value)| *value == "null") {
         return Err(format!("the key {} has no value.", quoted(name)));

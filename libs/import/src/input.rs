@@ -56,6 +56,8 @@ impl Input {
         )
     }
 
+    /// Creates an input and determines its text encoding; `open` reads its `length` bytes from the
+    /// start. Fails if it begins with the signature of an unsupported file format.
     fn new(name: &str, length: u64, open: Open, options: &Options) -> Result<Self> {
         let mut input = Self { name: name.to_owned(), encoding: UTF_8, length, open };
         let mut start = Vec::new();
@@ -138,7 +140,8 @@ impl Input {
     }
 }
 
-/// Returns an error that [`Input::error`] shows with the file's name.
+/// Builds an `InvalidData` error from a line number and a message. [`Input::error`] later adds the
+/// file's name.
 pub(crate) fn fault(line: u64, sentence: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {sentence}"))
 }

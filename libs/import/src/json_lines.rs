@@ -24,7 +24,8 @@ pub(crate) fn is_json(input: &Input) -> Result<bool> {
         || rest('[').is_some_and(|rest| rest.is_empty() || rest.starts_with('{')))
 }
 
-/// Reads all lines, and describes the fields at the top of their objects.
+/// Scans the selected lines, and returns each top-level JSON field with its type, its count of
+/// missing values and an example.
 pub(crate) fn fields(input: &Input, options: &Options) -> Result<Vec<Field>> {
     let (mut found, mut records) = (BTreeMap::<String, (Vec<&str>, u64, String)>::new(), 0);
     for line in taken_lines(input, options, "Finding the types")? {
@@ -49,6 +50,7 @@ pub(crate) fn fields(input: &Input, options: &Options) -> Result<Vec<Field>> {
     Ok(found.into_iter().map(field).collect())
 }
 
+/// Yields a record for each selected line of JSON. `activity` labels the progress bar.
 pub(crate) fn records<'a>(
     input: &'a Input,
     options: &'a Options,
@@ -87,6 +89,7 @@ fn taken_lines<'a>(
         .filter(|line| line.as_ref().map_or(true, |(line, _)| options.takes_line(*line))))
 }
 
+/// Parses one line as a JSON object. The error names the file and the line.
 fn parse<'a>(input: &Input, line: u64, text: &'a str) -> Result<Object<'a>> {
     serde_json::from_str(text).map_err(|error| {
         let advice = match text {

@@ -72,7 +72,8 @@ pub(crate) fn may_be_code(text: &str) -> bool {
         || matches!(text.as_bytes(), [b'1'..=b'6'] | [b'1'..=b'6', b'-'])
 }
 
-/// Replaces the typographic minus, and the full-width forms of East Asian keyboards.
+/// Converts a typographic minus or an East Asian full-width character to ASCII. Other characters
+/// stay unchanged.
 fn narrow(letter: char) -> char {
     match letter {
         '−' => '-',

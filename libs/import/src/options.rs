@@ -106,6 +106,7 @@ fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
     Encoding::for_label_no_replacement(label.as_bytes()).ok_or("it is no known encoding")
 }
 
+/// Parses a CSV field separator from the command line: one ASCII character, `tab` or `\t`.
 fn separator(text: &str) -> Result<u8, &'static str> {
     match text.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),

@@ -131,7 +131,8 @@ struct Sender {
 }
 
 impl Sender {
-    /// Sends until the end or the first failure. After a signal it returns the first unsent line.
+    /// Sends the file's records until the end or the first failure. If a shutdown signal interrupts
+    /// it, returns the number of the first unsent line.
     async fn send(&mut self, document: &Document<'_>, total: u64) -> Result<Option<u64>> {
         let mut report_at = Instant::now() + REPORT_INTERVAL;
         for (record, number) in document.records("Sending")?.zip(1_u64..) {

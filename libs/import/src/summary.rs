@@ -44,7 +44,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Shortens a text, and replaces the letters that would control a terminal.
+/// Shortens a text for a cell of the printed summary, and replaces control characters with spaces.
 fn cell(text: &str) -> String {
     let mut letters = text.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
     let start: String = letters.by_ref().take(CELL_LETTERS_MAX).collect();

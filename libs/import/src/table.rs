@@ -16,6 +16,7 @@ const SEPARATORS: [u8; 4] = [b',', b'\t', b';', b'|'];
 /// The rows by which the separator and the header are found.
 const SAMPLE_ROWS: usize = 200;
 
+/// The fields of one CSV row, with the number of the line on which it begins.
 pub(crate) struct Row {
     /// The line on which it begins.
     pub(crate) line: u64,
@@ -23,6 +24,7 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    /// Counts the fields that are not blank.
     fn filled_fields(&self) -> usize {
         self.fields.iter().filter(|field| !field.trim().is_empty()).count()
     }
@@ -161,8 +163,8 @@ impl Sample {
         Ok(sample)
     }
 
-    /// Scores the candidate separator: returns how many rows have the most common field count above
-    /// one, and that count.
+    /// Scores the candidate separator by the most common number of fields per row, ignoring rows of
+    /// one field. Returns the count of such rows, then their number of fields.
     fn fit(&self) -> (usize, usize) {
         let mut rows_by_width = BTreeMap::new();
         for row in self.rows.iter().filter(|row| row.fields.len() > 1) {
@@ -171,8 +173,9 @@ impl Sample {
         rows_by_width.into_iter().map(|(width, rows)| (rows, width)).max().unwrap_or((0, 1))
     }
 
-    /// Finds the first row that fills most columns. A title, the details of an export and the names
-    /// of groups of columns fill only a few.
+    /// Finds the header: the row at `--header-line`, or else the first row that fills most columns.
+    /// Titles, export details and headings of column groups are skipped, since they fill only a
+    /// few.
     fn header(self, input: &Input, options: &Options) -> Result<Row> {
         let (usual_rows, width) = self.fit();
         let is_one_column = usual_rows * 2 < self.rows.len() && self.rows[0].fields.len() == 1;

@@ -71,6 +71,8 @@ fn split_date(text: &str) -> Option<([&str; 3], &str)> {
     is_valid.then_some((parts, rest))
 }
 
+/// Builds a date from its three parts as written; `None` if it is invalid. `order` says which is
+/// the year, month and day where the parts do not show it.
 fn date(parts: [&str; 3], order: DateOrder) -> Option<Date> {
     let [first, second, third] = parts;
     let [year, month, day] = match order {
@@ -138,7 +140,7 @@ fn small_number(text: &str) -> Option<i8> {
     text.parse().ok().filter(|_| text.len() <= 2 && text.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Splits a text after its first letters that pass a test.
+/// Splits the text before the first character for which `is_taken` is false.
 fn take(text: &str, is_taken: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(|letter| !is_taken(letter)).unwrap_or(text.len()))
 }

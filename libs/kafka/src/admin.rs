@@ -175,7 +175,8 @@ impl Admin {
     }
 }
 
-/// Returns `Ok` once the session is ready, a timeout error after `give_up`, and `None` until then.
+/// Checks whether the client's session is ready for requests. Returns `Some(Ok(()))` if so, `None`
+/// to keep waiting, or a timeout error once `give_up` has passed.
 fn is_ready(session: &Session, clock: &mut Clock, give_up: Instant) -> Option<Result<(), Error>> {
     match session.is_ready() {
         true => Some(Ok(())),
@@ -192,7 +193,7 @@ fn is_transient(error: &Error) -> bool {
     }
 }
 
-/// The call that one future waits for. Dropping it makes the `AdminLoop` forget its requests.
+/// An admin call in progress. Dropping it makes the `AdminLoop` forget the call's requests.
 struct PendingCall<'a> {
     worker: &'a Worker<AdminLoop>,
     route: Route,

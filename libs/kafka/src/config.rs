@@ -119,7 +119,7 @@ impl Config {
         Self { properties: Properties::from(&read), security: keys.clone(), ..Self::default() }
     }
 
-    /// Whether some client reads this key.
+    /// Returns whether any of this crate's clients uses this configuration key.
     #[doc(hidden)]
     pub fn reads(key: &str) -> bool {
         known_keys().any(|known| known == key) || key.starts_with("config.providers")
@@ -191,6 +191,7 @@ impl Config {
         Ok(())
     }
 
+    /// Parses the setting `key` as a number, or returns `default` if it is not set.
     pub(crate) fn number<N: std::str::FromStr>(&self, key: &str, default: N) -> Result<N, Error> {
         self.properties.number(key, default).map_err(Error::Invalid)
     }
@@ -203,6 +204,8 @@ impl Config {
         Target::parse_list(self.get(BOOTSTRAP_SERVERS).unwrap_or_default()).map_err(Error::Invalid)
     }
 
+    /// Returns the dialer given to `with_dialer`, or else builds one from the TLS and SASL
+    /// settings.
     pub(crate) fn dialer(&self) -> Result<Dialer, Error> {
         self.dialer.clone().map_or_else(|| Dialer::of_program(&self.security), Ok).map_err(Error::Invalid)
     }

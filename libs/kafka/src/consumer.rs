@@ -295,8 +295,8 @@ impl Consumer {
         self.worker.now().monotonic.plus_ms(self.api_timeout_ms)
     }
 
-    /// Repeats `attempt` until it gives a result, or fails with `sentence` after
-    /// `default.api.timeout.ms`.
+    /// Repeats `attempt` until it gives a result. After `default.api.timeout.ms` it fails with a
+    /// timeout error, with `sentence` as the message.
     async fn within_api_timeout<T>(
         &self,
         sentence: &str,
@@ -338,7 +338,9 @@ impl Reading {
         poll(&mut self.consumer).map(Ok).or_else(|| self.next_failure().map(Err))
     }
 
-    /// Discards rebalance events, lets a revocation finish, and returns a pending error or records.
+    /// Polls for records on behalf of a caller that does not handle rebalance events. It first
+    /// discards those events and lets any revocation finish. A pending error is returned instead of
+    /// records.
     fn without_events<T>(
         &mut self,
         poll: impl FnOnce(&mut consumer::Consumer) -> Option<T>,

@@ -37,7 +37,8 @@ pub(crate) trait Driven: Send + 'static {
     fn stop(&mut self, _error: &Error, _wakers: &mut Vec<Waker>) {}
 }
 
-/// The inputs and outputs of one tick.
+/// The context that the worker thread passes to a client's `tick`, such as the time, the
+/// compressors and the callers to wake.
 pub(crate) struct Turn<'a> {
     pub(crate) now: Now,
     pub(crate) compressors: &'a Compressors,
@@ -179,9 +180,9 @@ impl<C: Driven> Worker<C> {
         std::future::poll_fn(|cx| self.poll(cx, &mut seen_refusals, &mut attempt)).await
     }
 
-    /// Calls `attempt` once, and registers the waker if it has no result. Only a login that is
-    /// refused after the first poll fails the wait, so a caller that retries is paced by the
-    /// reconnections.
+    /// Calls `attempt` once, and registers the waker if it has no result. Fails if a login was
+    /// refused since the wait's first poll, which `seen_refusals` tracks. Earlier refusals are
+    /// ignored, so a caller that retries waits for the next reconnection.
     pub(crate) fn poll<T>(
         &self,
         cx: &Context<'_>,
@@ -241,8 +242,9 @@ impl<C: Driven> Shared<C> {
         }
     }
 
-    /// Ticks the client and carries out its effects. Returns the time of the next tick, and whether
-    /// to tick earlier once all frames are written. Returns `None` if the client has stopped.
+    /// Ticks the client and carries out its network effects; `None` if the client has stopped.
+    /// Returns the time of the next tick and a flag. If the flag is set, the client also wants a
+    /// tick as soon as all queued frames are written.
     fn tick(
         &self,
         connections: &mut Connections,
@@ -308,6 +310,7 @@ fn cannot_start(error: &std::io::Error) -> Error {
     Error::Unreachable(format!("the client's thread cannot start: {error}"))
 }
 
+/// Returns the native compression codecs if the `zstd` feature is on, or else the default ones.
 fn compressors() -> Compressors {
     #[cfg(feature = "zstd")]
     return ottla_link::compressors::compressors();

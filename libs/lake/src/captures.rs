@@ -20,8 +20,8 @@ const SETTINGS: [(&str, &str); 7] = [
 ];
 
 impl Lake {
-    /// Registers a database of `ottla capture` so that each of its topics gets a table, and resumes
-    /// the tables that it had before. `given` holds the settings of those tables.
+    /// Registers a database that `ottla capture` streams, so that each of its topics gets a table
+    /// with the settings `given`. Tables from an earlier registration are resumed.
     pub(crate) async fn add_capture(&self, name: &str, given: &Given) -> Result<(), Refusal> {
         let is_legal = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
         let folded = name.to_ascii_lowercase();
@@ -72,8 +72,8 @@ impl Lake {
 
 impl Tables {
     /// Builds the table entry for a new topic of `ottla capture`; `None` if it belongs to no
-    /// registered capture. A clashing table name gets a number: engines ignore case, and dots are
-    /// replaced since PyIceberg splits names at them.
+    /// registered capture. Dots in the table name are replaced, since PyIceberg splits names at
+    /// them. A name that is taken gets a number; case is ignored, as query engines ignore it.
     pub(crate) fn entry_of_captured(&self, topic: &str) -> Option<Entry> {
         let [namespace, schema, table] = split(topic)?;
         let settings = self.captures.get(namespace)?.settings.clone();

@@ -41,18 +41,19 @@ pub(crate) trait Catalog: fmt::Debug + Send + Sync {
     /// Loads a table's current metadata; `None` if the table does not exist.
     async fn load(&self, name: &TableName) -> Result<Option<Version>>;
 
-    /// Whether other engines may change its tables.
+    /// Returns whether other query engines may change this catalog's tables.
     fn is_shared(&self) -> bool {
         false
     }
 
-    /// Registers the existing table in `folder` under this name, or fails if there is one and
-    /// adoption is not allowed. Returns `None` if there is nothing to adopt.
+    /// Registers a table that already exists in `folder` under this name; `None` if there is
+    /// nothing to adopt. Fails if it finds a table but `is_allowed` is false.
     async fn adopt(&self, _name: &TableName, _folder: &str, _is_allowed: bool) -> Result<Option<Version>> {
         Ok(None)
     }
 
-    /// Makes a table without partitions in a folder. One that exists is a conflict.
+    /// Creates an unpartitioned table in `folder`. Fails with a conflict if the table already
+    /// exists.
     async fn create(&self, name: &TableName, schema: Schema, folder: String) -> Result<Version>;
 
     /// Commits `next` as the table's metadata, or fails with a conflict if the table is no longer
@@ -69,9 +70,9 @@ pub(crate) trait Catalog: fmt::Debug + Send + Sync {
 }
 
 impl TableName {
-    /// Returns the names of a topic's records table and errors table. `own` is the namespace and
-    /// name of a captured database table. Without it the name is the topic's with `_` for each dot,
-    /// since PyIceberg splits names at dots.
+    /// Returns the names of a topic's records table and errors table. A captured database table
+    /// passes its namespace and name in `own`. Other tables take the topic's name with `_` for each
+    /// dot, since PyIceberg splits names at dots.
     pub(crate) fn both(topic: &str, own: Option<&[String; 2]>) -> [Self; 2] {
         let [namespace, name] = own.cloned().unwrap_or_else(|| [RECORDS.to_owned(), topic.replace('.', "_")]);
         ["", ERRORS_SUFFIX].map(|suffix| Self {

@@ -120,8 +120,8 @@ fn add(options: Add) -> Result<String, String> {
     wait(Client::new(connection)?.add(&topic, &settings.collect(), !no_wait))
 }
 
-/// Validates a command-line argument as a topic name. It may begin with a dash, but two are taken
-/// for a misspelt option.
+/// Validates a command-line argument as a topic name. One leading dash is allowed, but an argument
+/// that begins with `--` is refused as a misspelt option.
 fn topic_name(word: &str) -> Result<String, &'static str> {
     match word {
         _ if word.starts_with("--") => Err("it is no option of this command"),
@@ -142,6 +142,7 @@ impl Client {
         })
     }
 
+    /// Sends a request to the lake's HTTP API, and returns the JSON object of its response.
     async fn call(&self, method: Method, path: &str, body: String) -> Result<Json, String> {
         let answer = self.endpoint.call((method, path), self.authorization.as_deref(), body).await;
         let answer = answer.map_err(|why| format!("{why}; `ottla up` or `ottla lake` starts a lake"))?;

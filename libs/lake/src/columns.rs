@@ -69,6 +69,7 @@ pub(crate) fn first_schema(fields: &[(&str, PrimitiveType)]) -> Result<Schema> {
 }
 
 impl Columns {
+    /// Creates an empty batch with the table's current schema.
     pub(crate) fn of_table(table: &TableMetadata, has_logical_types: bool) -> Result<Self> {
         let mut columns = Self::new(Arc::clone(table.current_schema()), table.last_column_id())?;
         columns.growth.has_logical_types = has_logical_types;
@@ -127,20 +128,21 @@ impl Columns {
         self.rows + self.growth.structs >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 
-    /// Marks the table as mirroring a captured database table. A number that its column cannot hold
-    /// is then rounded into it, besides being kept exactly.
+    /// Marks the table as mirroring a captured database table. If a number then does not fit its
+    /// column, the column gets a rounded value, and the exact one is stored as well.
     pub(crate) fn set_mirror(&mut self) {
         self.growth.is_mirror = true;
     }
 
-    /// Takes the names of a mirrored database table's fields whose columns could not hold some
-    /// value exactly, since the last call.
+    /// Takes the names of the fields that have had a value which their column could not hold
+    /// exactly. They are collected for tables that mirror a database table.
     pub(crate) fn take_misfits(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.growth.misfits)
     }
 
-    /// Drops the rows of the batch, and leaves one column for each field of a schema. A column
-    /// keeps its id if it keeps its name and type. One that partitions the table stays in any case.
+    /// Discards the batch's rows, and replaces the columns with one for each field of `schema`. A
+    /// column with an unchanged name and type keeps its field id. Columns that partition the table
+    /// are always kept.
     pub(crate) fn replace(&mut self, schema: &ottla_schema::Schema) -> Result {
         let (old, _) = self.take_batch()?;
         let mut wanted = Fields::new([]);
@@ -220,8 +222,8 @@ impl Columns {
         Ok(self.take_batch()?.0)
     }
 
-    /// Stores the decoded record key in the current row. The `_kafka` column has the key's bytes,
-    /// so nothing goes to the overflow column `_rest`.
+    /// Stores the decoded record key in the current row. Parts that fit no column are left out of
+    /// the overflow column `_rest`, since the `_kafka` column has the key's bytes.
     pub(crate) fn set_key(&mut self, schema: &ottla_schema::Schema, value: &Value) {
         self.keys.declare_field(KEY, schema, 1, &mut self.growth);
         self.keys.set(self.rows, [(KEY, schema, value)].into_iter(), 1, &mut self.growth);
@@ -238,7 +240,8 @@ impl Columns {
         );
     }
 
-    /// Sets the row's id. With `None` it only adds the column.
+    /// Stores the bytes that identify the current row's key in the id column, adding that column if
+    /// needed. With `None` it only adds the column.
     pub(crate) fn set_id(&mut self, id: Option<&[u8]>) -> Result {
         let index = self
             .keys
@@ -251,25 +254,27 @@ impl Columns {
         Ok(())
     }
 
-    /// Adds and widens columns for the values of a schema.
+    /// Adds or widens columns so that they can hold records of this schema.
     pub(crate) fn declare(&mut self, schema: &ottla_schema::Schema, is_json: bool) {
         self.fields.declare_record(schema, is_json, &mut self.growth);
     }
 
-    /// Gives the row a value of a schema that was [declared](Self::declare).
+    /// Writes a record's decoded value into the current row. Its schema must have been passed to
+    /// `declare` first.
     pub(crate) fn set_value(&mut self, schema: &ottla_schema::Schema, value: &Value) {
         let rest = self.fields.set_record(self.rows, schema, value, &mut self.growth);
         self.bytes += size_in_columns(value);
         self.set_rest(rest);
     }
 
-    /// Gives the row the fields of an object, and adds columns for new ones.
+    /// Writes a JSON object's fields into the current row, adding columns for new ones.
     pub(crate) fn set_json(&mut self, object: Object<'_>) {
         let rest = self.fields.read_record(self.rows, object, &mut self.growth);
         self.set_rest(rest);
     }
 
-    /// Gives the row bytes, or text, in a column that is added if need be.
+    /// Writes bytes or text into the column `name` of the current row, adding the column if needed.
+    /// Fails if it cannot be added or is not of the type `kind`.
     pub(crate) fn set_bytes(&mut self, name: &str, kind: PrimitiveType, bytes: &[u8]) -> Result {
         let found = self.fields.find(name, 0);
         let index =

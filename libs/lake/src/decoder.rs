@@ -110,17 +110,20 @@ impl Decoder {
         std::mem::take(&mut self.keys.has_changed)
     }
 
-    /// Whether the next call may ask the registry, which blocks.
+    /// Returns whether decoding may block the thread, which it may if a schema registry is
+    /// configured.
     pub(crate) fn may_block(&self) -> bool {
         self.has_registry
     }
 
+    /// Returns whether the table's settings let schemas' logical types decide the column types. The
+    /// default is true.
     fn has_logical_types(&self) -> bool {
         self.settings.has_logical_types != Some(false)
     }
 
-    /// Chooses the decoding format, such as JSON or schema registry, that fits at least half of the
-    /// first records' values, unless one is set.
+    /// Detects the format of the topic's values, such as JSON or schema registry, unless one is
+    /// already set. The format has to fit at least half of the first records' values.
     pub(crate) fn choose_mode(&mut self, records: &[ConsumerRecord]) -> Result {
         if self.mode.is_some() {
             return Ok(());
@@ -180,7 +183,8 @@ impl Decoder {
         Ok((key.id(), name.is_some_and(|name| name.ends_with(captured::ROW_DIGEST))))
     }
 
-    /// Decodes a record for `keep=latest`, where a deletion sets no row.
+    /// Decodes a record for a table that keeps each key's latest row (`keep=latest`), and returns
+    /// its effect on that table. A deletion writes nothing to `columns`.
     pub(crate) fn decode_update(
         &mut self,
         record: &ConsumerRecord,
@@ -321,8 +325,8 @@ impl Decoder {
 }
 
 impl Versions {
-    /// Returns the schema with its field names matched to earlier versions, and calls `declare`
-    /// unless it was cached.
+    /// Returns the schema with its fields renamed to match those of earlier schema versions. The
+    /// result is cached, and is passed to `declare` on a cache miss.
     fn align(&mut self, schema: &Schema, has_logical_types: bool, declare: impl FnOnce(&Schema)) -> Schema {
         if let Some((_, aligned)) = self.aligned.iter().rfind(|(known, _)| known == schema) {
             return aligned.clone();

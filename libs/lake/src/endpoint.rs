@@ -79,8 +79,8 @@ impl Answer {
     }
 }
 
-/// Returns whether the URL is HTTPS rather than HTTP. Fails for any other URL, and for one that
-/// would need quoting in a query engine's command to attach the catalog.
+/// Validates an HTTP or HTTPS URL, and returns whether it is HTTPS. Characters that need quoting
+/// are refused, since the URL appears in query engines' commands to attach the catalog.
 pub(crate) fn is_https(url: &str) -> Result<bool, String> {
     let is_https = http_client::is_https(url)?;
     match url.chars().find(|letter| !letter.is_ascii_alphanumeric() && !":/.-_[]%~".contains(*letter)) {

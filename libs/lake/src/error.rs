@@ -36,8 +36,8 @@ pub(crate) enum Error {
     Index(#[from] fjall::Error),
 }
 
-/// Formats an object store's error, as S3's own code and message without the XML if S3 has
-/// responded.
+/// Formats an object store's error. If it holds an XML response from S3, only that response's code
+/// and message are shown.
 fn of_store(error: &(dyn std::error::Error + 'static)) -> String {
     let element = |name| ottla_bucket::response_element(error, name);
     let answer =

@@ -129,7 +129,8 @@ impl Lake {
         Ok(topics.iter().filter_map(extent).collect())
     }
 
-    /// Adds a topic, or changes the given settings of its table. Returns whether it is new.
+    /// Registers a table for the topic, or updates its existing table with the settings `given`.
+    /// Returns whether the table is new.
     pub(crate) async fn add(
         &self,
         topic: &str,
@@ -222,7 +223,7 @@ impl Lake {
         Ok(())
     }
 
-    /// Drops a topic's tables, and counts the files that it deletes.
+    /// Drops a topic's tables and deletes their files. Returns the number of files deleted.
     pub(crate) async fn purge(&self, topic: &str) -> Result<usize, Refusal> {
         self.remove(topic).await?;
         let mut deleted = 0;

@@ -155,7 +155,8 @@ impl Service {
     }
 }
 
-/// An error in the shape of Iceberg's REST, which the lake's own routes have too.
+/// An HTTP error response in the format of Iceberg's REST catalog API. The lake's own routes use
+/// that format too.
 #[derive(Debug)]
 struct Failure {
     status: StatusCode,
@@ -218,6 +219,7 @@ fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
     Failure::new(status, sentence).into_response()
 }
 
+/// Builds a response with this status and a JSON body.
 fn reply(status: StatusCode, body: &impl serde::Serialize) -> Response<Body> {
     let body = serde_json::to_vec(body).unwrap_or_default();
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()

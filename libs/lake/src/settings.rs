@@ -128,7 +128,8 @@ impl Settings {
         self.patterns.iter().any(|(text, pattern)| text == topic || !is_topic_name(text) && matches(pattern))
     }
 
-    /// The group whose offsets show a table's lag.
+    /// Returns the id of the consumer group whose committed offsets show the lag of this topic's
+    /// table.
     pub(crate) fn group_of(&self, topic: &str) -> String {
         format!("{}-{topic}", self.group)
     }

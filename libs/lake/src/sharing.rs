@@ -158,8 +158,9 @@ fn owned(lake: &Lake, name: &str, members: &BTreeSet<String>) -> BTreeMap<String
     own.map(|((topic, entry), _)| (topic.clone(), entry.clone())).collect()
 }
 
-/// Returns the owner of each topic's table: the member that hashes highest with it among those
-/// still below an even share. So few tables move when a member or a table comes or goes.
+/// Assigns each topic's table to a member by rendezvous hashing, and returns the owners in the
+/// order of `topics`. A member that already has an even share is skipped. Few tables move when
+/// members or tables change.
 fn owners<'a>(topics: &[&str], members: &'a BTreeSet<String>) -> Vec<&'a str> {
     let share = topics.len().div_ceil(members.len().max(1));
     let mut loads: Vec<_> = members.iter().map(|member| (member.as_str(), 0)).collect();

@@ -114,6 +114,7 @@ pub(crate) struct ColumnText {
 }
 
 impl LastError {
+    /// Creates an error entry with the current time, shortening a long message.
     pub(crate) fn now(message: &str) -> Self {
         Self { message: shortened(message, ERROR_CHARS_MAX), time_ms: ottla_link::process::now_ms() }
     }

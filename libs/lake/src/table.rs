@@ -84,7 +84,8 @@ struct Change {
 }
 
 impl Table {
-    /// Loads the table, or makes it with this schema.
+    /// Loads the table from the catalog, or creates it with `schema`. With `adopts`, an
+    /// unregistered table found in its folder is registered instead of causing an error.
     pub(crate) async fn open(home: &Home, name: TableName, schema: Schema, adopts: bool) -> Result<Self> {
         let version = match home.catalog.load(&name).await? {
             Some(version) => version,
@@ -144,9 +145,9 @@ impl Table {
         std::iter::successors(find(id), move |snapshot| find(snapshot.parent_snapshot_id()))
     }
 
-    /// Returns the properties of the latest snapshot in the current lineage that has the lake's
-    /// keys, or else the table's. Snapshots come first since a rollback does not undo table
-    /// properties.
+    /// Returns the properties in which the lake keeps its state. They come from the current
+    /// snapshot or its nearest ancestor that has them, or else from the table. Snapshots come first
+    /// since a rollback does not undo table properties.
     pub(crate) fn own_properties(&self) -> &HashMap<String, String> {
         let mut summaries = self
             .ancestors(self.metadata().current_snapshot_id())
@@ -216,8 +217,9 @@ impl Table {
         self.commit_snapshot(self.builder(), Change { schema, ..change }).await
     }
 
-    /// Merges files, expires snapshots and deletes files, as far as that is due. No file of the
-    /// next commit may be begun: its name has the number of that commit.
+    /// Compacts files, expires snapshots and deletes unused files, where due. Call it before
+    /// writing any file for the next commit: it may commit, and file names hold their commit's
+    /// number.
     pub(crate) async fn maintain(&mut self, latest: Option<&mut Latest>) -> Result {
         self.refresh().await?;
         let is_sweep_due = now_ms() >= self.upkeep.next_sweep;
@@ -235,8 +237,9 @@ impl Table {
         Ok(())
     }
 
-    /// Commits a change without a snapshot. Iceberg would date it by the clock, and refuse a date
-    /// before the table's last. So after the clock was set back, an empty snapshot carries it.
+    /// Commits a change of metadata alone, normally without a snapshot. If the clock was set back,
+    /// an empty snapshot is added. Iceberg would otherwise date the change by the clock, and refuse
+    /// it as older than the table's last update.
     async fn commit_metadata(&mut self, builder: TableMetadataBuilder) -> Result {
         match self.is_ahead_of_clock() {
             true => self.commit_snapshot(builder, Change::default()).await,

@@ -149,8 +149,8 @@ impl Warehouse {
         }
     }
 
-    /// Deletes the files below a folder for whose name and time in ms `is_dead` holds, and counts
-    /// them.
+    /// Deletes the files below a folder that `is_dead` selects, and returns their number. `is_dead`
+    /// gets each file's name and its modification time in ms.
     pub(crate) async fn remove_below(
         &self,
         folder: &str,
@@ -211,8 +211,8 @@ fn blame(keys: &Keys, Fault { setting, sentence }: Fault) -> String {
     keys.blame(key, sentence)
 }
 
-/// Deletes a table's partly written files for whose name and time in ms `is_dead` holds. A killed
-/// writer leaves them as `NAME#1`, which `object_store` neither lists nor deletes.
+/// Deletes a table's partly written files that `is_dead` selects, given their name and time in ms.
+/// A killed writer leaves them as `NAME#1`, which `object_store` neither lists nor deletes.
 fn remove_unfinished(table: &std::path::Path, is_dead: &impl Fn(&str, i64) -> bool) {
     let folders = ["data", "metadata"].map(|folder| std::fs::read_dir(table.join(folder)));
     for file in folders.into_iter().flatten().flatten().flatten() {
@@ -312,6 +312,7 @@ impl Storage for Warehouse {
     }
 }
 
+/// Converts an error to an Iceberg error of the kind `Unexpected`.
 fn failure(error: impl Into<Error>) -> iceberg::Error {
     iceberg::Error::new(iceberg::ErrorKind::Unexpected, error.into().to_string())
 }

@@ -60,7 +60,7 @@ struct Run<'a> {
     turn: Option<SemaphorePermit<'a>>,
 }
 
-/// The reason why a run ends without a failure.
+/// The reason why a table's writer stops consuming without an error.
 enum End {
     Asked,
     TopicChanged,
@@ -193,8 +193,8 @@ impl Writer {
         Ok(End::Asked)
     }
 
-    /// Waits for a turn to catch up, opens the tables, and assigns a consumer at their stored
-    /// offsets.
+    /// Opens the topic's tables, and assigns a consumer at their stored offsets. It first waits for
+    /// a permit, since only a limited number of writers may read a backlog at once.
     async fn start<'a>(&mut self, lake: &'a Lake, settings: TableSettings) -> Result<Run<'a>> {
         let turn = lake.backlogs.acquire().await.ok();
         let registry = lake.settings.registry.clone().map(|registry| registry as _);
@@ -247,8 +247,8 @@ impl Writer {
         self.publish(&mut run.tables).await
     }
 
-    /// Commits any new progress unless the tables have to wait, then commits the group's offsets to
-    /// show the lag.
+    /// Commits the tables, unless nothing is new or a captured table is still being copied anew.
+    /// Then commits the consumer group's offsets, which serve only to show the lag.
     async fn commit_tables(&mut self, run: &mut Run<'_>) -> Result {
         if !run.tables.has_news() || run.tables.must_wait() {
             return Ok(());
@@ -272,7 +272,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Commits the records read so far. The backlog of a deleted topic counts as lost.
+    /// Commits the records read so far after the topic has changed, and returns
+    /// `End::TopicChanged`. If it was deleted or recreated, its unread backlog counts as lost.
     async fn end_topic(&mut self, run: &mut Run<'_>) -> Result<End> {
         if matches!(self.check_topic(&run.tables.progress.topic_id).await, Ok(None | Some(0))) {
             let progress = &mut run.tables.progress;
@@ -358,6 +359,7 @@ impl Run<'_> {
     }
 }
 
+/// Returns whether every partition's next offset has reached its end offset in `ends`.
 fn has_reached(offsets: &[i64], ends: &[i64]) -> bool {
     offsets.iter().zip(ends).all(|(next, end)| next >= end)
 }

@@ -6,7 +6,8 @@ use ottla_auth::spelling::nearest;
 
 use crate::{providers, text};
 
-/// A command of `ottla`, and a script of the same name.
+/// A subcommand of `ottla`, with its name, help text and entry point. It is also available as a
+/// script of that name.
 #[derive(Clone, Copy, Debug)]
 pub struct Command {
     pub name: &'static str,
@@ -27,7 +28,9 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reads the arguments and the first file. The error names the option, or the file and line.
+    /// Parses a server's arguments, loads the first properties file named, and applies each
+    /// `--override`. At most `files_max` files may be named. The error names the option, or the
+    /// file and line.
     pub fn read(arguments: &[String], files_max: usize) -> Result<Self, String> {
         let (mut files, mut overrides) = (Vec::new(), Vec::new());
         let mut rest = arguments.iter().map(String::as_str);

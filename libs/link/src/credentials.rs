@@ -24,7 +24,8 @@ pub enum Source {
 }
 
 impl Source {
-    /// Reads the credentials for the SASL mechanism that the key `choice` names.
+    /// Builds the source of SASL credentials from the settings and the JAAS `section`. `choice` is
+    /// the setting that names the mechanism, such as `sasl.mechanism`.
     pub fn new(keys: &Keys, choice: &str, section: &[Module]) -> Result<Self, String> {
         let mechanism =
             Mechanism::parse(keys.get(choice).unwrap_or("GSSAPI")).map_err(|it| keys.blame(choice, it))?;
@@ -55,7 +56,8 @@ impl Source {
         self.obtain().await.map(|(credentials, _)| credentials).map_err(|error| error.sentence)
     }
 
-    /// Returns the credentials for a login, and whether they are a token that could not be renewed.
+    /// Returns the credentials for a login, and a flag. The flag is set if they are an old OAuth
+    /// token whose renewal has failed.
     pub(crate) async fn obtain(&self) -> Result<(Credentials, bool), TokenError> {
         match self {
             Self::Fixed(credentials) => Ok((credentials.clone(), false)),

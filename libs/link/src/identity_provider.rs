@@ -131,7 +131,7 @@ pub struct Tokens {
     held: tokio::sync::Mutex<HeldToken>,
 }
 
-/// The request for a token.
+/// The `Authorization` header and form body of an OAuth token request.
 struct Grant {
     /// The `Authorization` header, or `None` if the form has the client's credentials.
     authorization: Option<String>,
@@ -314,7 +314,8 @@ impl Endpoint {
         token.ok_or_else(|| TokenError::permanent("the identity provider's answer has no access_token"))
     }
 
-    /// POSTs the grant if there is one, and otherwise GETs the document. A file is read directly.
+    /// Returns the text of the file, or of the URL's response within the timeout `patience`. The
+    /// request is a POST of `grant` if there is one, and otherwise a GET.
     async fn ask(&self, grant: Option<&Grant>, patience: Duration) -> Result<String, TokenError> {
         let (uri, tls) = match self {
             Self::File(path) => {

@@ -66,7 +66,8 @@ pub struct Receiver {
 struct Refused(String);
 
 impl Dialer {
-    /// Creates a dialer from a client's keys. `section` is `KafkaClient` of the JAAS file.
+    /// Creates a dialer from a Kafka client's TLS and SASL settings. `section` has the login
+    /// modules of the JAAS file's `KafkaClient` section.
     pub fn of_client(keys: &Keys, section: &[Module]) -> Result<Self, String> {
         const KEY: &str = "security.protocol";
         let protocol = SecurityProtocol::parse(keys.get(KEY).unwrap_or("PLAINTEXT"));
@@ -204,7 +205,8 @@ impl Receiver {
     }
 }
 
-/// Whether the other side has refused the login itself.
+/// Returns whether the error is a permanent refusal of the SASL login, as opposed to a network or
+/// TLS failure.
 #[doc(hidden)]
 pub fn is_refused_login(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<Refused>())

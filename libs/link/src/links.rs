@@ -78,9 +78,9 @@ impl<E: From<LinkEvent> + Send + 'static> Links<E> {
         self.connections.perform(effect);
     }
 
-    /// Waits until at most `unwritten_max` bytes are unwritten, or the brokers have stopped
-    /// reading. With `acks=0` no response slows a producer down, or tells it that its last request
-    /// was sent.
+    /// Blocks until at most `unwritten_max` queued bytes remain unwritten, or the brokers stop
+    /// reading. A producer with `acks=0` gets no responses, so it needs this for backpressure and
+    /// to know that its last request was sent.
     pub fn wait_for_writes(&self, unwritten_max: usize) {
         while let unwritten @ 1.. = self.connections.unwritten_bytes()
             && unwritten > unwritten_max

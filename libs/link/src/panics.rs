@@ -62,8 +62,8 @@ pub fn contain_future<T>(work: impl Future<Output = T>) -> impl Future<Output = 
     })
 }
 
-/// Panics once for each `KIND:NAME` in the list `OTTLA_FAILPOINTS`, so that tests can plant a panic
-/// in the ordinary binary.
+/// Panics if the environment variable `OTTLA_FAILPOINTS` lists `kind:name`. Each entry fires only
+/// once. Tests use this to cause a panic in the ordinary binary.
 #[track_caller]
 pub fn failpoint(kind: &str, name: &str) {
     static PLANTED: LazyLock<Vec<(String, AtomicBool)>> = LazyLock::new(|| {

@@ -84,7 +84,8 @@ pub fn warn_once(sentence: &str) {
     }
 }
 
-/// Whether a warning was not logged within the last minute. If so, it is recorded as logged now.
+/// Returns whether to log this warning, which is false if it was logged within the last minute.
+/// Returning true records it as logged now.
 fn is_news(sentence: &str) -> bool {
     static SAID: Mutex<Vec<(String, Instant)>> = Mutex::new(Vec::new());
     let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);

@@ -72,7 +72,7 @@ impl Transport {
         Self { reader, writer: Writer { socket: write, tls } }
     }
 
-    /// Returns the certificate that the peer has proved to be its own.
+    /// Returns the peer's leaf certificate from the TLS handshake, in DER, if there is one.
     pub fn peer_certificate(&self) -> Option<Vec<u8>> {
         Some(lock(self.reader.tls.as_ref()?).peer_certificates()?.first()?.to_vec())
     }

@@ -36,9 +36,9 @@ pub(crate) struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Converts the fetched records after the offsets `copied` into batches for the target cluster,
-    /// merging small ones up to `bytes_max`. Also returns the skipped source offsets, which have no
-    /// record to copy.
+    /// Converts fetched batches into batches for the target cluster, merging small ones up to
+    /// `bytes_max`. `copied` has the source and target offsets reached so far. Also returns the
+    /// skipped source offsets, which have no record to copy.
     pub(crate) fn convert(
         leg: &'a Leg,
         copied: OffsetPair,

@@ -119,8 +119,9 @@ struct Unmatched {
 }
 
 impl Unmatched {
-    /// Notes whether a record is missing from the other cluster. In a compacted topic, a later
-    /// record of the same key clears that. It has to be called for each record, in order.
+    /// Notes the record's offset if `is_unmatched`, which means that the other cluster lacks it. In
+    /// a compacted topic, a later record with the same key cancels that note. It has to be called
+    /// for every record, in order.
     fn pass(&mut self, record: &Record, is_unmatched: bool, is_compacted: bool) {
         match &record.key {
             _ if !is_compacted => self.first = self.first.or(is_unmatched.then_some(record.offset)),
@@ -133,6 +134,7 @@ impl Unmatched {
         }
     }
 
+    /// Returns the lowest offset of a record that the other cluster lacks.
     fn first(&self) -> Option<i64> {
         self.first.or(self.by_key.values().copied().min())
     }

@@ -25,6 +25,8 @@ use crate::state::Event;
 const QUEUED_BYTES_MAX: usize = 128 << 20;
 const REQUEST_BYTES: usize = 16 << 20;
 
+/// The state of copying records from the source cluster to the target: each partition's progress,
+/// and the totals.
 #[derive(Default)]
 pub(crate) struct Copier {
     cursors: BTreeMap<TopicPartition, Cursor>,
@@ -54,7 +56,7 @@ struct Cursor {
 }
 
 impl Copier {
-    /// Tells whether this run has brought a partition of the target to `end`.
+    /// Returns whether this run's copy of the partition ends exactly at the target offset `end`.
     pub(crate) fn has_copied(&self, partition: &TopicPartition, end: i64) -> bool {
         self.cursors.get(partition).is_some_and(|cursor| cursor.copied.target == end)
     }

@@ -27,6 +27,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    /// Pairs the partition with the id that its topic currently has in `cluster`.
     pub(crate) fn of(cluster: &Cluster, partition: &TopicPartition) -> Self {
         Self { partition: partition.clone(), topic_id: cluster.topic_id(&partition.topic) }
     }

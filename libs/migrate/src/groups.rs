@@ -74,9 +74,9 @@ pub(crate) async fn only_in_target(
     concurrently(found).await.map(|found| found.into_iter().flatten().collect())
 }
 
-/// Translates a group's offset in the source cluster to the target; `None` if the partition's copy
-/// has not begun. One beyond the copy becomes the copy's end, so that a group which is switched too
-/// early reads records again, and skips none.
+/// Translates a group's offset from the source cluster to the target; `None` if copying of the
+/// partition has not begun. The result is capped at the target's end offset. A group that switches
+/// too early therefore rereads records instead of skipping any.
 pub(crate) fn translate(
     migration: &Migration,
     plan: &Plan,
@@ -92,7 +92,8 @@ pub(crate) fn translate(
     Some(translated.min(planned.target.end))
 }
 
-/// The offset in the target at which each group last agreed with the source.
+/// The last target offset that was in sync with the source cluster's committed offset, for each
+/// group and partition.
 #[derive(Default)]
 pub(crate) struct Positions(BTreeMap<(String, TopicPartition), i64>);
 
@@ -159,9 +160,10 @@ impl Positions {
     }
 }
 
-/// Whether to commit `wanted` in the target. A position that only the migration has set follows the
-/// source, also backwards. One that the group itself has committed in the target is never rewound,
-/// and a reset after the switch stays.
+/// Decides whether to replace a group's `actual` offset in the target with `wanted`, the translated
+/// source offset. If it still equals `agreed`, the last synchronised offset, it follows the source
+/// even backwards. An offset that the group has committed itself is never rewound, and a reset made
+/// after the switch is kept.
 fn should_commit(wanted: i64, actual: Option<i64>, agreed: Option<i64>, is_switched: bool) -> bool {
     actual == agreed || actual <= Some(wanted) && !(is_switched && agreed == Some(wanted))
 }

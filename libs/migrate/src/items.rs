@@ -97,8 +97,8 @@ impl Inventory {
     }
 
     /// Copies one kind of metadata, such as ACLs, to the target, and records it in the migration's
-    /// state. Once a topic is switched, the target is in use, and only the source's changes are
-    /// copied.
+    /// state. `is_switched` means that clients already use the target. Then only the source's
+    /// changes since the last copy are applied.
     pub(crate) async fn sync(&self, migration: &mut Migration, kind: Kind, is_switched: bool) -> Result<()> {
         let copied = copied(migration, kind);
         let changes = self.changes(copied, is_switched);

@@ -66,8 +66,8 @@ impl Migration {
         self.state.maps.get(partition).filter(|map| map.topic_ids == self.topic_ids(&partition.topic))
     }
 
-    /// Tells whether the new cluster had this topic id or ACL key before the migration. It is true
-    /// for all until the first run has recorded them.
+    /// Returns whether `name`, a topic id or an ACL key, existed in the new cluster before the
+    /// migration. The first run records that list; until then this is always true.
     pub(crate) fn is_preexisting(&self, name: &str) -> bool {
         self.state.preexisting.as_ref().is_none_or(|names| names.contains(name))
     }

@@ -16,8 +16,8 @@ pub(crate) struct OffsetPair {
     pub(crate) target: i64,
 }
 
-/// A range of a partition copied in one direction between the clusters, with the start offsets and
-/// gaps that translate its offsets.
+/// One period of copying a partition in one direction between the clusters. It holds the start
+/// offsets and the skipped source offsets, which are needed to translate offsets.
 #[derive(Debug)]
 pub(crate) struct Leg {
     pub(crate) source: Side,
@@ -35,8 +35,9 @@ impl Leg {
         Self { source, producer_id, starts, gaps: RoaringTreemap::new(), verified: None }
     }
 
-    /// Returns the offset of the copy of the first record at or after `source_offset`. The gaps
-    /// after the last copied record are not known yet, so the caller limits this to the copy's end.
+    /// Translates a source offset to the target, using the first record at or after it. The caller
+    /// must cap the result at the target's end offset, since gaps beyond the last copied record are
+    /// not known yet.
     pub(crate) fn target_offset(&self, source_offset: i64) -> i64 {
         if source_offset <= self.starts.source {
             return self.starts.target;
@@ -45,8 +46,8 @@ impl Leg {
         self.starts.target.saturating_add(records)
     }
 
-    /// Translates a target offset back to the source: the offset just after the original of the
-    /// last record before `target_offset`.
+    /// Translates a target offset back to the source. If gaps make several source offsets
+    /// correspond to it, returns the lowest.
     pub(crate) fn source_offset(&self, target_offset: i64) -> i64 {
         let mut low = self.starts.source + (target_offset - self.starts.target).max(0);
         let mut high = low + self.gaps.len() as i64;
@@ -79,8 +80,8 @@ pub(crate) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// Translates an offset in the cluster `from` to the offset with the same next record in the
-    /// other cluster.
+    /// Translates an offset from the cluster `from` to the other cluster, so that a consumer would
+    /// read the same record next.
     pub(crate) fn translate(&self, from: Side, offset: i64) -> i64 {
         let mut legs = self.earlier.iter().chain([&self.current]).rev();
         let leg =

@@ -127,9 +127,9 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Tells whether clients may have moved to the topic's copy after `--verify`, so that its
-    /// source may be emptied while the copy is needed. If all producers have stayed with the
-    /// source, that was only a rehearsal.
+    /// Returns whether clients may have moved to the topic's copy after `--verify`. If so, the copy
+    /// is still needed even if the source is emptied. It is false if producers have gone on writing
+    /// only to the source.
     pub(crate) fn may_be_switched(&self, migration: &Migration, topic: &str) -> bool {
         let has_grown = |at: TopicPartition| {
             let ends = migration.offset_map(&at).and_then(|map| map.current.verified);
@@ -149,8 +149,8 @@ pub(crate) fn refuse(conflicts: &[String]) -> Result<()> {
     if conflicts.is_empty() { Ok(()) } else { Err(Error::Fatal(conflicts.join("\n"))) }
 }
 
-/// Returns whether the migration copies the topic. It leaves out the schemas topics, and by default
-/// on the way back any topic that only NEW ever had.
+/// Returns whether the migration copies the topic. The schemas topics are left out. With `--back`
+/// and no topic patterns, so are topics that only the new cluster ever had.
 pub(crate) fn takes(migration: &Migration, topic: &TopicDescription) -> bool {
     let Migration { source, target, options, state } = migration;
     let belongs_to_new = options.back
@@ -165,7 +165,9 @@ fn partitions(cluster: &Cluster, topic: &str) -> impl Iterator<Item = TopicParti
     (0..cluster.partition_count(topic)).map(move |index| TopicPartition::new(topic, index))
 }
 
-/// Tells whether a topic has grown in the target, and only there, since it was verified.
+/// Returns whether a topic's producers have moved to the target: since `--verify` it has grown
+/// there but not in the source. `originals` and `copies` are the offset ranges in the source and
+/// the target.
 fn is_switched(
     migration: &Migration,
     topic: &[TopicPartition],
@@ -246,9 +248,9 @@ enum Flaw {
     Emptied(i64),
 }
 
-/// Returns why copying cannot resume, or `None` if only the migration has written to the target
-/// partition since this copy began. Any other record would have shifted the offsets against the
-/// sequence numbers, so the last batch is proof enough.
+/// Checks that only the migration has written to the target partition since this copy began; if
+/// not, returns why copying cannot resume. Checking the last batch is enough. Another producer's
+/// record would have put its offset out of step with its sequence number.
 async fn flaw(
     migration: &Migration,
     partition: &TopicPartition,
@@ -299,8 +301,8 @@ async fn first_retained(
     Ok(None)
 }
 
-/// Tells whether the target's present topic of this name was verified, whatever became of its
-/// source.
+/// Returns whether the target's topic has passed `--verify` and has not been recreated since. The
+/// source topic need not exist any more.
 fn is_verified(Migration { target, state, .. }: &Migration, topic: &str) -> bool {
     state.maps.get(&TopicPartition::new(topic, 0)).is_some_and(|map| {
         map.current.verified.is_some() && map.topic_ids[target.side as usize] == target.topic_id(topic)

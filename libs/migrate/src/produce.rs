@@ -60,7 +60,8 @@ fn request(batches: &[&(Log, Bytes)]) -> ProduceRequest {
     ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 20_000, topic_data: topics.collect() }
 }
 
-/// Appends keys with their values at least once, and returns the offset after the last of them.
+/// Produces key-value records to the partition, and returns the offset after the last one. A retry
+/// may write duplicates.
 pub(crate) async fn append(
     cluster: &Cluster,
     partition: &TopicPartition,

@@ -37,7 +37,8 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 /// The wait after a change, since a broker reports a new setting a moment before its logs apply it.
 const SETTLING_TIME: Duration = Duration::from_millis(300);
 
-/// A topic setting that would refuse or restamp copied records, and can be suspended.
+/// A restriction of the target topic that would reject copied records or replace their timestamps.
+/// It can be lifted during copying.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rule {
     LogAppendTime,
@@ -125,6 +126,7 @@ impl TopicSettings {
     }
 }
 
+/// Parses the topic setting `key` as an integer; `None` if it is missing or not one.
 fn number(configs: &Configs, key: &str) -> Option<i64> {
     configs.get(key)?.value.parse().ok()
 }
@@ -242,7 +244,8 @@ impl Settings {
         })
     }
 
-    /// Makes sure that the target keeps the timestamps of the next records of these topics.
+    /// Adjusts these topics' settings in the target before a write, so that `LogAppendTime` does
+    /// not replace the copied records' timestamps.
     pub(crate) async fn prepare_write(
         &mut self,
         target: &Cluster,
@@ -310,7 +313,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Records the changes in the cached settings of the target, with each value mapped by `known`.
+    /// Applies `changes`, listed by topic, to the cache of the target's settings. `known` converts
+    /// each new value to the text to cache.
     fn remember(&mut self, changes: &BTreeMap<&str, Vec<(String, String)>>, known: impl Fn(&str) -> String) {
         for (name, topic) in &mut self.0 {
             for (key, value) in changes.get(&**name).into_iter().flatten() {

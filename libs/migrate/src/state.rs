@@ -74,8 +74,8 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    /// Builds the event that records a partition's source offsets without a record to copy, or
-    /// withdraws them if `is_withdrawn`.
+    /// Builds the state event that records a partition's gaps, the source offsets that have no
+    /// record to copy. With `is_withdrawn`, the event removes these gaps instead.
     pub(crate) fn gaps(partition: &TopicPartition, gaps: &RoaringTreemap, is_withdrawn: bool) -> Self {
         let mut bytes = Vec::new();
         gaps.serialize_into(&mut bytes).expect("a vector takes all bytes");

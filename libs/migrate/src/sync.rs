@@ -131,8 +131,8 @@ impl Run {
         refuse(&plan.conflicts).map(|()| plan)
     }
 
-    /// Deletes the copies of the records that the source has deleted. It does not on the way back,
-    /// where the target may have the last intact copy.
+    /// Deletes from the target the records that lie below the source's log start offsets. This is
+    /// skipped when migrating back, since the target may then have the last intact copy.
     async fn delete_records(&mut self, migration: &Migration, plan: &Plan) -> Result<()> {
         let target = &migration.target;
         for (partition, planned) in plan.with_status(Status::Copying) {

@@ -140,8 +140,9 @@ async fn compare_records(
     }
 }
 
-/// Describes where a group's position in the target differs. The records are equal by the offset
-/// map, so positions that are equal by that map have the same next record.
+/// Describes the first partition in which a group's target offset does not match its source offset;
+/// `None` if all match. Comparing translated offsets is enough, since the records are verified with
+/// the same translation.
 fn group_difference(migration: &Migration, plan: &Plan, group: &Group) -> Option<String> {
     let (Migration { source, target, .. }, id) = (migration, &group.id);
     group.source.iter().find_map(|(partition, committed)| {

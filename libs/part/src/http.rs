@@ -42,6 +42,7 @@ struct Shared {
     error_format: ErrorFormat,
 }
 
+/// The lifecycle state of an HTTP service: starting, serving its routes, or stopping.
 #[derive(Clone, Debug)]
 enum Phase {
     Starting,
@@ -76,7 +77,7 @@ impl Http {
         self.serve_with_health(routes, get(async || "ok\n"), metrics, work).await
     }
 
-    /// Serves as [`Self::serve`] does, for a part whose API has its own `/health`.
+    /// Serves as [`Self::serve`] does, but answers `/health` with the service's own route `health`.
     pub async fn serve_with_health<T>(
         &self,
         routes: Router,
@@ -123,8 +124,8 @@ async fn ready(State(shared): State<Arc<Shared>>) -> Response {
     }
 }
 
-/// Passes a request to the part's routes, or responds with 503. During startup it first waits for a
-/// limited time, if a broker is reachable.
+/// Passes a request to the service's routes, or responds with 503 if they are not being served.
+/// During startup it waits a limited time for them, provided that a broker is reachable.
 async fn forward(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let has_started = |phase: &Phase| !matches!(phase, Phase::Starting);
     let is_starting = !has_started(&shared.phase.borrow());
@@ -136,7 +137,7 @@ async fn forward(State(shared): State<Arc<Shared>>, request: Request) -> Respons
 }
 
 impl Shared {
-    /// Passes a request to the part's routes. Fails while the part is starting or stopping.
+    /// Passes a request to the service's routes. Fails while the service is starting or stopping.
     async fn call(&self, request: Request) -> Result<Response, Unavailable> {
         let phase = self.phase.borrow().clone();
         match phase {

@@ -52,7 +52,8 @@ pub trait Kind: Debug + Sync {
 /// The type of a setting that takes any text. The field is its default.
 #[derive(Debug)]
 pub struct Text(pub &'static str);
-/// A comma-separated list. The field describes what applies if it is empty.
+/// The type of a setting that takes a comma-separated list. The field is help text on what an empty
+/// list means.
 #[derive(Debug)]
 pub struct List(pub &'static str);
 /// `true` or `false`, with its default.
@@ -65,14 +66,16 @@ pub struct Number(pub i64, pub RangeInclusive<i64>);
 /// description of the allowed values.
 #[derive(Debug)]
 pub struct Choice(pub &'static str, pub &'static str);
-/// A text without a fixed default. The field describes what applies if it is not set.
+/// The type of a text setting without a fixed default. The field is help text on what applies if it
+/// is not set.
 #[derive(Debug)]
 pub struct OptionalText(pub &'static str);
-/// A flag without a fixed default. The field describes what applies if it is not set.
+/// The type of a boolean setting without a fixed default. The field is help text on what applies if
+/// it is not set.
 #[derive(Debug)]
 pub struct OptionalFlag(pub &'static str);
-/// A number without a fixed default: a description of what applies if it is not set, and its
-/// bounds.
+/// The type of a numeric setting without a fixed default. The fields are help text on what applies
+/// if it is not set, and the allowed range.
 #[derive(Debug)]
 pub struct OptionalNumber(pub &'static str, pub RangeInclusive<i64>);
 /// The type of the `listeners` setting, which lists the URLs to serve HTTP on. The field is the
@@ -94,6 +97,7 @@ impl<K> Key<K> {
         keys.get(self.name).is_some()
     }
 
+    /// Parses this setting as an integer within `bounds`; `None` if it is not set.
     fn number(&self, keys: &Keys, bounds: &RangeInclusive<i64>) -> Result<Option<i64>, String> {
         let parse = |text: &str| {
             let number = text.parse().ok().filter(|number| bounds.contains(number));
@@ -108,7 +112,8 @@ impl Key<Text> {
         keys.get(self.name).unwrap_or(self.kind.0)
     }
 
-    /// Writes the default into keys that a client or a plugin is going to read.
+    /// Sets this key to its default in `keys` unless it has a value, so that a client or plugin
+    /// that reads `keys` sees the default too.
     pub fn set_default(&self, keys: &mut Keys) {
         keys.set_default(self.name, self.kind.0);
     }
@@ -131,7 +136,8 @@ impl Key<Number> {
         Ok(self.number(keys, &self.kind.1)?.unwrap_or(self.kind.0))
     }
 
-    /// Writes the default into keys that a client or a plugin is going to read.
+    /// Sets this key to its default in `keys` unless it has a value, so that a client or plugin
+    /// that reads `keys` sees the default too.
     pub fn set_default(&self, keys: &mut Keys) {
         keys.set_default(self.name, &self.kind.0.to_string());
     }

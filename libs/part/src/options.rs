@@ -23,8 +23,8 @@ struct ServerOptions {
     overrides: Overrides,
 }
 
-/// Parses the arguments of `ottla COMMAND`. The last of a repeated option holds, and an option's
-/// only value may begin with a dash, as a password may.
+/// Parses the arguments of `ottla COMMAND`. If an option is repeated, the last one wins. The value
+/// of a single-valued option may begin with a dash, as a password may.
 pub fn parse<T: Parser>(command: &str, arguments: &[String]) -> Result<T, String> {
     let allow_dashes = |option: Arg| {
         let has_one_value = option.get_action().takes_values() && option.get_num_args().is_none();
@@ -37,7 +37,8 @@ pub fn parse<T: Parser>(command: &str, arguments: &[String]) -> Result<T, String
         .map_err(|error| format!("{}: see ottla {command} --help", one_line(&error)))
 }
 
-/// Reads `[FILE]… [--override KEY=VALUE]…`, and the first file.
+/// Parses a server's arguments, `[FILE]… [--override KEY=VALUE]…`, and loads its settings from the
+/// first file and the overrides.
 pub fn settings(command: &str, arguments: &[String], files_max: usize) -> Result<Settings, String> {
     let ServerOptions { files, overrides } = parse(command, arguments)?;
     let mut settings = overrides.read(files, files_max)?;

@@ -17,8 +17,8 @@ pub struct Table {
     pub not_built: &'static [&'static [NotBuilt]],
 }
 
-/// A setting of the product that an Ottla service replaces, which is not implemented and must not
-/// be silently ignored.
+/// A setting that Ottla does not implement, although the product that it replaces has it. Setting
+/// it causes an error or a warning instead of being silently ignored.
 #[derive(Debug)]
 pub struct NotBuilt {
     name: &'static str,
@@ -79,8 +79,8 @@ impl Table {
         honoured.chain(ignored).chain(not_built)
     }
 
-    /// Refuses unsupported keys, and warns of unknown ones. `is_passed_on` recognises further keys
-    /// that a library of the part reads.
+    /// Refuses unsupported settings, and warns of unknown ones. A key for which `is_passed_on` is
+    /// true counts as known, since one of the service's libraries reads it.
     #[cfg(feature = "native")]
     pub fn check(
         &self,
@@ -104,7 +104,8 @@ impl NotBuilt {
         Self { name, advice, replacement: None, is_refused: true }
     }
 
-    /// Warns of the key instead of refusing it: ignoring it loses no data and admits no caller.
+    /// Makes this unsupported setting cause a warning instead of an error. It is for settings that
+    /// can be ignored without losing data or weakening access control.
     pub(crate) const fn with_warning(self) -> Self {
         Self { is_refused: false, ..self }
     }

@@ -79,8 +79,9 @@ impl Store {
         request
     }
 
-    /// Whether the response needs no catch-up with the topic: it is constant, or a schema by a
-    /// known id, which no later record changes.
+    /// Returns whether the request can be answered without first catching up with the schemas
+    /// topic. That holds for constant responses, and for lookups of a known schema id, which no
+    /// later record changes.
     pub fn knows_answer(&self, request: &Request) -> bool {
         match &request.route {
             Route::Root | Route::Types | Route::ClusterId | Route::ServerVersion => true,
@@ -88,7 +89,8 @@ impl Store {
         }
     }
 
-    /// Returns the subjects that the response may reveal, for a request that names none.
+    /// Returns the subjects that a listing or a lookup by id could reveal, so that the caller's
+    /// permissions on them can be checked.
     pub fn subjects_in_question(&self, request: &Request) -> BTreeSet<&str> {
         match &request.route {
             Route::Subjects { prefix } | Route::Schemas { prefix } => self
@@ -256,8 +258,8 @@ impl<'a> Call<'a> {
         names.filter_map(move |name| Some(&**self.store.subjects.get_key_value(&*name)?.0))
     }
 
-    /// Builds the error for something that a subject lacks, or "subject not found" if the subject
-    /// itself is missing.
+    /// Builds an error from `code` and `message`, or "subject not found" if the subject has no
+    /// versions. Soft-deleted versions count only if `with_deleted` is set.
     fn lacking(self, subject: &str, with_deleted: bool, code: Code, message: String) -> Error {
         match self.store.versions(subject).iter().any(|version| with_deleted || !version.is_deleted) {
             true => Error::new(code, message),
@@ -265,6 +267,7 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Fails if the subject or context `scope` is in a read-only mode.
     fn refuse_read_only(self, scope: &str) -> Result<(), Error> {
         match self.store.mode_in_scope(scope).is_read_only() {
             true => Err(Error::new(Code::NotPermitted, format!("Subject {scope} is in read-only mode"))),

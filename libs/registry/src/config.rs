@@ -60,6 +60,8 @@ impl Config {
     }
 }
 
+/// The write mode of a subject, a context or the registry, such as `READWRITE`, `READONLY` or
+/// `IMPORT`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub(crate) enum Mode {

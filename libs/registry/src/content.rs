@@ -68,6 +68,7 @@ impl PartialEq for Content {
     }
 }
 
+/// Computes the MD5 of a schema's text.
 pub(crate) fn digest(text: &str) -> Guid {
     Guid(Md5::digest(text).into())
 }

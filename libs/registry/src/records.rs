@@ -95,6 +95,7 @@ impl Key {
     }
 }
 
+/// The JSON value of a `_schemas` record that stores one version of a subject.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SchemaValue<'a> {

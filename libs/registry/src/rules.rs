@@ -65,6 +65,7 @@ impl RuleSet {
         self
     }
 
+    /// Returns whether any rule's `type` is `name`.
     pub(crate) fn has_type(&self, name: &str) -> bool {
         self.rules().any(|rule| rule.r#type.as_deref() == Some(name))
     }
@@ -88,6 +89,7 @@ impl RuleSet {
         Ok(())
     }
 
+    /// Feeds the rules into the MD5 from which a schema's GUID is computed.
     pub(crate) fn digest(&self, md5: &mut Md5) {
         for rule in self.rules() {
             let kind = rule.kind.as_deref().unwrap_or("TRANSFORM");

@@ -198,8 +198,8 @@ impl From<Refusal> for Error {
     }
 }
 
-/// Formats the HTTP server's own errors. Only a schema makes a body too large, and clients know
-/// that error as 42209.
+/// Formats an error of the HTTP server's own checks as a registry response. An oversized body gets
+/// the code 42209 (schema too large), since only a schema can make it so large.
 fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
     let error_code = match status {
         StatusCode::PAYLOAD_TOO_LARGE => Code::SchemaTooLarge as u16,

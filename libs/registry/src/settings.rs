@@ -59,6 +59,8 @@ fn topic(keys: &Keys, client: &Keys) -> Result<Config, String> {
     Ok(topic)
 }
 
+/// Reads the registry-wide settings, such as the default compatibility level and whether modes may
+/// be changed.
 fn defaults(keys: &Keys) -> Result<Defaults, String> {
     let level = if key::LEVEL.is_set(keys) { key::LEVEL } else { key::OLD_LEVEL };
     Ok(Defaults {

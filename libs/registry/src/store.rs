@@ -18,7 +18,8 @@ use crate::subject::{self, GLOBAL_SCOPE};
 /// The most skipped records whose reasons are kept for the log.
 const WARNINGS_MAX: usize = 20;
 
-/// The settings of the registry's file that its responses depend on.
+/// The registry-wide settings from the configuration file that affect responses, such as the
+/// default compatibility level.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Defaults {
@@ -97,8 +98,8 @@ impl Store {
         (self.subjects.len(), self.contexts.values().map(|context| context.uses.len()).sum(), self.skipped)
     }
 
-    /// Returns a message for each of the first `_schemas` records that could not be applied and
-    /// were skipped.
+    /// Returns messages about the `_schemas` records that could not be applied and were skipped.
+    /// Only the first ones are kept.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -143,8 +144,8 @@ impl Store {
         pairs.filter_map(|(_, (subject, number))| Some((&**subject, self.version(subject, *number)?)))
     }
 
-    /// Returns the effective configuration of a scope: its own members, and the inherited ones it
-    /// lacks.
+    /// Returns the effective configuration of a subject, a context or the registry as JSON members,
+    /// including inherited ones.
     pub(crate) fn members_in_scope(&self, scope: &str) -> Members {
         let mut members = Members::from_iter([(LEVEL.to_owned(), self.defaults.compatibility.name().into())]);
         for scope in enclosing(scope).iter().rev() {
@@ -169,8 +170,9 @@ impl Store {
         }
     }
 
-    /// Builds tombstones for every encoding of these keys, since an older record would otherwise
-    /// survive compaction. If a schema is among them, the record of the highest ids comes first.
+    /// Builds the tombstones that delete these keys. Each encoding in which a key was written gets
+    /// its own, since compaction compares bytes. If a schema is deleted, a record of the highest
+    /// ids comes first, so that its id is not reused.
     pub(crate) fn tombstones(&self, keys: impl IntoIterator<Item = Key>) -> Vec<Record> {
         let (mut records, mut has_schema) = (Vec::new(), false);
         for key in keys {
@@ -255,8 +257,9 @@ impl Store {
         versions.filter(|(_, version)| version.is_deleted).map(|(name, version)| version.key(name)).collect()
     }
 
-    /// Remembers a key's bytes if they differ from this registry's encoding, so that a tombstone
-    /// can match them. A tombstone removes them again.
+    /// Remembers the `bytes` of a record key that was encoded differently than this registry would,
+    /// so that a later tombstone can match them. If the record is itself a tombstone (`has_value`
+    /// is false), forgets them instead.
     fn note_spelling(&mut self, key: &Key, bytes: &[u8], has_value: bool) {
         let can_be_deleted =
             matches!(key, Key::Schema { .. } | Key::Config(_) | Key::Mode(_) | Key::Context(_));
@@ -346,6 +349,7 @@ impl State for Store {
 }
 
 impl Version {
+    /// Builds the `_schemas` record key for this version of `subject`.
     pub(crate) fn key(&self, subject: &str) -> Key {
         Key::Schema { subject: subject.to_owned(), version: self.number }
     }
@@ -395,8 +399,8 @@ impl Version {
         })
     }
 
-    /// Yields, for each schema that this version refers to, that schema's subject and version
-    /// paired with this one's.
+    /// Yields a pair for each of this version's schema references: the referenced subject and
+    /// version, then its own subject and version.
     fn references(&self, subject: &Arc<str>) -> impl Iterator<Item = (Place, Place)> {
         self.content.references.iter().map(|reference| {
             let target = subject::within(subject::context_of(subject), &reference.subject);

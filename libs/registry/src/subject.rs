@@ -43,7 +43,8 @@ pub(crate) fn within(context: &str, subject: &str) -> String {
     }
 }
 
-/// Whether a subject lies in a scope of settings: itself, its context, or all.
+/// Returns whether the settings of `scope` apply to the subject: the scope is the subject itself,
+/// its context or the whole registry.
 pub(crate) fn is_in_scope(subject: &str, scope: &str) -> bool {
     let (context, name) = split(scope);
     subject == scope || scope == GLOBAL_SCOPE || name.is_empty() && context_of(subject) == context

@@ -336,6 +336,7 @@ fn side(is_key: bool) -> &'static str {
     if is_key { "key" } else { "value" }
 }
 
+/// Converts an error to its message.
 fn text(error: impl ToString) -> String {
     error.to_string()
 }

@@ -29,6 +29,8 @@ pub(crate) fn too_many_values(values_max: usize) -> DataError {
 }
 
 impl Budget {
+    /// Creates the limit on decoded values for a record of this size. It grows with the size, up to
+    /// `MAX_RECORD_VALUES`.
     pub(crate) fn new(record_bytes: usize) -> Self {
         let (spare, per_byte) = SMALL_RECORD_VALUES;
         let values = spare.saturating_add(record_bytes.saturating_mul(per_byte)).min(MAX_RECORD_VALUES);

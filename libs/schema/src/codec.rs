@@ -110,8 +110,8 @@ impl Codec {
         Ok(Self { parsed: parsed.clone(), message, schema, options })
     }
 
-    /// Creates the codec of a schema, choosing in Protobuf the message with the same name as
-    /// `other`'s, or else the first.
+    /// Creates a codec for `parsed`. For Protobuf, it uses the message with the same name as that
+    /// of the codec `other`, or else the first message.
     pub(crate) fn like(
         parsed: &ParsedSchema,
         other: Option<&Self>,
@@ -165,8 +165,9 @@ impl Codec {
         }
     }
 
-    /// Decodes a record's bytes, without the registry's prefix, into a value with its schema and
-    /// format, noting any unread data. It is meant for a codec made with [`Options::exact`].
+    /// Decodes a record's bytes, without the registry's prefix. The result has the value, its
+    /// schema and format, and whether any data was left unread. It is meant for a codec made with
+    /// [`Options::exact`].
     #[doc(hidden)]
     pub fn read<'a>(&self, payload: &'a [u8]) -> Result<Decoded<'a>, DataError> {
         let schema = self
@@ -348,8 +349,9 @@ impl<Id: PartialEq> Translation<Id> {
         Ok(())
     }
 
-    /// Returns `translated`, or a schema of JSON text if the type at `depth` has failed as
-    /// recursive and `options.is_exact` is set. The outermost type keeps its fields.
+    /// Returns `translated` unchanged, unless it failed on a recursive type and `options.is_exact`
+    /// is set. Then the recursive type at `depth` becomes a string of JSON. The outermost type is
+    /// never replaced, and keeps its fields.
     fn or_json(
         &mut self,
         translated: Result<Schema, DataError>,

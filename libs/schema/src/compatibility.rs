@@ -97,9 +97,9 @@ impl Compatibility {
         matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
     }
 
-    /// Checks `new` against `earlier`, the versions with their schemas from the oldest. Returns no
-    /// messages if it is compatible, and otherwise those about the latest version that it conflicts
-    /// with.
+    /// Checks `new` at this level against `earlier`, the version numbers and schemas from oldest to
+    /// newest. Returns the error messages for the newest version that it conflicts with. An empty
+    /// list means that it is compatible.
     pub fn check(
         self,
         new: &ParsedSchema,
@@ -224,6 +224,7 @@ pub(crate) enum Direction {
 }
 
 impl Direction {
+    /// Returns `backward` for a backward compatibility check, and `forward` for a forward one.
     pub(crate) fn pick<T>(self, backward: T, forward: T) -> T {
         match self {
             Self::Backward => backward,
@@ -231,7 +232,8 @@ impl Direction {
         }
     }
 
-    /// Returns the words "new" and "old" for the reader's and the writer's schema, in that order.
+    /// Returns the labels of the reader's and the writer's schema for messages: `("new", "old")` in
+    /// a backward check, and the reverse in a forward one.
     pub(crate) fn roles(self) -> (&'static str, &'static str) {
         self.pick(("new", "old"), ("old", "new"))
     }
@@ -273,6 +275,7 @@ impl Comparison {
 }
 
 impl TooComplex {
+    /// Converts this error to a `SCHEMA_TOO_COMPLEX` incompatibility.
     pub(crate) fn incompatibility(self, format: Format) -> Incompatibility {
         let description = "The two schemas are too deep or have too many alternatives to be compared";
         let fix = "Use fewer levels and smaller unions, or set the subject's compatibility to NONE";

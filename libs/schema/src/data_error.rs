@@ -18,7 +18,7 @@ struct Inner {
 }
 
 impl DataError {
-    /// Creates an error of the value as a whole.
+    /// Creates an error with this message and an empty field path.
     pub fn new(message: impl fmt::Display) -> Self {
         Self(Box::new(Inner { message: message.to_string(), path: String::new() }))
     }

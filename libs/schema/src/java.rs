@@ -29,8 +29,8 @@ fn not_finite(value: f64) -> String {
     if value.is_nan() { "NaN" } else { infinity }.into()
 }
 
-/// Reformats `text`, the shortest round-trip digits of `value`, as Java does: with an exponent, as
-/// in `1.0E7`, for non-zero magnitudes below 0.001 or from ten million.
+/// Formats `value` as Java does, given its shortest round-trip digits in `text`. Non-zero
+/// magnitudes below 0.001 or from ten million up get an exponent, as in `1.0E7`.
 fn shortest(text: &str, value: f64) -> String {
     if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
         return text.into();
@@ -145,8 +145,8 @@ pub fn to_string(schema: Option<&Schema>, value: &Value) -> String {
     }
 }
 
-/// Formats like `Date.toString` in UTC. It avoids `strftime`, which would bring all its formats and
-/// error messages into the console's download.
+/// Formats epoch milliseconds like Java's `Date.toString` in UTC. It avoids `strftime`, whose
+/// formats and error messages would enlarge the web console's download.
 fn date(ms: i64) -> String {
     const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
     const MONTHS: [&str; 12] =
@@ -211,8 +211,8 @@ pub fn linked_hash_map(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
     entries.into_iter().collect::<indexmap::IndexMap<_, _>>().into_iter().collect()
 }
 
-/// Sorts distinct items, given in the order of insertion, as a
-/// `new HashMap<>(capacity)` holds them.
+/// Sorts items into the iteration order of Java's `new HashMap<>(capacity)`. They must be distinct
+/// and given in insertion order.
 pub fn sort_as_hash_map<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
     let buckets = capacity.max((items.len() * 4).div_ceil(3)).next_power_of_two();
     items.sort_by_cached_key(|item| {

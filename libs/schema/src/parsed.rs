@@ -50,7 +50,8 @@ pub enum Format {
     Json,
 }
 
-/// A version of a subject that a schema uses under a name.
+/// A reference from one schema to another: the name under which it is used, and the subject and
+/// version that hold it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Reference {
@@ -156,8 +157,8 @@ impl ParsedSchema {
         &self.0.canonical
     }
 
-    /// Returns the text for `normalize=true`: names are qualified, and all that has no order is
-    /// sorted.
+    /// Returns the schema's text for `normalize=true`: names are fully qualified, and elements
+    /// whose order does not matter are sorted.
     pub fn normalized(&self) -> String {
         let normalized = match &self.0.body {
             Body::Avro(schema) => schema.normalized(),
@@ -179,9 +180,9 @@ impl ParsedSchema {
         }
     }
 
-    /// Returns a variant of a schema given as a Protobuf descriptor that keeps the custom options
-    /// declared in that same file; `None` if there are none. The usual text omits them, as
-    /// Confluent's registry does.
+    /// Returns a copy of the schema that keeps the Protobuf custom options declared in its own
+    /// file; `None` if there are none. It applies to schemas submitted as descriptors. Their usual
+    /// text omits these options, as in Confluent's registry.
     #[doc(hidden)]
     pub fn with_own_options(&self) -> Option<Self> {
         let Body::Protobuf(schema) = &self.0.body else { return None };
@@ -199,8 +200,8 @@ impl ParsedSchema {
         }
     }
 
-    /// Returns the direct and indirect references, each name once, and each after those that it
-    /// uses.
+    /// Returns all directly and indirectly referenced schemas by name, without duplicates. Each
+    /// comes after its own dependencies.
     pub fn references(&self) -> &[(String, Self)] {
         &self.0.references
     }
@@ -274,9 +275,8 @@ fn transitive(
     Ok(all)
 }
 
-/// Prepares the result of parsing a schema's JSON: converts its error to a `SchemaError`, or
-/// rewrites non-integer numbers with `reprint`. Java parses those into a type that prints them in
-/// its own way.
+/// Rewrites each non-integer number in a schema's parsed JSON with `reprint`, so that it prints as
+/// it would in Java. If `read` is an error, converts it to a `SchemaError`.
 fn parse_json(read: Result<Json, JsonError>, reprint: fn(&Number) -> Json) -> Result<Json, SchemaError> {
     let place = |error: &JsonError| format!("line {}, column {}", error.line, error.column);
     let mut json = read.map_err(|error| SchemaError::new(place(&error), error.message))?;

@@ -65,8 +65,8 @@ pub trait Registry: Debug + Send + Sync {
     /// Lists the versions of a subject, from the oldest.
     fn versions(&self, subject: &str) -> Result<Vec<i32>>;
 
-    /// Deletes one version or all, and gives their numbers. Their ids can still be read until a
-    /// second call with `permanent`.
+    /// Deletes one version of a subject, or all for `None`, and returns the deleted version
+    /// numbers. Their schemas stay readable by id until they are deleted again with `permanent`.
     fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<Vec<i32>>;
 
     /// Lists the reasons why a subject would refuse this schema. It is empty if it would accept it.

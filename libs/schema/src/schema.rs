@@ -52,7 +52,8 @@ pub enum Type {
     Struct,
 }
 
-/// The four logical types that have a variant of [`Value`]. A schema has one by its name and type.
+/// A logical type of Kafka Connect: decimal, date, time or timestamp. Each has its own variant of
+/// [`Value`], and is recognised by a schema's name and physical type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Logical {
     /// `BYTES`, with the parameter `scale`.
@@ -250,8 +251,8 @@ impl Schema {
         schema.with_parameters(other.parameters().iter().cloned())
     }
 
-    /// Replaces the name and schema of each field, or the schema of the elements, with the result
-    /// of `map`.
+    /// Replaces each struct field's name and schema with the result of `map`. For an array's
+    /// elements or a map's values, `map` gets an empty name and only its schema is used.
     pub(crate) fn with_inner(self, mut map: impl FnMut(&str, &Schema) -> (Arc<str>, Schema)) -> Self {
         self.change(|inner| {
             inner.fields.iter_mut().for_each(|it| (it.name, it.schema) = map(&it.name, &it.schema));
@@ -541,6 +542,7 @@ impl Logical {
         [Self::Decimal, Self::Date, Self::Time, Self::Timestamp].into_iter().find(|it| it.name() == name)
     }
 
+    /// Creates a required schema of this logical type, with version 1 and no parameters.
     fn schema(self) -> Schema {
         Schema::of(self.kind()).with_name(self.name()).with_version(1)
     }

@@ -14,12 +14,13 @@ pub use zone::Zone;
 /// How often a letter may be repeated. A `long` has 19 digits.
 const LETTERS_MAX: usize = 19;
 
-/// A pattern, a zone or a text that is not valid.
+/// The error for an invalid date-time pattern or time zone, or for text that does not match a
+/// pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TimeError(String);
 
-/// The Java class whose rules apply.
+/// The Java class, such as `SimpleDateFormat`, whose rules a date-time pattern follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Dialect {
@@ -65,6 +66,7 @@ impl TimePattern {
         Ok(Self { items, dialect })
     }
 
+    /// Returns whether parsing is lenient, which it is in the `SimpleDateFormat` dialect.
     fn is_lenient(&self) -> bool {
         self.dialect == Dialect::SimpleDateFormat
     }

@@ -242,6 +242,7 @@ fn bits(value: f64) -> u64 {
     if value.is_nan() { f64::NAN.to_bits() } else { value.to_bits() }
 }
 
+/// Indexes a map's entries by key. The last of a repeated key wins.
 #[allow(clippy::mutable_key_type, reason = "only the reference count of `Bytes` changes")]
 fn by_key(entries: &[(Value, Value)]) -> HashMap<&Value, &Value> {
     entries.iter().map(|(key, value)| (key, value)).collect()

@@ -64,8 +64,9 @@ pub fn split_indexes(mut bytes: &[u8]) -> Result<(Vec<u32>, &[u8]), DataError> {
     ))
 }
 
-/// Appends a Protobuf message's indexes, after their count, as the zigzag varints that
-/// [`split_indexes`] reads. The first message is the single byte 0.
+/// Appends a Protobuf message's indexes as zigzag varints, with their count first, for
+/// [`split_indexes`] to read. The indexes `[0]`, for a file's first message, are shortened to the
+/// single byte 0.
 pub fn write_indexes(indexes: &[u32], out: &mut Vec<u8>) {
     let indexes = if indexes == [0] { &[] } else { indexes };
     varint::write_signed(out, indexes.len() as i64);

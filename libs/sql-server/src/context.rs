@@ -64,8 +64,8 @@ impl Clients {
         self.producer.get_or_init(|| Ok(Producer::new(&self.config)?)).clone()
     }
 
-    /// Creates a topic unless it exists, then waits a limited time for the brokers to show it,
-    /// whoever has created it.
+    /// Creates a topic unless it exists. In either case it then waits a limited time for the topic
+    /// to appear in the brokers' metadata.
     pub(crate) async fn create_topic(&self, name: &str, topic: &NewTopic) -> Result {
         match self.admin()?.create_topic_with(topic).await {
             Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {

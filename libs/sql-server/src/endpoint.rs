@@ -86,7 +86,7 @@ impl Endpoint {
     }
 }
 
-/// Returns the value of the header `Authorization`.
+/// Builds the `Authorization` header's value for HTTP Basic authentication.
 pub(crate) fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }

@@ -48,7 +48,8 @@ pub const COMMANDS: &[Command] = &[
 #[doc(hidden)]
 pub const TABLES: &[ottla_part::Table] = &[keys::TABLE];
 
-/// Runs a command, and does not wait for the queries that it leaves behind.
+/// Runs an async command to completion, without waiting for any query tasks that are still running
+/// afterwards.
 fn run(command: impl Future<Output = Result<(), String>>) -> Result<(), String> {
     let runtime = ottla_part::process::runtime(Builder::new_multi_thread().thread_name("sql"))?;
     let ended = runtime.block_on(command);

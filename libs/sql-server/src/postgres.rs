@@ -159,7 +159,8 @@ impl Listener {
     }
 }
 
-/// Tells a client of a later version of the protocol that this is 3.0.
+/// Tells a client that asks for a newer PostgreSQL protocol version that the server supports only
+/// 3.0.
 fn negotiate(wire: &mut Wire, startup: &Startup) {
     let options: Vec<_> = startup.parameters.keys().filter(|key| key.starts_with("_pq_.")).cloned().collect();
     if startup.protocol_number_minor > 0 || !options.is_empty() {

@@ -64,6 +64,7 @@ async fn start_by_kind(context: &Context, session: &Session, parsed: &Parsed) ->
     }
 }
 
+/// Generates a query id from `prefix`, an underscore and a random number.
 fn new_id(prefix: &str) -> String {
     format!("{prefix}_{}", seed() >> 1)
 }
@@ -92,8 +93,9 @@ fn spawn_endless<Work: Future<Output = Result> + Send + 'static>(
     }))
 }
 
-/// Waits until the caller loses Read on one of the topics, checking periodically. Brokers end a
-/// query whose user loses Read, but not one whose client address does.
+/// Waits until the caller loses Read on one of the topics, checking periodically. Brokers end the
+/// query if its user loses Read. They cannot enforce ACLs on the caller's address, so this check is
+/// needed too.
 async fn revocation(caller: &Caller, topics: &[String]) -> Refusal {
     loop {
         tokio::time::sleep(RECHECK_INTERVAL).await;

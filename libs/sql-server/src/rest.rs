@@ -119,7 +119,8 @@ fn parse<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T> {
         .map_err(|error| Code::BadRequest.because(format!("Invalid JSON in request: {error}")))
 }
 
-/// Returns the number of script lines that precede the request's text.
+/// Reads from a request header how many lines of the client's script precede the statement; 0
+/// without that header.
 fn lines_before(headers: &HeaderMap) -> usize {
     let line = headers.get(FIRST_LINE).and_then(|line| line.to_str().ok()?.parse::<u32>().ok());
     line.map_or(0, |line| line.saturating_sub(1) as usize)
@@ -168,8 +169,8 @@ impl Error {
         respond(status, JSON, entity)
     }
 
-    /// Builds an error response with the failed statement and the entities of those before it,
-    /// which are given as comma-separated JSON.
+    /// Builds the error response for the failed statement `text`. `entities` has the results of the
+    /// earlier statements, as comma-separated JSON.
     fn of_statement(&self, text: &str, entities: &str) -> Response {
         let mut entity = self.entity();
         (entity["@type"], entity["statementText"]) = ("statement_error".into(), text.into());

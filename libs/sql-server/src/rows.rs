@@ -86,8 +86,8 @@ impl Rows {
         }
     }
 
-    /// Waits until the query sends its final columns, if those in `columns` are only inferred from
-    /// a sample. Items before them are discarded.
+    /// Waits for the query's final columns and stores them, discarding any items before them.
+    /// Returns at once unless the current columns were only inferred from a sample of records.
     pub(crate) async fn settle(&mut self) -> Result {
         while self.is_guess
             && let Some(item) = self.items.recv().await
@@ -109,7 +109,8 @@ impl Stream for Rows {
 }
 
 impl<T: Send + 'static> Output<T> {
-    /// Runs `work` until it ends, or its reader has gone.
+    /// Runs `work` in a task, and returns the receiver of the items that it sends. The task stops
+    /// when the receiver is dropped.
     pub(crate) fn spawn<Work: Future<Output = Result> + Send + 'static>(
         work: impl FnOnce(Self) -> Work,
     ) -> mpsc::Receiver<Result<T>> {

@@ -27,7 +27,8 @@ const POSITION_INTERVAL: Duration = Duration::from_millis(10);
 /// The offsets of one partition that are to be read.
 pub(crate) type Spans = BTreeMap<TopicPartition, Range<i64>>;
 
-/// Returns the settings of every client that reads for SQL. Those that the user has set stay.
+/// Adds the consumer settings for SQL reads to `config`. The user's values stay, except for offset
+/// reset, automatic commits and automatic topic creation.
 pub(crate) fn for_reading(config: Config) -> Config {
     let defaults = [
         ("client.id", "ottla-sql"),
@@ -117,7 +118,8 @@ impl Scan {
         self.left
     }
 
-    /// Returns the next records, in the order of each partition, or `None` at the end.
+    /// Returns the next records, or `None` at the end of the scan. Each partition's records come in
+    /// offset order.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>> {
         let mut moved = Instant::now();
         while let Some((stalled, _)) = self.left.first_key_value() {
@@ -183,6 +185,7 @@ impl Scan {
     }
 }
 
+/// Assigns the partitions in `spans` to the consumer, each at the start of its offset range.
 fn assign(consumer: &mut Consumer, spans: &Spans) -> Result {
     let starts: Vec<_> = spans.iter().map(|(it, span)| (it.clone(), Offset::At(span.start))).collect();
     Ok(consumer.assign(&starts)?)

@@ -161,6 +161,7 @@ impl Server {
         context.catalog = Arc::clone(&self.commands.read().catalog);
     }
 
+    /// Returns the server's query and error metrics in the Prometheus text format.
     fn metrics(&self) -> String {
         let catalog = Arc::clone(&self.commands.read().catalog);
         let paused = catalog.queries().filter(|query| query.is_paused).count();

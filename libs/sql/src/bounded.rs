@@ -252,8 +252,8 @@ impl Plan {
         Report { errors: self.context.error_count, first_error, ..self.report.clone() }
     }
 
-    /// Calls `read` with the reader of the input that the plan waits for, if any, and runs the
-    /// operators before and after.
+    /// Runs the plan until it needs input, then calls `read` with that input's reader and runs the
+    /// plan again. Skips `read` if no input is needed.
     fn feed(
         &mut self,
         read: impl FnOnce(&mut Reader, &mut Context, &mut Report) -> Result<()>,

@@ -103,8 +103,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Adds a source that no command has made, such as a topic with inferred columns. This is for
-    /// a copy of the catalogue that plans one query.
+    /// Adds a source directly, without a command, such as a topic with inferred columns. Use it on
+    /// a temporary copy of the catalogue, made for planning one query.
     pub fn declare(&mut self, source: Source) {
         self.sources.insert(source.name.clone(), source);
     }

@@ -80,7 +80,8 @@ pub trait Cluster {
     fn topic(&self, name: &str) -> Option<TopicFacts>;
 }
 
-/// The properties that a sink's topic takes from that of its first source.
+/// A topic's partition count, replication factor and retention. A query's sink topic inherits them
+/// from the topic of its first source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicFacts {
     /// The number of partitions.
@@ -159,7 +160,8 @@ impl Command {
 }
 
 impl Decision {
-    /// Registers the schemas that the statement brings, and puts their ids into the command.
+    /// Registers the statement's key and value schemas in the schema registry, and stores their ids
+    /// in the command.
     pub fn register(&mut self, registry: Option<&dyn Registry>) -> Result<()> {
         let Some(Command { change: Change::Put { source, query }, .. }) = &mut self.command else {
             return Ok(());

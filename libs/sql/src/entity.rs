@@ -22,6 +22,7 @@ pub fn status(decision: &Decision, sequence_number: i64) -> Json {
     })
 }
 
+/// Builds the REST response entity that carries a warning message.
 pub fn warning(message: &str) -> Json {
     json!({"@type": "warning_entity", "message": message})
 }

@@ -66,10 +66,12 @@ pub enum ErrorKind {
     Limit,
 }
 
-/// The refusal of a statement. `Display` gives the message alone, [`Error::show`] the place too.
+/// The error with which a SQL statement is refused. `Display` gives only the message, while
+/// [`Error::show`] adds its position in the statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Error(Box<Details>);
 
+/// The boxed contents of an `Error`: its kind, message, position and SQLSTATE.
 #[derive(Clone, Debug, PartialEq)]
 struct Details {
     kind: ErrorKind,
@@ -170,8 +172,9 @@ impl Error {
         shown.strip_prefix("line ")?.split_once(':')?.0.parse().ok()
     }
 
-    /// Returns the message with line and column, then the line of `text` with a mark under the
-    /// place. `first_line` is the number that the first line of `text` has in its script.
+    /// Formats the error with its line and column, followed by the offending line of `text` with
+    /// carets under the fault. `first_line` is the line number at which `text` starts in its
+    /// script.
     pub fn show(&self, text: &str, first_line: usize) -> String {
         let Some((before, after)) = self.0.span.and_then(|span| text.split_at_checked(span.start)) else {
             return self.to_string();

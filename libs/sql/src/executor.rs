@@ -87,7 +87,8 @@ pub trait Host {
         Default::default()
     }
 
-    /// Runs work that is long, or may wait for the registry.
+    /// Runs `work`, which may block on a long computation or on the schema registry. The default
+    /// calls it directly.
     fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
         work()
     }

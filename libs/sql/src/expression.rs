@@ -73,8 +73,8 @@ impl Expression {
         self.0.root.ty.as_ref()
     }
 
-    /// Returns the time type that the result represents although its SQL type differs, as with a
-    /// string that holds timestamps: see `times.rs`.
+    /// Returns the date or timestamp type that the result stands for, such as `TIMESTAMP` for a
+    /// string that holds timestamps. Returns `None` if it has no such implied type: see `times.rs`.
     pub(crate) fn times(&self) -> Option<&Type> {
         self.0.root.times.as_deref()
     }

@@ -117,7 +117,8 @@ impl Format {
         found.ok_or_else(|| Error::unknown("format", &name.to_uppercase(), Self::ALL.map(Self::name)))
     }
 
-    /// Returns the format of a record that has a schema.
+    /// Returns the SQL format for the kind of schema with which a record was decoded. Connect's
+    /// JSON envelope counts as `JSON`.
     #[doc(hidden)]
     pub fn of(origin: Origin<'_>) -> Self {
         match origin {

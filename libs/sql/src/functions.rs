@@ -199,7 +199,8 @@ const fn form(signature: &'static str, code: fn(&mut Call<'_>) -> Outcome) -> Fo
 }
 
 impl Form {
-    /// Repeats the signature for each given type, which replaces its `#`.
+    /// Declares one overload for each type name in `each`, by substituting it for the placeholder
+    /// `#` in the signature.
     const fn each(self, each: &'static [&'static str]) -> Form {
         Form { each, ..self }
     }

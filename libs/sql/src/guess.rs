@@ -30,8 +30,8 @@ impl Guesser {
         self.add_by_part(record, lines, |bytes, _| registered(bytes));
     }
 
-    /// Adds the lines that print a record. `decode` gets bytes with a schema id, and whether they
-    /// are a key.
+    /// Appends the lines that `PRINT` shows for a record. `decode` is called for a key or value
+    /// that has a schema id, with true as its second argument for a key.
     pub fn add_by_part(
         &mut self,
         record: &ConsumerRecord,

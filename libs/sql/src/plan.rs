@@ -71,8 +71,8 @@ pub(crate) struct Input {
 
 impl Plan {
     /// Plans a push or persistent query. `sources` has one entry for each of its relations, and
-    /// `partitions` their partition counts. The latter is empty where all sources count as
-    /// co-partitioned: in a single task, and in version 1 of the planner.
+    /// `partitions` has their partition counts. An empty `partitions` treats all sources as
+    /// co-partitioned, as in a single task and in version 1 of the planner.
     pub(crate) fn new(
         query: &Query,
         sources: Vec<Source>,
@@ -139,9 +139,9 @@ impl Plan {
         outer.any(|join| matches!(join.strategy, Strategy::Streams(within) if within.grace_ms.is_some()))
     }
 
-    /// Tells whether the query takes rows back, by subtracting or deleting them. Its stores then
-    /// say what it has emitted, so they must be committed together with its output: a replay would
-    /// otherwise subtract a row twice, or never delete it.
+    /// Tells whether the query retracts earlier rows, by subtracting or deleting them. If so, its
+    /// state stores record what it has emitted, and must be committed atomically with its output. A
+    /// replay would otherwise subtract a row twice, or never delete it.
     pub(crate) fn retracts(&self) -> bool {
         let deletes_groups = |aggregation: &Aggregation| {
             !aggregation.is_final
@@ -187,7 +187,8 @@ impl Plan {
             .collect()
     }
 
-    /// Adds the table functions or the aggregation, and gives the scope of the select list.
+    /// Adds the query's table functions or its aggregation to the plan. Returns the scope against
+    /// which the select list is then compiled.
     fn transform(
         &mut self,
         grouped: Option<aggregation::Clauses>,
@@ -253,7 +254,9 @@ fn check_clauses(query: &Query, is_persistent: bool) -> Result<()> {
     Err(Error::invalid(message).at(query.span))
 }
 
-/// Refuses what ksqlDB cannot keep running, so that statements can move between the two.
+/// Refuses the sources that ksqlDB does not allow in a persistent query, so that statements stay
+/// portable. These are windowed tables, and values in the `KAFKA` format under `JOIN` or `GROUP
+/// BY`.
 fn check_persistent(query: &Query, relations: &Relations) -> Result<()> {
     let has_state = !query.joins.is_empty() || !query.group_by.is_empty();
     for (relation, source) in query.relations().zip(relations.sources()) {

@@ -198,7 +198,8 @@ impl<W: Write> Printer<W> {
         writeln!(self.out, "({rows} row{}){limit}", if rows == 1 { "" } else { "s" })
     }
 
-    /// Tells whether rows are being printed, which is false while a table holds them all back.
+    /// Tells whether output has begun. This is false only in table format, while the first rows are
+    /// buffered to find the column widths.
     pub fn is_printing(&self) -> bool {
         self.format != Format::Table || !self.widths.is_empty()
     }

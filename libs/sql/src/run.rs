@@ -91,7 +91,8 @@ impl fmt::Display for Incident {
     }
 }
 
-/// Returns a record as a consumer gets it from partition 0.
+/// Converts a producer record to the consumer record that would be read from partition 0 at
+/// `offset`.
 pub(crate) fn consumed(record: ProducerRecord, offset: i64) -> ConsumerRecord {
     let ProducerRecord { topic, timestamp, key, value, headers, .. } = record;
     let timestamp = timestamp.unwrap_or(0);

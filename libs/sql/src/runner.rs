@@ -70,7 +70,7 @@ enum Stop {
 }
 
 impl Case {
-    /// Runs the case with a clock that stands at `now_ms`.
+    /// Runs the test case with the clock fixed at `now_ms`.
     pub fn run(&self, now_ms: i64) -> Outcome {
         if !self.is_enabled {
             return Outcome::Skipped("it is not enabled".to_owned());
@@ -234,7 +234,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Returns the source whose formats a case's record is in.
+    /// Finds the stream or table whose key and value formats apply to a test case's JSON record.
     fn source_of(&self, record: &Json) -> Result<&Source, String> {
         let topic = record["topic"].as_str().ok_or("it has no \"topic\"")?;
         self.catalog

@@ -12,7 +12,8 @@ use crate::{Error, ErrorKind, Result, Type, Value};
 const GENERATED: &str = "KSQL_COL";
 const MAX_COPIED_NODES: usize = 100_000;
 
-/// Names for the columns that a query leaves unnamed. They avoid those of the sources.
+/// A generator of names for the columns that a query leaves unnamed. It avoids the names of the
+/// sources' columns.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     /// The numbers that are taken of each stem. A stem alone counts as 0.
@@ -71,9 +72,9 @@ pub fn expand(
     expand_with_sources(items, scope, star, |_| None, names)
 }
 
-/// Expands a select list into named expressions, also expanding `->*` on a map of an undeclared
-/// topic to its sampled keys. `origin` is called for each such map, and returns the source and
-/// column at its position in the scope.
+/// Expands a select list into named expressions. On a map in an undeclared topic, `->*` expands to
+/// the keys seen during schema inference. For each such map, `origin` is called with its column's
+/// position in `scope`, and returns that column with its source.
 pub(crate) fn expand_with_sources<'a>(
     items: &[SelectItem],
     scope: &Scope,
@@ -158,7 +159,8 @@ fn members(
     Ok(fields.iter().map(|(name, _)| (name.clone(), None)).collect())
 }
 
-/// Returns the keys that the sample of an undeclared topic has in the map at `path`.
+/// Returns the keys of the map at `path` that were seen in the records sampled from an undeclared
+/// topic, as `(column name, key)` pairs.
 fn sampled_keys<'a>(
     path: &Expr,
     scope: &Scope,
@@ -197,7 +199,8 @@ pub(crate) fn calls<'a>(
     Ok(found)
 }
 
-/// The keys and aggregates of a query with groups. Both read rows of the input's scope.
+/// The compiled `GROUP BY` keys and aggregate calls of a query. Both are evaluated on the rows
+/// before grouping.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Grouping {
@@ -239,7 +242,8 @@ impl Grouping {
     }
 }
 
-/// The table functions of a query, which make any number of rows of each row.
+/// The compiled table functions of a query, such as `EXPLODE`, which turn each input row into any
+/// number of rows.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Explosion {

@@ -39,7 +39,7 @@ pub fn check_writable(topic: &str) -> Result<()> {
     }
 }
 
-/// Returns the topic of exactly this name, else the only one that differs from it in case.
+/// Returns the topic with exactly this name, or else the only one that matches it ignoring case.
 pub fn named<'a>(name: &Name, topics: impl Iterator<Item = &'a str>) -> Result<Option<&'a str>> {
     let similar: Vec<_> = topics.filter(|topic| topic.eq_ignore_ascii_case(&name.text)).collect();
     match similar.iter().find(|topic| **topic == name.text) {

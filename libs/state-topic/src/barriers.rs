@@ -11,7 +11,8 @@ use ottla_protocol::messages::list_offsets_request::{
 const LATEST: i64 = -1;
 const READ_COMMITTED: i8 = 1;
 
-/// A point in time. It has passed once the state has every record that was committed before it.
+/// A token for waiting until the local state has caught up. It has passed once every record
+/// committed before its creation has been applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Barrier(u64);
 

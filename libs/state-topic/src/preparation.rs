@@ -21,6 +21,7 @@ const TRANSACTION_KEY: i8 = 1;
 /// A cluster creates its transaction log at the first request for it, which takes some seconds.
 const COORDINATOR_PATIENCE_MS: i64 = 15_000;
 
+/// The step reached in creating or checking the state topic at startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Step {
     #[default]

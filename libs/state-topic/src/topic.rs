@@ -95,7 +95,7 @@ impl StateTopic {
         self.writer.take_outcome()
     }
 
-    /// Returns the reason why the state can never be current again.
+    /// Returns the fatal error, if any, after which the state can no longer be kept up to date.
     pub fn failure(&self) -> Option<&Error> {
         self.failure.as_ref()
     }

@@ -32,8 +32,8 @@ pub(crate) struct Read {
     pub(crate) version: i64,
 }
 
-/// The state machine that appends records in a transaction, which commits only if nothing else was
-/// appended since the state that they are based on.
+/// The state machine that appends records in a transaction, with optimistic concurrency. It commits
+/// only if no other records were appended after the state version on which they are based.
 #[derive(Clone, Debug)]
 pub(crate) struct Writer {
     rng: Rng,
@@ -59,6 +59,7 @@ struct Append {
     deadline: Instant,
 }
 
+/// The step that a transactional append has reached.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Paused {
@@ -104,7 +105,8 @@ impl Writer {
         self.producer.as_mut().filter(|_| generation == self.generation)
     }
 
-    /// Takes the effects of the producers, each with its generation.
+    /// Takes the pending connection operations of the current producer and of a retired one. Each
+    /// comes with the generation number of its producer.
     pub(crate) fn take_effects(&mut self) -> impl Iterator<Item = (u64, LinkEffect)> + use<> {
         let closing = self.retired.take().map(|mut producer| {
             producer.session().network().close();
@@ -244,8 +246,8 @@ impl Writer {
         producer
     }
 
-    /// Drops the producer and starts a backoff. The first failure is usually a stale epoch, which
-    /// needs no pause.
+    /// Drops the producer after a failure, and returns the step that waits for a random backoff.
+    /// The first backoff is zero, since the first failure is usually just a stale epoch.
     fn pause(&mut self, now: Instant) -> Step {
         self.retire();
         let longest = (BACKOFF.pause_ms(self.failures) - BACKOFF.pause_ms(0)).cast_unsigned();

@@ -244,6 +244,7 @@ fn skipped(keys: &Keys) -> Result<Vec<ErrorKind>, String> {
     Ok(skipped)
 }
 
+/// Reads an integer setting, or `default` if it is unset. Fails if the value is outside `bounds`.
 pub(crate) fn number(
     keys: &Keys,
     key: &str,

@@ -16,8 +16,8 @@ pub trait Serde: Data {
 
     fn serialize(&self) -> Result<Option<Bytes>>;
 
-    /// Appends the bytes of [`serialize`](Self::serialize); false for a null. A type can spare an
-    /// allocation for each record here.
+    /// Appends the bytes of [`serialize`](Self::serialize) to `bytes`, and returns false for a
+    /// null. Override it to save an allocation for each record.
     fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
         Ok(self.serialize()?.map(|own| bytes.extend_from_slice(&own)).is_some())
     }
@@ -33,7 +33,8 @@ pub trait Serde: Data {
     }
 
     /// Returns a number that chooses this key's partition, modulo the partition count, or `None` to
-    /// hash its bytes. This lets a key in one format meet the same key of a topic in another.
+    /// hash its bytes. This lets the key be co-partitioned with a topic whose keys have another
+    /// format.
     fn partition_number(&self) -> Option<u32> {
         None
     }
@@ -202,7 +203,7 @@ macro_rules! big_endian {
 
 big_endian!(i16, i32, i64, u16, u32, u64, f32, f64);
 
-/// Any type of the crate `serde`, as JSON.
+/// A wrapper that reads and writes any `serde` type as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Json<T>(pub T);
 
@@ -263,7 +264,8 @@ impl<K: Serde> Serde for Windowed<K> {
     }
 }
 
-/// A key in a session: the timestamps of its first and last records.
+/// A key with its session window, which is given by the timestamps of the session's first and last
+/// records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session<K> {
     pub key: K,

@@ -67,8 +67,9 @@ impl TopologyTest {
         self.settle()
     }
 
-    /// Processes a record with the partition and offset that it has; false if its topic is not
-    /// read. After an [`ErrorKind::Unavailable`] it stays queued for [`Self::settle`].
+    /// Processes a consumed record, keeping its partition and offset. Returns false if the topology
+    /// does not read its topic. After an [`ErrorKind::Unavailable`] the record stays queued for
+    /// [`Self::settle`].
     #[doc(hidden)]
     pub fn pipe_consumed(&mut self, record: ConsumerRecord) -> Result<bool> {
         let is_read = self.task.enqueue(record);

@@ -74,7 +74,8 @@ pub struct Web {
     pub memory: Arc<Memory>,
 }
 
-/// Serves one of `ottla.http.listeners` until `stop` ends, without lag and the console's API.
+/// Serves HTTP on one of `ottla.http.listeners` until `stop` completes. It omits the consumer lag
+/// routes and the console's API.
 pub async fn serve(
     listener: Visitors,
     web: Web,
@@ -94,8 +95,8 @@ pub(crate) async fn serve_with(
     axum::serve(listener, service).with_graceful_shutdown(stop).await
 }
 
-/// Answers `/health` with 200 and all else with 503 while a broker waits for its controllers. It
-/// begins after 5 s and runs until it is dropped.
+/// Serves health probes while a broker waits for its controllers: 200 for `/health`, and 503 for
+/// any other path. It begins after 5 s and runs until the future is dropped.
 pub(crate) async fn serve_probes(
     listeners: &[(tokio::net::TcpListener, bool)],
     limits: Limits,

@@ -55,8 +55,9 @@ struct Seen {
 }
 
 impl Lag {
-    /// Creates the monitor of the broker `node`, or with `None` that of a separate program. An
-    /// error in `connection` says why no lag is monitored.
+    /// Creates a lag monitor. `node` is the broker that it runs in, or `None` in a separate
+    /// program. If `connection` is an error, nothing is monitored and that message takes the place
+    /// of the reports.
     pub(crate) fn new(
         settings: Settings,
         node: Option<i32>,
@@ -100,6 +101,8 @@ impl Lag {
         self.seen.borrow().brokers.clone()
     }
 
+    /// Starts the lag monitor's thread. Does nothing if it was started already or has no connection
+    /// to a cluster.
     pub(crate) fn start(&self) {
         let mut unstarted = self.unstarted.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(start) = unstarted.take() else { return };
@@ -120,8 +123,8 @@ impl Lag {
         self.is_stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Starts the monitor if necessary and waits for a condition, until `FIRST_REPORT_WAIT` after
-    /// its start at the latest.
+    /// Starts the monitor if necessary, and waits until its view of the cluster satisfies
+    /// `is_there`. It gives up `FIRST_REPORT_WAIT` after the monitor's start.
     async fn wait_for(&self, is_there: impl FnMut(&Seen) -> bool) {
         self.start();
         let (mut seen, started) = (self.seen.clone(), self.seen.borrow().started);
@@ -158,8 +161,9 @@ impl Start {
     }
 }
 
-/// Drives a monitor on this thread until `look` returns a result. After each tick, `look` gets the
-/// report of a finished round, if any, and an error message while the cluster is unreachable.
+/// Runs a lag monitor on this thread, calling `look` after each tick until it returns `Some`.
+/// `look` gets the new lag report, if there is one. It also gets an error message while the cluster
+/// is unreachable.
 pub fn watch<T>(
     connection: Connection,
     rules: Rules,

@@ -105,7 +105,8 @@ impl Memory {
         outcome
     }
 
-    /// Returns once memory held from `since` is overdue and other connections are waiting.
+    /// Waits until memory that was charged at `since` should be given up. That is when `PATIENCE`
+    /// has passed and some connection is waiting for memory.
     pub async fn wanted_back(&self, since: Instant) {
         tokio::time::sleep_until((since + PATIENCE).into()).await;
         while self.waiting.load(Ordering::Relaxed) == 0 {

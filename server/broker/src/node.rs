@@ -56,9 +56,9 @@ pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
     run_with(config, started, Box::new(|_, _| Box::new(())))
 }
 
-/// Runs a node, and calls `start` with the bound ports and the console's table of services once
-/// clients can connect. The result of `start` is dropped before the node stops, so the clients that
-/// it has started can exit cleanly.
+/// Runs a node until it is told to stop. Once clients can connect, it calls `start` with the bound
+/// ports and the console's table of services. The value that `start` returns is dropped before the
+/// node stops, so that any clients it owns can exit cleanly.
 #[doc(hidden)]
 pub fn run_with(mut config: BrokerConfig, started: Instant, start: Start<'_>) -> Result<(), String> {
     system::keep_few_heaps();
@@ -311,8 +311,10 @@ pub fn localize(config: &mut BrokerConfig) {
     }
 }
 
-/// Returns this machine's host as `controller.quorum.bootstrap.servers` names it, or else its own
-/// name, as in Kafka. Returns `None` if all controllers are on loopback, or the voters are static.
+/// Returns the host to advertise to other controllers: the entry of
+/// `controller.quorum.bootstrap.servers` that is this machine. Without such an entry it is the
+/// machine's name, as in Kafka. Returns `None` if all controllers are on loopback, or the voters
+/// are static.
 fn host_among_controllers(config: &BrokerConfig) -> Option<String> {
     let mut servers = bootstrap_servers(config);
     servers.retain(|(host, _)| !is_loopback(host));

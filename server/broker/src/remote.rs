@@ -73,8 +73,9 @@ pub trait Objects: Send + Sync {
         }
     }
 
-    /// Replaces an object atomically if it still has `tag`, or creates it for `None`. Returns
-    /// whether it has. A store without conditional writes always writes.
+    /// Replaces an object atomically if its version tag still matches, and returns whether it was
+    /// written. With a tag of `None`, it writes only if the object is missing. A store without
+    /// conditional writes always writes.
     #[doc(hidden)]
     fn put_if(&self, key: &str, content: Bytes, _tag: Option<&str>) -> Result<bool, StoreFailure> {
         self.put(key, &mut std::iter::once(Ok(content))).map(|()| true)
@@ -103,14 +104,16 @@ struct Segments {
     verifications: Quota,
 }
 
-/// A byte rate limiter. It holds the time at which the bytes counted so far are paid off.
+/// A byte rate limiter. It holds the time by which the bytes counted so far would have been
+/// transferred at the permitted rate.
 struct Quota(Mutex<Instant>);
 
 /// A pooled buffer, which is kept for reuse when the last response with its bytes has been sent.
 struct Buffer(Vec<u8>);
 
 impl RemoteStore {
-    /// Opens the store, or returns `None` without tiered storage. The error message names the key.
+    /// Opens the remote store, or returns `None` without tiered storage. The error message names
+    /// the configuration key at fault.
     pub(crate) fn open(config: &BrokerConfig) -> Result<Option<Self>, String> {
         if !config.remote_log_storage_system_enable || !config.process_roles.broker {
             return Ok(None);
@@ -318,6 +321,8 @@ pub fn with_retries<T>(mut request: impl FnMut() -> Result<T, StoreFailure>) -> 
     }
 }
 
+/// Reads a byte range of `records` into a pooled buffer. `positions` is relative to the start of
+/// the slice.
 fn read_part(records: &Slice, positions: Range<u64>) -> std::io::Result<Bytes> {
     let len = (positions.end - positions.start) as usize;
     let mut part = Buffer::with_capacity(len);

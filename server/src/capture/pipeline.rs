@@ -92,9 +92,9 @@ impl Pipeline {
         format!("the node has no capture {}", self.name)
     }
 
-    /// Applies the source and target connection settings from the command line, and fails if an
-    /// existing capture uses other databases. The worker hides stored passwords, so that of a
-    /// database not given comes from the environment.
+    /// Applies the source and target connection settings from the command line. Fails if an
+    /// existing capture uses other databases. A database that is not given gets its password from
+    /// `PGPASSWORD`, since the Connect worker hides stored passwords.
     pub(super) fn take_logins(&mut self, source: Option<Keys>, target: Option<Keys>) -> Result<(), String> {
         let differs = |stored: Option<&Keys>, given: &Keys, keys: &[&str]| {
             let address =
@@ -274,8 +274,9 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Waits until the copies have all that the source has committed so far, and shows the
-    /// progress. The tables of `topics` are copied again first.
+    /// Waits until the copied tables hold all that the source database has committed so far, and
+    /// shows the progress. The tables of `topics` are first copied again. Returns each source table
+    /// with the status of its copy.
     pub(super) fn catch_up(
         &self,
         source: &mut Source,

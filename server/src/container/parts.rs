@@ -20,7 +20,8 @@ const OF_DEBEZIUM: &str = "BOOTSTRAP_SERVERS GROUP_ID CONFIG_STORAGE_TOPIC OFFSE
     KEY_CONVERTER VALUE_CONVERTER REST_PORT OFFSET_FLUSH_INTERVAL_MS OFFSET_FLUSH_TIMEOUT_MS \
     CONFIG_STORAGE_REPLICATION_FACTOR OFFSET_STORAGE_REPLICATION_FACTOR STATUS_STORAGE_REPLICATION_FACTOR";
 
-/// Adds Confluent's names for the variables of Debezium's image of Connect.
+/// Copies the environment variables of Debezium's Connect image to the `CONNECT_*` names that
+/// Confluent's image uses, and adds defaults. Does nothing unless `CONFIG_STORAGE_TOPIC` is set.
 pub(super) fn rename_debeziums(variables: &mut BTreeMap<String, String>) {
     if !variables.contains_key("CONFIG_STORAGE_TOPIC") {
         return;

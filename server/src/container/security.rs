@@ -65,8 +65,9 @@ pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
     warnings
 }
 
-/// Restores the spelling of a `listener.name.` key, or returns `None` if it matches no listener's
-/// key. A variable cannot tell the `_` of `SASL_SSL` or the `-` of `SCRAM-SHA-256` from a dot.
+/// Restores the `_` and `-` in a `listener.name.` key that came from an environment variable. The
+/// conversion turns those in `SASL_SSL` or `SCRAM-SHA-256` into dots. Returns `None` if the key is
+/// not a setting of any of `listeners`.
 fn respelled(key: &str, listeners: &[&str]) -> Option<String> {
     let dotted = |text: &str| text.replace(['_', '-'], ".");
     let given = dotted(key.strip_prefix("listener.name.")?);
@@ -122,7 +123,8 @@ fn users<'a>(all: &'a Map, role: &str) -> Vec<(&'a str, &'a str)> {
     list("USER").zip(list("PASSWORD")).collect()
 }
 
-/// Returns a JAAS line that accepts the users of these roles, and logs the node in as the first.
+/// Builds a SASL/PLAIN JAAS line that accepts the users whom Bitnami's variables define for
+/// `roles`. The node itself logs in as the first of those users.
 fn jaas(all: &Map, roles: &[&str]) -> String {
     let users: Vec<_> = roles.iter().flat_map(|role| users(all, role)).collect();
     let own = users

@@ -160,7 +160,8 @@ impl Variables {
         }
     }
 
-    /// Reads the properties file that the variables override. The server reports its errors later.
+    /// Records the settings in `file`, the text of the properties file that the environment
+    /// variables override. Syntax errors are ignored here, since the server reports them later.
     pub fn lay_over(&mut self, file: &str) {
         self.in_file.extend(parse_properties(file).into_iter().flatten().map(|it| (it.key, it.value)));
         let are_named =
@@ -240,8 +241,9 @@ impl Variables {
         self.first_of(&["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"])
     }
 
-    /// Returns the format option that chooses the first voters, or `None` if
-    /// `controller.quorum.voters` is set. The error is a message for the user.
+    /// Returns the `kafka-storage format` option that chooses the initial voters, or `None` if
+    /// `controller.quorum.voters` is set. `has_others` tells whether the bootstrap servers name
+    /// other controllers. The error is a message for the user.
     pub fn first_voters(&self, is_new: bool, has_others: bool) -> Result<Option<String>, String> {
         if !self.in_force("controller.quorum.voters").is_empty() {
             return Ok(None);
@@ -418,9 +420,9 @@ fn plain(name: &str) -> String {
     name.to_ascii_lowercase().replace('_', ".")
 }
 
-/// Converts a name such as `NUM_PARTITIONS` to `num.partitions`, or returns `None` if that is no
-/// known key. Two and three underscores are `_` and `-` in Apache Kafka's image, and the reverse in
-/// Confluent's: the reading that gives a known key wins.
+/// Converts a name such as `NUM_PARTITIONS` to `num.partitions`, or returns `None` if that is not a
+/// known key. In Apache Kafka's image `__` means `_` and `___` means `-`, while Confluent's swaps
+/// them. Both conventions are tried.
 fn setting(name: &str) -> Option<String> {
     let lower = name.to_ascii_lowercase();
     let with = |two: &str, three: &str| lower.replace("___", three).replace("__", two).replace('_', ".");

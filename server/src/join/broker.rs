@@ -73,8 +73,9 @@ impl Broker {
         Report::parse(&text).ok_or_else(|| format!("{ABSENT} {STEPS}"))
     }
 
-    /// Returns the broker's `ottla.remote.storage`, which is empty if a plugin's keys name the
-    /// store, or `None` without tiered storage.
+    /// Fetches the broker's `ottla.remote.storage` setting. It is empty if the store is configured
+    /// through a plugin's keys instead. Returns `None` if tiered storage is off or the request
+    /// fails.
     pub(super) fn remote_storage(&mut self, report: &Report) -> Option<Str> {
         const KEYS: [&str; 2] = ["remote.log.storage.system.enable", "ottla.remote.storage"];
         // It describes only itself, and its id is not known here.

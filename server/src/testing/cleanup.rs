@@ -23,7 +23,8 @@ const KEPT: &str = "ottla-kept-cluster-";
 const REMOVAL_ATTEMPTS: usize = 100;
 const REMOVAL_PAUSE: Duration = Duration::from_millis(20);
 
-/// The directory and the process group of a cluster. Dropping it ends both.
+/// The temporary directory and the process group of a test cluster. Dropping it kills the
+/// processes, and removes the directory unless that is to be kept.
 pub(super) struct Workspace {
     pub path: String,
     pub launcher: Launcher,
@@ -56,8 +57,8 @@ impl Workspace {
         Ok(Self { lock: Some(create_locked(&path).map_err(failed)?), path, launcher, cleanup })
     }
 
-    /// Tells the cleanup process the [target](send_signal) to kill if `ottla test` dies: the
-    /// process id of the user's command, its negated group id, or 0 for none.
+    /// Registers the user's command with the cleanup process, which kills it if `ottla test` dies.
+    /// `target` is its process id, its negated process group id, or 0 for no command.
     pub(super) fn set_command(&self, target: i32) {
         _ = (&self.cleanup.socket).write_all(format!("{target}\n").as_bytes());
     }
@@ -87,7 +88,8 @@ pub(super) fn run(directory: &str) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Ends the nodes and parts, also paused ones, by a signal that only the cleanup process survives.
+/// Kills the test cluster's nodes and services, even paused ones. It sends their process group
+/// SIGUSR1, which only the cleanup process survives.
 fn kill_members(group: Pid) {
     _ = (kill_process_group(group, Signal::USR1), kill_process_group(group, Signal::CONT));
 }

@@ -79,8 +79,8 @@ impl Cluster {
         }
     }
 
-    /// Starts or continues a node, and returns once its replicas are in sync. Without a majority of
-    /// the voters that cannot happen, so then it returns at once.
+    /// Starts or unpauses a node, and waits until its replicas are in sync. It does not wait unless
+    /// a majority of the voters is running, since the replicas could not get in sync.
     pub(super) async fn start(&self, index: usize) -> Result<(), String> {
         self.spawn(index)?;
         self.set_paused(index, false)?;

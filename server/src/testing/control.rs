@@ -21,6 +21,7 @@ use super::rules::Rule;
 const ROUTES: &str = "the routes are GET /, GET /nodes, POST /nodes/ID/ACTION, GET, POST and DELETE /rules, \
     GET and DELETE /rules/ID, and POST /groups/GROUP/evict";
 
+/// A JSON response of the test cluster's control API.
 struct Json(Value);
 /// An HTTP error response, with its status and message.
 struct Refusal(StatusCode, String);

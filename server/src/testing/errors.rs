@@ -10,8 +10,8 @@ use ottla_protocol::{
 
 use super::rules::TopicFilter;
 
-/// The way in which an injected error is returned for a request: for all of it, or for a part. All
-/// bytes here are bodies, without headers.
+/// An injected failure of a whole request, or of one topic in it. The bytes that it holds are
+/// message bodies without headers.
 pub(super) enum Failure {
     /// The broker never sees the request, and the client gets this response.
     Whole(Bytes),

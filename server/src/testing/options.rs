@@ -30,6 +30,7 @@ pub(super) struct Options {
     pub command: Vec<String>,
 }
 
+/// A topic to create in the test cluster, with its number of partitions.
 #[derive(Clone)]
 pub(super) struct Topic {
     pub name: String,
@@ -37,6 +38,7 @@ pub(super) struct Topic {
     pub partitions: i32,
 }
 
+/// A user name and password for the test cluster, as given with `--user`.
 pub(super) struct User {
     pub name: String,
     pub password: String,
@@ -73,6 +75,7 @@ fn check_distinct(option: &str, mut names: Vec<&String>) -> Result<(), String> {
 }
 
 impl Topic {
+    /// Parses `NAME` or `NAME:PARTITIONS`.
     fn parse(text: &str) -> Result<Self, String> {
         let (name, partitions) = match text.split_once(':') {
             Some((name, count)) => {
@@ -88,6 +91,7 @@ impl Topic {
 }
 
 impl User {
+    /// Parses `NAME:PASSWORD`.
     fn parse(text: &str) -> Result<Self, &'static str> {
         let (name, password) = text.split_once(':').unwrap_or_default();
         if name.is_empty() || password.is_empty() {

@@ -4,6 +4,7 @@ use rustix::process::{
     Pid, Signal, kill_process, kill_process_group, test_kill_process, test_kill_process_group,
 };
 
+/// A process's id, with the ids of its parent and its session.
 struct Process {
     id: i32,
     parent: i32,
@@ -11,6 +12,7 @@ struct Process {
 }
 
 impl Process {
+    /// Reads a process's parent and session from `/proc`. Returns `None` if that fails.
     fn read(id: i32) -> Option<Self> {
         let status = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
         let field = |index| status.rsplit_once(')')?.1.split_whitespace().nth(index)?.parse().ok();
@@ -18,8 +20,8 @@ impl Process {
     }
 }
 
-/// Tells whether this process's original parent has exited. It goes by sessions: a process is in
-/// its parent's session or in its own, unless it has been adopted.
+/// Tells whether this process's original parent has exited. A process normally leads its own
+/// session or shares its parent's. If it does neither, another parent must have adopted it.
 pub(super) fn is_orphan() -> bool {
     let own = Process::read(std::process::id().cast_signed()).filter(|own| own.session != own.id);
     own.is_some_and(|own| Process::read(own.parent).is_some_and(|parent| parent.session != own.session))

@@ -110,8 +110,9 @@ async fn pass_requests(
     }
 }
 
-/// Applies the fault rules to a request. Returns the frame to forward to the broker and the
-/// response to wait for, each if there is one, or `None` to close the connection.
+/// Applies the fault rules to a request, or returns `None` if the connection must close. The first
+/// result is the frame to forward, unless the whole request fails. The second tracks the response,
+/// if the client expects one.
 fn judge(frame: Bytes, rules: &Rules) -> Option<(Option<Bytes>, Option<Exchange>)> {
     let mut input = Decoder::new(frame.clone());
     let Ok((api, header)) = decode_request_header(&mut input) else {
@@ -198,8 +199,9 @@ impl Exchange {
         Some([&header, body].concat().into())
     }
 
-    /// Turns the broker's response into the client's. Fetch and Metadata meet the rules only here:
-    /// their requests need not name topics, and a Fetch may be older than the rule.
+    /// Applies injected errors to the broker's response, and returns the frame for the client. For
+    /// Fetch and Metadata, the fault rules are matched against the response. Their requests need
+    /// not name topics, and a waiting Fetch may be older than a rule.
     fn complete(&mut self, frame: Bytes, rules: &Rules) -> Option<Bytes> {
         let Some((api, header)) = self.header.clone() else { return Some(frame) };
         let (version, client_id) = (header.request_api_version, header.client_id.unwrap_or_default());

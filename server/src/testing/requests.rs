@@ -16,6 +16,7 @@ use crate::up::children::START_MAX;
 
 const CLIENT_ID: &str = "ottla-test";
 
+/// A consumer group member's id, client id and static instance id.
 pub(super) struct Member {
     pub id: Str,
     pub client_id: Str,
@@ -93,6 +94,7 @@ pub(super) async fn members(node: SocketAddr, group: &str) -> Result<Vec<Member>
         .collect())
 }
 
+/// Removes members from a consumer group with a LeaveGroup request.
 pub(super) async fn evict(node: SocketAddr, group: &str, members: &[Member]) -> Result<(), String> {
     let members = members.iter().map(|member| MemberIdentity {
         member_id: member.id.clone(),

@@ -36,6 +36,7 @@ pub(super) struct Rule {
     hits: u64,
 }
 
+/// The effect of a fault injection rule: an error code, a lost response or a delay.
 #[derive(Clone, Copy)]
 enum Fault {
     Error(ErrorCode),
@@ -52,7 +53,8 @@ pub(super) struct Faults {
     pub delay: Duration,
 }
 
-/// A topic by its name and by its ids, of which it has several if it was created again.
+/// The topic to which a fault rule is limited, matched by name or id. It has several ids if it was
+/// deleted and created again.
 pub(super) struct TopicFilter {
     name: String,
     ids: Vec<Uuid>,
@@ -136,6 +138,7 @@ fn choose<T: Copy>(
 }
 
 impl Rules {
+    /// Creates the set of fault rules, with `first` as its initial rules.
     pub(super) fn new(first: &[Rule]) -> Self {
         let rules = Self::default();
         first.iter().for_each(|rule| _ = rules.add(rule.clone()));
@@ -168,9 +171,9 @@ impl Rules {
             .extend(topics.filter_map(|topic| Some((topic.topic_id, topic.name.as_ref()?.detached()))));
     }
 
-    /// Returns the faults to inject for a message, and counts a hit for each rule used: all
-    /// matching delays, and the oldest other rule that matches. `can_fail` is false for a response
-    /// without a place for an error.
+    /// Returns the faults to inject for a message, and counts a hit for each rule used. All
+    /// matching delay rules apply, but of the other matching rules only the oldest. `can_fail` is
+    /// false for a response that has no place for an error code.
     pub(super) fn apply(&self, api: ApiKey, client_id: &str, message: &dyn Struct, can_fail: bool) -> Faults {
         let State { rules, topics, .. } = &mut *self.lock();
         let mut faults = Faults::default();

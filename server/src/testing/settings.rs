@@ -34,6 +34,7 @@ pub(super) struct Plan {
     ports_of_parts: Vec<ReservedPort>,
 }
 
+/// The ports reserved for one test node's listeners and for its proxy.
 pub(super) struct NodePorts {
     /// The port that clients are told.
     pub proxy: ReservedPort,
@@ -105,6 +106,8 @@ impl Plan {
         Ok(())
     }
 
+    /// Adds one node's configuration to the plan, built from the defaults and the user's overrides.
+    /// Fails for an unknown key, or one that `ottla test` sets itself.
     fn add_node(
         &mut self,
         index: usize,

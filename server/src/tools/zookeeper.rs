@@ -50,8 +50,9 @@ pub(super) fn dialer(tls_file: Option<&str>) -> Result<Dialer, String> {
     Ok(Dialer { tls: has_tls.then(|| Connector::new(&keys)).transpose()?, login: None })
 }
 
-/// Chooses the TLS and login for `--zookeeper`. Kafka 2 ignored `--command-config` there, so
-/// `of_brokers` is used only if the port refuses the tool without it.
+/// Chooses the TLS and login for a tool run with `--zookeeper`. It prefers `of_zookeeper`, since
+/// Kafka 2 ignored `--command-config` there. `of_brokers`, which comes from that file, is used only
+/// if a trial connection with `of_zookeeper` fails.
 pub(super) fn choose(connect: &str, of_zookeeper: Dialer, of_brokers: Dialer) -> Dialer {
     let is_let_in = || {
         let servers: Vec<_> =

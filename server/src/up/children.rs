@@ -191,6 +191,8 @@ impl Supervisor {
         self.peers().map(|peer| peer?.url.get().cloned())
     }
 
+    /// Registers the service's login and ACLs, starts its process and sends it its settings.
+    /// `peers` holds the URLs of the registry and of Connect.
     fn spawn(&self, peers: &[Option<String>; 2]) -> Result<Child, String> {
         let Shared { launcher, node, listener, .. } = &*self.shared;
         let mut wanted = self.wanted.clone();
@@ -241,6 +243,7 @@ fn stop(mut child: Child) {
     }
 }
 
+/// Strips the scheme and trailing slashes from a listener's URL, leaving `host:port`.
 fn authority(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address.trim_end_matches('/'))
 }

@@ -30,8 +30,9 @@ pub(super) struct Login {
     mechanism: Mechanism,
 }
 
-/// Generates a SASL login for each service that needs one. PLAIN users and super users, which only
-/// this node knows, take effect at its start.
+/// Generates a SASL login for each service that needs one. Call it before the node starts. Any
+/// PLAIN users and super users that it adds are known only to this node, and take effect at its
+/// start.
 pub(super) fn draw(
     node: &BrokerConfig,
     listener: &str,
@@ -99,8 +100,8 @@ pub(super) fn register(node: &BrokerConfig, wanted: &PlannedPart) -> Result<(), 
     Ok(())
 }
 
-/// Returns the ACLs that a part needs. Connect and SQL may use any topic for their callers, whose
-/// own permissions they check first.
+/// Returns the ACLs that a service needs. Connect and SQL get access to all topics, since they act
+/// for their callers. They check each caller's own permissions first.
 fn acls(PlannedPart { part, keys, .. }: &PlannedPart, principal: &str) -> Vec<Acl> {
     use Operation::{All, Create, Describe, DescribeConfigs, Read, Write};
     use ResourceType::{Cluster, Group, Topic, TransactionalId};

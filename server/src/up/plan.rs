@@ -135,8 +135,8 @@ impl PlannedPart {
         url.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
     }
 
-    /// Enables SQL's PostgreSQL listener. One that the user has configured keeps the default
-    /// dialect.
+    /// Enables the SQL server's PostgreSQL listener, with the `postgres` dialect. If the user has
+    /// configured that listener, it does nothing, so the default dialect stays.
     fn open_postgres(&mut self) {
         if self.keys.written("ottla.sql.postgres.listener").is_none() {
             for (key, value) in [("listener", POSTGRES), ("dialect", "postgres"), ("optional", "true")] {
@@ -163,8 +163,9 @@ impl PlannedPart {
         }
     }
 
-    /// Points the part at the registry, with the login that it has at the brokers. A registry that
-    /// the user has configured is not sent that login.
+    /// Configures the service to use the schema registry at `url`, with the login that it uses for
+    /// the brokers. `owner` is the prefix of the `schema.registry.*` keys. Does nothing if the user
+    /// has configured a registry, so that one never gets the login.
     fn lead_to_registry(&mut self, owner: &str, url: Option<&str>, of_listener: &Keys) {
         let prefix = format!("{owner}schema.registry.");
         let Some(url) = url.filter(|_| self.keys.written(&format!("{prefix}url")).is_none()) else { return };

@@ -18,6 +18,8 @@ mod welcome;
 
 use crate::prelude::*;
 
+/// One page of the console: its path, its section in the navigation and the function that renders
+/// it.
 pub(crate) struct Page {
     /// Below `/console/`.
     pub path: &'static str,

@@ -44,6 +44,8 @@ enum Caller {
 }
 
 impl Workers {
+    /// Creates the process of a simulated Connect worker from its command line. Fails if
+    /// `WORKERS_MAX` workers are running already.
     pub(crate) fn start(&mut self, host: &mut Host<'_>, command: &Command) -> Result<Box<dyn Process>, Exit> {
         let ports: Vec<_> = running(host.sight()).map(|(_, worker)| worker.port).collect();
         if ports.len() == WORKERS_MAX {
@@ -169,6 +171,7 @@ impl Workers {
     }
 }
 
+/// Returns the playground's Connect worker processes that have not exited.
 fn running(sight: Sight<'_>) -> impl Iterator<Item = (ProcessId, &WorkerProcess)> {
     sight.processes::<WorkerProcess>().filter(|(_, worker)| worker.exit_code().is_none())
 }

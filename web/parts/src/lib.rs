@@ -31,7 +31,7 @@ use self::daemons::Daemons;
 /// The flag of Kafka's scripts that gives the terminal back.
 const DAEMON: &str = "-daemon";
 
-/// Creates Connect and SQL for a playground in which none of their commands has run.
+/// Creates the playground's Connect and SQL services, with nothing running yet.
 pub fn new() -> Box<dyn Parts> {
     Box::new(Machine::default())
 }

@@ -630,9 +630,9 @@ impl App {
         }
     }
 
-    /// Focuses the terminal's prompt after the next render, so that the user can type at once. It
-    /// does not on a phone, whose keyboard would cover the picture, or in presentation mode, where
-    /// the keys control the clock.
+    /// Focuses the terminal's prompt after the next render, so that the user can type at once. This
+    /// is skipped on a phone, whose keyboard would cover the picture. It is also skipped in
+    /// presentation mode, where the keys control the clock.
     fn focus_prompt(&mut self) {
         if self.settings.is_presented {
             self.afterwards = Some(document::blur);
@@ -641,7 +641,9 @@ impl App {
         }
     }
 
-    /// The message that a key stands for.
+    /// Maps a key press to its message, such as pausing for Space. While a question is open, only
+    /// its answers' digits count, and only if `is_alone`: pressed after a pause in typing.
+    /// Otherwise Escape closes menus and clears the focus.
     fn key(&self, key: &str, is_alone: bool) -> Option<Msg> {
         if let Some(open) = self.quiz.open {
             let choice = key.parse::<usize>().ok()?.checked_sub(1)?;

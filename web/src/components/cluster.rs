@@ -59,6 +59,7 @@ pub fn Cluster(props: &ClusterProps) -> Html {
     cluster(props, &Annotations::default())
 }
 
+/// Renders the cluster's brokers and partitions, with the simulation engine's annotations.
 #[component]
 pub fn AnnotatedCluster(props: &AnnotatedProps) -> Html {
     cluster(&props.cluster, &props.annotations)

@@ -21,8 +21,9 @@ pub fn figure(rows: &[String]) -> Html {
     drawing(classes!("figure"), WIDTH, pitch * rows.len() as f64, shapes.collect())
 }
 
-/// Draws a row written as `name: tokens`. A token is a cell, or `|` a line, `^` a flag, `_` a gap,
-/// `~` a dashed cell and `x` a lost one.
+/// Draws one row of a lesson's diagram, written as `name: tokens`. A plain token is a cell, and `_`
+/// is a gap. The prefix `|` draws a vertical line, `^` a flag, `~` a dashed cell and `x` a
+/// crossed-out one.
 fn row(text: &str) -> Vec<Html> {
     let (name, tokens) = text.split_once(": ").unwrap_or((text, ""));
     let (mut shapes, mut x) = (vec![label("label", 0.0, 15.0, name)], LABEL);

@@ -6,6 +6,7 @@ use super::parts::{CROSS, element, region, sign_button, types, words};
 use crate::i18n::{Lang, Text};
 use crate::playground::Detail;
 
+/// Renders the panel with the details of the selected item, including any table and files.
 pub fn inspector(
     lang: Lang,
     detail: &Detail,

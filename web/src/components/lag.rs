@@ -183,6 +183,8 @@ fn owner<'a>(group: &'a GroupView, offset: &OffsetView) -> Option<&'a MemberView
     })
 }
 
+/// Renders one partition's row in a group's lag table, with its assigned member, offsets and
+/// status.
 fn row(
     props: &LagProps,
     group: &GroupView,

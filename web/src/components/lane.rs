@@ -100,7 +100,8 @@ fn badge(class: &'static str, x: f64, y: f64) -> Html {
 }
 
 impl Replica<'_> {
-    /// Draws the title above the lane. A narrow lane drops its words first.
+    /// Draws the line above a replica's log: its role, leader epoch and log end offset. Words that
+    /// do not fit are left out, while the offset stays.
     fn title(&self) -> Vec<Html> {
         let Row { lang, width, former_leader, ref partition, .. } = *self.row;
         let end = format!("LEO {}", self.log.log_end_offset);

@@ -23,6 +23,7 @@ pub(crate) struct OverviewProps {
     pub on_topic: Callback<String>,
 }
 
+/// Renders searchable lists of a real cluster's groups and topics, ranked by lag.
 #[component]
 pub(crate) fn Overview(props: &OverviewProps) -> Html {
     let (lang, filter) = (props.lang, use_state(String::new));

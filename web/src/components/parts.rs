@@ -114,7 +114,7 @@ pub fn px(number: f64) -> String {
     Px(number).to_string()
 }
 
-/// A command in which an option stays with its value where the line breaks.
+/// Renders a shell command so that no line break separates an option from its value.
 pub fn command(text: &str) -> Html {
     let mut parts: Vec<String> = Vec::new();
     for word in text.split_inclusive(' ') {

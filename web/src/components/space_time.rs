@@ -191,6 +191,8 @@ struct Arrow<'a> {
 }
 
 impl<'a> Arrow<'a> {
+    /// Lays out a message's arrow in the sequence diagram, as far as it has travelled by `now_us`.
+    /// `at` gives the x coordinate of a client or broker, and `short` abbreviates the label.
     fn new(
         said: &'a SaidView,
         at: impl Fn(Place) -> f64,

@@ -19,6 +19,8 @@ const CREATE_REPLICATED: &str = "kafka-topics.sh --create --bootstrap-server loc
 pub const DESCRIBE_GROUP: &str =
     "kafka-consumer-groups.sh --bootstrap-server localhost:9092 --describe --group exam-group";
 
+/// Renders the getting-started guide, whose buttons type commands such as creating a topic,
+/// producing and consuming.
 #[component]
 pub fn FirstSteps(props: &FirstStepsProps) -> Html {
     let lang = props.lang;

@@ -103,8 +103,9 @@ impl<'a> Sheet<'a> {
         element("section", "", rows)
     }
 
-    /// Returns the part of an instance's card that lies under task `at` of sub-topology `row`.
-    /// Neighbouring tasks of an instance share a card, as do rows whose tasks are assigned alike.
+    /// Returns the piece of a Streams instance's box that is drawn behind task `at` of sub-topology
+    /// `row`. The box spans neighbouring tasks of the same instance. It also spans adjacent rows
+    /// whose tasks are assigned alike.
     fn card(&self, it: &ApplicationView, row: usize, at: usize) -> Card {
         let owners = |row: usize| Some(streams::owners(&self.props.view, it.subtopologies.get(row)?));
         let here = owners(row).unwrap_or_default();
@@ -242,7 +243,8 @@ impl<'a> Sheet<'a> {
     }
 }
 
-/// A row of the picture: its name, then one part for each partition.
+/// Renders one row of the Streams diagram: a title and a note, then `part` for each of `count`
+/// partitions. Those beyond `COLUMNS_MAX` become an ellipsis.
 fn tier(title: &str, about: &str, count: usize, part: &dyn Fn(usize) -> Html) -> Html {
     let name = element("p", "", vec![words("b", "", title), words("span", "", about)]);
     let more = (count > COLUMNS_MAX).then(|| words("p", "", "…"));

@@ -9,7 +9,7 @@ use crate::i18n::{Lang, Text};
 use crate::playground::{StoreView, SubtopologyView};
 use crate::streams;
 
-/// The piece of an instance's card that lies under one task.
+/// The piece of a Streams instance's box that is drawn behind one of its tasks.
 #[derive(Clone, Copy, Debug)]
 pub struct Card {
     pub instance: Option<u8>,
@@ -36,6 +36,7 @@ pub fn card(lang: Lang, Card { instance, goes_on, tasks }: Card, task: Html) -> 
     html! { <div {class}>{ element("p", "", name) }{ task }</div> }
 }
 
+/// Renders a sub-topology's task for one partition, with its processors and state stores.
 pub fn task(lang: Lang, hues: &Hues, part: &SubtopologyView, partition: usize) -> Html {
     let task = streams::task(part, partition);
     let (class, state) = match task {

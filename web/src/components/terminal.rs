@@ -191,8 +191,9 @@ impl ScrollPosition {
         }
     }
 
-    /// Notes, on a scroll event, whether the user has scrolled away from the log's end. The event
-    /// comes a frame late, when the log may have grown, so only a move up counts as the user's.
+    /// Handles a scroll event, noting whether the user has left the end of the terminal's output.
+    /// Only an upward move counts as leaving. The event comes a frame late, so new output may have
+    /// moved the end meanwhile.
     fn scrolled(&mut self, log: &Element) {
         // A pane that is not shown has no height and stands nowhere.
         if log.client_height() > 0 {
@@ -350,8 +351,9 @@ impl Keys {
         self.set(String::new());
     }
 
-    /// Handles a paste. Several lines go to the shell together, which tells commands from their
-    /// input and output; without a final line break they wait for Enter.
+    /// Handles text pasted at the prompt. Several lines are sent together, so that the shell can
+    /// tell commands from their input and output. If the text has no final line break, it waits for
+    /// Enter.
     fn pasted(&self, event: &Event) {
         let data = event.dyn_ref::<ClipboardEvent>().and_then(ClipboardEvent::clipboard_data);
         let Some(text) = data.and_then(|data| data.get_data("text").ok()) else { return };
@@ -373,7 +375,8 @@ impl Keys {
         }
     }
 
-    /// Clears the input and, unless it had held lines, sends Ctrl-C to the terminal.
+    /// Handles Ctrl-C by clearing the unsent input. It also interrupts the terminal's program,
+    /// unless that input had several lines.
     fn interrupt(&self) {
         if self.held.is_empty() {
             self.on_input.emit(Input::Interrupt { terminal: self.id });

@@ -53,8 +53,9 @@ impl Lang {
         format!("{} {id}", self.pick("브로커", "broker"))
     }
 
-    /// A sentence with values in the places `{0}`, `{1}`. `{0이}`, `{0을}` and `{0은}` add the form
-    /// of that particle which fits the value, and `{0 record}` that form of an English noun.
+    /// Returns the translated text of `key`, with `values` in place of `{0}`, `{1}` and so on.
+    /// `{0이}`, `{0을}` and `{0은}` append the form of that Korean particle which fits the value. `{0
+    /// record}` appends the English noun, in the singular or plural.
     pub fn fill(self, key: Text, values: &[&dyn Display]) -> String {
         let mut parts = self.text(key).split('{');
         let mut sentence = parts.next().unwrap_or_default().to_owned();
@@ -74,7 +75,8 @@ impl Lang {
         sentence
     }
 
-    /// A terminal's name. The engine counts from nought, people from one.
+    /// Returns a terminal's display name in this language. Ids start at 0, but the number shown
+    /// starts at 1.
     pub fn terminal(self, id: u8) -> String {
         format!("{} {}", self.text(Text::TerminalLabel), u16::from(id) + 1)
     }

@@ -35,8 +35,8 @@ pub fn with(name: &str, particle: Particle) -> String {
     format!("{name}{form}")
 }
 
-/// Whether the sound of the last character is closed by a consonant, and whether that is ㄹ. Digits
-/// are read in Korean, Latin letters as a reader of the word would end it.
+/// Returns whether `last` is pronounced with a final consonant, and whether that consonant is ㄹ.
+/// Digits are read in Korean. A Latin letter is read as it sounds at the end of a word.
 fn ending(last: char) -> (bool, bool) {
     match last {
         '가'..='힣' => {

@@ -217,6 +217,7 @@ pub fn media(query: &str) -> bool {
     window().match_media(query).ok().flatten().is_some_and(|list| list.matches())
 }
 
+/// Returns the query parameters of the page's URL.
 fn parameters() -> UrlSearchParams {
     let search = window().location().search().unwrap_or_default();
     UrlSearchParams::new_with_str(&search).expect("any text can be read as parameters")
@@ -242,7 +243,8 @@ pub fn progress(solved: &[u8]) -> String {
     format!("{{\"solved\":[{}]}}", listed(solved))
 }
 
-/// Reads a file of [`progress`]. `None` for any other file.
+/// Parses the numbers of the solved lessons from a progress file such as `{"solved":[1,2]}`.
+/// Returns `None` for any other text.
 pub fn read_progress(file: &str) -> Option<Vec<u8>> {
     let text: String = file.split_whitespace().collect();
     let numbers = text.strip_prefix("{\"solved\":[")?.strip_suffix("]}")?;

@@ -9,7 +9,8 @@ fn find(selector: &str) -> Option<HtmlElement> {
     window().document()?.query_selector(selector).ok()??.dyn_into().ok()
 }
 
-/// Hands a value to the style sheets. The page's security policy allows no `style` attribute.
+/// Sets a CSS variable for the style sheets to use. It is needed because the page's security policy
+/// allows no `style` attribute.
 pub fn set_variable(name: &str, value: &str) {
     find("html").inspect(|root| _ = root.style().set_property(name, value));
 }
@@ -18,7 +19,8 @@ pub fn focus(selector: &str) {
     find(selector).inspect(|element| _ = element.focus());
 }
 
-/// Takes the focus away, so that Space and the arrows work the clock.
+/// Removes the keyboard focus from its element, so that Space and the arrow keys control the
+/// simulation's clock.
 pub fn blur() {
     find(":focus").inspect(|element| _ = element.blur());
 }
@@ -48,7 +50,7 @@ pub fn open_dialog() {
     }
 }
 
-/// Closes the open menu, unless the click was on a part of it that is no button.
+/// Closes the open menu. It stays open only if `clicked` is inside it and is not a button.
 pub fn close_menus(clicked: Option<Element>) {
     let inside = clicked.and_then(|clicked| clicked.closest("button, .menu").ok()?);
     if let Some(menu) = find(".menu[open]").filter(|menu| inside.as_ref() != Some(menu)) {

@@ -35,7 +35,8 @@ impl Store {
         !self.refused.is_empty()
     }
 
-    /// Stores a change, and returns its [destination](FileEdit::destination).
+    /// Saves a file change in local storage, and returns the path that it was applied to, if any.
+    /// That is the path of a copy if the file was changed elsewhere meanwhile.
     pub fn apply(&mut self, edit: &FileEdit) -> Option<String> {
         let path = edit.destination(&|path| self.newest(path))?;
         let key = format!("{PREFIX}{path}");
@@ -51,8 +52,9 @@ impl Store {
         Some(path)
     }
 
-    /// Reads a file's current text from local storage. A text that the browser refused to save
-    /// counts as stored until another tab changes the entry.
+    /// Reads a file's current text from local storage. If the browser refused to save the last
+    /// change, it returns the in-memory text instead, unless another tab has since changed the
+    /// file.
     fn newest(&self, path: &str) -> Option<String> {
         let stored = read(path);
         let is_outdated = self.refused.iter().any(|(other, text)| other == path && *text == stored);
@@ -97,6 +99,7 @@ fn read(path: &str) -> Option<String> {
     storage()?.get_item(&format!("{PREFIX}{path}")).ok()?
 }
 
+/// Returns the browser's local storage, or `None` if it is unavailable.
 fn storage() -> Option<Storage> {
     window().local_storage().ok()?
 }

@@ -12,7 +12,8 @@ const KEY: &str = "ottla.work";
 const TRUSTED_KEY: &str = "ottla.work.trusted.1";
 const VERSION: u8 = 1;
 
-/// The recording of this lesson, if it was the last one open in the tab.
+/// Reads the saved recording of this lesson from session storage. Returns `None` unless it was the
+/// last lesson open in the browser tab.
 pub fn read(lesson: u8, file: Option<&str>) -> Option<String> {
     let entry = storage()?.get_item(KEY).ok()??;
     entry.strip_prefix(&head(lesson, file)).map(str::to_owned)
@@ -43,6 +44,7 @@ fn head(lesson: u8, file: Option<&str>) -> String {
     format!("{VERSION} {lesson} {}\n", file.unwrap_or_default())
 }
 
+/// Returns the browser tab's session storage, or `None` if it is unavailable.
 fn storage() -> Option<Storage> {
     window().session_storage().ok()?
 }

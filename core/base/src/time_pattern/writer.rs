@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 
 use super::{DAY_MS, Item, MONTHS, WEEKDAYS, is_number};
 
-/// A formatter of times: the zone as it is at the time to be written, and the rules to follow.
+/// A formatter of timestamps by Java patterns, following the rules of either `DateTimeFormatter` or
+/// `SimpleDateFormat`. It holds the time zone's offset and names as of the time to be formatted.
 #[expect(missing_debug_implementations, reason = "it holds a closure")]
 pub struct Writer<'a> {
     pub offset_seconds: i32,

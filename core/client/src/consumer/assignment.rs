@@ -73,7 +73,8 @@ impl Consumer {
         self.has_lost_progress = false;
     }
 
-    /// Reads a partition from an offset, from its beginning (−2) or from its end (−1).
+    /// Adds a partition to the assignment. Reading starts at the offset `from`, where −2 means the
+    /// beginning and −1 the end.
     pub fn add_partition(&mut self, now: Instant, partition: TopicPartition, from: i64) {
         self.resume_partition(now, partition, from, -1);
     }

@@ -52,6 +52,7 @@ impl Buffer {
         self.batches.push_back(batch);
     }
 
+    /// Discards the oldest buffered batch, if any.
     fn pop(&mut self) {
         self.open = None;
         if let Some(batch) = self.batches.pop_front() {
@@ -67,6 +68,7 @@ impl Buffer {
     }
 }
 
+/// Returns the bytes of memory that a buffered batch occupies.
 fn memory_of(batch: &Batch) -> usize {
     size_of::<Batch>() + batch.bytes().len()
 }
@@ -78,6 +80,7 @@ fn bytes_of(record: &ConsumerRecord) -> usize {
     length(&record.key) + length(&record.value) + of_headers.sum::<usize>()
 }
 
+/// Returns the number of records in a batch, as its header states it.
 fn records_of(batch: &Batch) -> usize {
     usize::try_from(batch.records_count).unwrap_or(0)
 }
@@ -101,9 +104,9 @@ impl Position {
         }
     }
 
-    /// Decodes buffered records and passes them to `take`, until the remaining count `room` is 0 or
-    /// `expansion`, the bytes added by decompression, reaches a poll's limit. The error says why
-    /// the first batch cannot be read.
+    /// Decodes buffered records and passes them to `take`. It counts `room` down for each record,
+    /// and stops at 0. It also stops once `expansion`, the bytes added by decompression, reaches a
+    /// poll's limit. The error says why the next batch cannot be read.
     fn read(
         &mut self,
         (topic, partition): &TopicPartition,

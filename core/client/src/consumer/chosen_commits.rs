@@ -71,6 +71,8 @@ impl ChosenCommits {
         self.waiting.is_empty()
     }
 
+    /// Returns when the first queued commit is to be retried or given up. Returns `None` if the
+    /// queue is empty or a commit is in flight.
     pub fn deadline(&self) -> Option<Instant> {
         let first = self.waiting.front().filter(|_| self.request.is_none())?;
         Some(self.not_before.map_or(first.give_up, |at| at.min(first.give_up)))
@@ -90,6 +92,7 @@ impl ChosenCommits {
         self.outcomes.extend(self.waiting.pop_front().map(|commit| (commit.id, outcome)));
     }
 
+    /// Fails all queued commits with `error`, except the one in flight.
     pub fn fail_unsent(&mut self, error: ErrorCode) {
         let unsent = self.waiting.drain(usize::from(self.request.is_some())..);
         self.outcomes.extend(unsent.map(|commit| (commit.id, Err(error))));
@@ -113,9 +116,9 @@ impl ChosenCommits {
 }
 
 impl Consumer {
-    /// Commits offsets, with retries until `give_up`; [`Consumer::take_commit_outcomes`] tells how
-    /// it has ended. A member's commit fails with `IllegalGeneration` if a partition is not its
-    /// own.
+    /// Queues a commit of `offsets`, which is retried until `give_up`.
+    /// [`Consumer::take_commit_outcomes`] reports the outcome. A group member's commit fails with
+    /// `IllegalGeneration` if one of the partitions is not assigned to it.
     pub fn commit_offsets(
         &mut self,
         offsets: Vec<(TopicPartition, CommittedOffset)>,

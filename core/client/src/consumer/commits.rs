@@ -37,8 +37,8 @@ impl LastCommit {
 }
 
 impl Consumer {
-    /// Tells whether periodic auto-commits are active. They are not during a rebalance, which
-    /// begins with a commit, or while closing.
+    /// Tells whether periodic auto-commits are active. They are suspended while the consumer
+    /// closes, and during a rebalance, which begins with a commit of its own.
     pub(super) fn commits_by_itself(&self) -> bool {
         let is_stable = self
             .membership
@@ -47,8 +47,9 @@ impl Consumer {
         self.config.enable_auto_commit && is_stable && !self.closing
     }
 
-    /// Commits the position of every partition. Returns true if a request was sent, and then
-    /// [`ConsumerEvent::Committed`] follows; false without a position or a known coordinator.
+    /// Commits the position of every partition. Returns true if a request was sent, whose outcome
+    /// comes as [`ConsumerEvent::Committed`]. Returns false if there is no position to commit or
+    /// the coordinator is unknown.
     pub fn commit(&mut self, now: Instant) -> bool {
         self.send_commit(now, |_| true).is_some()
     }
@@ -173,6 +174,8 @@ impl Consumer {
         }
     }
 
+    /// Handles an OffsetCommit response: reports the outcome, and schedules a retry after a
+    /// retriable error.
     pub(super) fn commit_answered(
         &mut self,
         now: Instant,

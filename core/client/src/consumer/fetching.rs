@@ -67,8 +67,9 @@ impl Consumer {
         }
     }
 
-    /// Tells whether the buffer has room for another fetch. Drops withheld records if that makes
-    /// room for the partitions in use.
+    /// Tells whether the buffers have room for another fetch. If necessary, it makes room by
+    /// dropping the buffered records of partitions that the caller has stopped with
+    /// `Consumer::hold`.
     fn make_room(&mut self) -> bool {
         let bytes_max = usize::try_from(self.config.fetch_max_bytes).unwrap_or(0).max(1);
         let has_room = |positions: &mut dyn Iterator<Item = &Position>| {
@@ -177,9 +178,9 @@ impl Consumer {
         self.take_turns(now, &shares);
     }
 
-    /// Moves the partitions that a full response has served to the end of the fetch order. A broker
-    /// fills a response in the request's order, and lets only its first batch exceed the limits
-    /// (KIP-74).
+    /// Keeps fetching fair: if a Fetch response was full, moves the partitions that got data to the
+    /// end of the fetch order. A broker fills a response in the request's order, and lets only its
+    /// first batch exceed the limits (KIP-74).
     fn take_turns(&mut self, now: Instant, shares: &Shares) {
         let room = self.config.fetch_max_bytes.saturating_sub(self.config.max_partition_fetch_bytes);
         if shares.has_starved || shares.bytes > usize::try_from(room).unwrap_or(0) {
@@ -262,6 +263,8 @@ struct AbortedTransactions {
 }
 
 impl AbortedTransactions {
+    /// Collects the aborted transactions that a Fetch response lists for a partition, sorted by
+    /// first offset.
     fn of(data: &PartitionData) -> Self {
         let aborted = data.aborted_transactions.iter().flatten();
         let mut ahead: Vec<_> = aborted.map(|txn| (txn.first_offset, txn.producer_id)).collect();

@@ -48,19 +48,22 @@ impl Consumer {
         self.gaps.as_ref().is_some_and(|gaps| !gaps.is_empty())
     }
 
-    /// Returns the topic id that a position is bound to. It is zero if the brokers predate topic
-    /// ids.
+    /// Returns the id of the topic that the partition's position refers to, once it is known. It is
+    /// zero if the brokers predate topic ids.
     #[doc(hidden)]
     pub fn topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
         self.positions.get(partition)?.topic_id
     }
 
-    /// Tells whether a position belongs to a deleted topic, whose successor would get its commit.
+    /// Tells whether a position belongs to a topic that has since been deleted and recreated.
+    /// Committing it would set the offset in the new topic.
     pub(super) fn is_of_deleted_topic(&self, partition: &TopicPartition, position: &Position) -> bool {
         self.session.cluster().topics.get(&partition.0).is_some_and(|topic| position.is_replaced_by(topic.id))
     }
 
-    /// Binds positions to topic ids, and moves those of a recreated topic to its start.
+    /// Detects recreated topics and skipped offsets, and queues reports of them if the caller has
+    /// asked for those. Each position remembers its topic's id, and moves to the partition's start
+    /// when that id changes.
     pub(super) fn find_gaps(&mut self) {
         let reports_gaps = self.gaps.is_some();
         let caller_decides = !reports_gaps && self.config.auto_offset_reset == AutoOffsetReset::None;

@@ -145,6 +145,8 @@ impl Consumer {
         }
     }
 
+    /// Applies the member's new assignment: adds the new partitions, drops or begins to revoke
+    /// those no longer assigned, and notifies the caller.
     fn take_assignment(&mut self, now: Instant, partitions: Vec<TopicPartition>) {
         let Some(membership) = &self.membership else { return };
         let ((_, generation_id), is_classic) = (membership.identity(), membership.is_classic());

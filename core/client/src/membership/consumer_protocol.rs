@@ -68,7 +68,7 @@ impl Membership {
         self.reconciliation.is_none()
     }
 
-    /// Tells whether the current rebalance revokes a partition before it completes.
+    /// Tells whether the member must give up `partition` before the current rebalance can complete.
     pub(crate) fn revokes(&self, partition: &TopicPartition) -> bool {
         self.reconciliation.as_ref().map_or(!self.is_cooperative(), |way| way.revoking.contains(partition))
     }

@@ -32,9 +32,9 @@ pub(super) struct Embedded {
 
 #[doc(hidden)]
 impl Membership {
-    /// Creates a member of a group of another protocol type than `consumer`, such as Connect's. It
-    /// has not joined yet, and keeps its session while a rebalance waits for
-    /// [`Membership::join_now`].
+    /// Creates a member, not yet joined, of a group whose protocol type is not `consumer`, such as
+    /// Connect's. Each rebalance waits for [`Membership::join_now`], while heartbeats keep the
+    /// session alive.
     pub fn embedded(config: MembershipConfig, protocol_type: Str) -> Self {
         let embedded = Embedded { protocol_type, protocols: Vec::new(), protocol_name: None, step: None };
         Self { embedded: Some(embedded), held_heartbeat: Some(Instant(0)), ..Self::new(config, Vec::new()) }

@@ -115,7 +115,8 @@ impl Producer {
         Some(if has_room { Instant(0) } else { *give_up })
     }
 
-    /// Moves waiting records into batches, and fails those that have waited too long.
+    /// Moves the records that wait for metadata or buffer memory into batches where possible, and
+    /// fails those that have waited too long.
     pub(super) fn assign(&mut self, now: Now) {
         let updates = self.session.metadata_updates();
         let has_new_metadata = std::mem::replace(&mut self.unassigned.metadata_updates, updates) != updates;
@@ -167,8 +168,9 @@ impl Producer {
         kept.into_iter().rev().for_each(|waiting| self.unassigned.records.push_front(waiting));
     }
 
-    /// Forgets the topics without records that are idle or gone. A Metadata request lets a broker
-    /// create all of its topics or none, so that is allowed only after those have been dropped.
+    /// Stops tracking the topics that have no queued records and are either gone or unused for
+    /// `idle_ms`. Only then does it allow auto-creation, since that applies to every topic in a
+    /// Metadata request.
     fn forget_topics(&mut self, now: Instant, idle_ms: i64) {
         let batched = self.queues.iter().filter(|(_, queue)| !queue.batches.is_empty());
         let mut busy: BTreeSet<&Str> = batched.map(|((topic, _), _)| topic).collect();
@@ -231,8 +233,8 @@ impl Producer {
         }
     }
 
-    /// Chooses the record's partition and appends it to a batch, with its headers already borrowed
-    /// as a slice.
+    /// Chooses the record's partition and appends the record to a batch. `headers` holds the
+    /// record's headers in the form that the batch builder takes.
     fn append_with(
         &mut self,
         now: Now,
@@ -297,7 +299,8 @@ impl Producer {
         batch.ids
     }
 
-    /// Returns the bytes that `max.request.size` leaves for the entries of partitions.
+    /// Returns the bytes of a Produce request that are available for partition data:
+    /// `max.request.size` minus the request's own overhead.
     pub(super) fn request_room(&self) -> usize {
         const FIXED_FIELDS: usize = 32;
         let transactional_id =

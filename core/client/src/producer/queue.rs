@@ -112,7 +112,8 @@ impl PartitionQueue {
         }
     }
 
-    /// Returns the id of the topic at the last attempt, which all batches in flight have gone to.
+    /// Returns the topic id under which a batch was last sent. All batches in flight were sent
+    /// under this id.
     pub fn topic_id(&self) -> Option<Uuid> {
         self.last_target.map(|(topic_id, _)| topic_id)
     }
@@ -136,8 +137,9 @@ impl PartitionQueue {
             && self.batches.get(self.in_flight).is_some_and(|next| next.sequence.is_none() && is_known(next))
     }
 
-    /// Removes the batch at `index`, which has failed for good. If a broker may still append it,
-    /// marks the later sent batches as possibly appended too, even if their sequence is refused.
+    /// Removes and returns the batch at `index`, which has failed for good. If a broker may still
+    /// append it, the batches sent after it are marked: a sequence error no longer proves that they
+    /// were not appended.
     pub fn give_up(&mut self, index: usize) -> Option<Batch> {
         let batch = self.batches.remove(index)?;
         if batch.is_in_doubt {
@@ -147,6 +149,7 @@ impl PartitionQueue {
         Some(batch)
     }
 
+    /// Removes and returns the batches for which `is_taken` is true.
     pub fn take_if(&mut self, is_taken: impl Fn(&Batch) -> bool) -> VecDeque<Batch> {
         let (taken, kept) = std::mem::take(&mut self.batches).into_iter().partition(is_taken);
         self.batches = kept;

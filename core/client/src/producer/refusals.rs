@@ -81,9 +81,9 @@ impl Producer {
 }
 
 impl PartitionQueue {
-    /// Renumbers the sequences of the batches from index `next` on, after the batch `shrunk` was
-    /// cut to `kept` records. If a broker may have seen one of them, the sequence gap stays: the
-    /// broker refuses the batch after it, which is resent under a new producer id or aborts its
+    /// Renumbers the batches from index `next` on, to close the sequence gap left by cutting
+    /// `shrunk` to `kept` records. Does nothing if a broker may have seen one of them. The broker
+    /// then refuses the batch after the gap, which is resent under a new producer id or aborts its
     /// transaction.
     fn close_gap(&mut self, next: usize, shrunk: &Batch, kept: i32) {
         let Some(sequence) = shrunk.sequence else { return };

@@ -47,9 +47,9 @@ impl Producer {
         }
     }
 
-    /// Returns the base offset or the error of each partition of a request. `redirected` gets
-    /// those whose error names their leader (KIP-951), and `invalid` the indexes of the records
-    /// that an error names (KIP-467).
+    /// Returns the base offset or the error of each partition in `places`, from a Produce response.
+    /// Partitions for which it names the current leader are added to `redirected` (KIP-951). The
+    /// indexes of the records that it rejects are added to `invalid` (KIP-467).
     fn outcomes(
         &mut self,
         now: Instant,

@@ -29,7 +29,7 @@ struct DueBatch {
     request_bytes: usize,
 }
 
-/// The state of the link to a leader.
+/// The state of the producer's connection to a partition leader: open, opening or failed.
 #[derive(Clone, Copy, Debug)]
 enum Reach {
     Open,

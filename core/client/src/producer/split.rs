@@ -30,8 +30,9 @@ impl PartitionQueue {
     }
 }
 
-/// Copies the records at the kept indexes into new batches, with consecutive sequence numbers from
-/// the batch's first. Returns `None` if the batch cannot be read.
+/// Copies the records whose indexes `is_kept` selects into new batches, starting another whenever
+/// `fits` is false. Their sequence numbers count up from the original's base sequence. Returns
+/// `None` if the batch cannot be read.
 pub(super) fn copy(
     batch: &Batch,
     compressors: &Compressors,

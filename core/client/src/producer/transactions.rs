@@ -24,7 +24,7 @@ pub struct TransactionConfig {
     pub uses_kip_890: bool,
 }
 
-/// Offsets that are committed if the transaction is.
+/// A consumer group's offsets that are to be committed as part of a transaction.
 #[derive(Clone, Debug)]
 pub struct GroupOffsets {
     pub group_id: Str,
@@ -108,8 +108,8 @@ impl Open {
 }
 
 impl Transactions {
-    /// Tells whether a partition's batches may be sent: it is in a transaction that can still
-    /// commit.
+    /// Tells whether a partition's batches may be sent. The partition must have been added to the
+    /// open transaction, and that must still be able to commit.
     pub fn admits(&self, place: &(Str, i32)) -> bool {
         self.open.as_ref().is_some_and(|open| !open.is_doomed() && open.added.contains(place))
     }
@@ -169,8 +169,8 @@ impl Producer {
         self.open_transaction().map(|open| open.commits = Some(false)).is_some()
     }
 
-    /// Returns the current transaction, unless a commit or abort was already requested, and asks
-    /// for a tick.
+    /// Returns the open transaction, unless its commit or abort has already been requested. Also
+    /// marks the producer as needing a tick.
     fn open_transaction(&mut self) -> Option<&mut Open> {
         self.needs_tick = true;
         self.transactions.as_mut()?.open.as_mut().filter(|open| open.commits.is_none())

@@ -41,7 +41,9 @@ struct Progress {
 }
 
 impl Monitor {
-    /// Lends the session to a consumer that reads the commits made since the last round.
+    /// Starts the step that reads the commits added to `__consumer_offsets` since the last polling
+    /// round. The returned step holds a consumer, which takes over the monitor's session until the
+    /// step ends.
     pub(super) fn begin_reading(&mut self, now: Now) -> Step {
         for partition in std::mem::take(&mut self.unsampled) {
             self.tracker.sample(now.wall, partition, None);
@@ -84,7 +86,8 @@ impl Monitor {
 }
 
 impl OffsetsTopic {
-    /// Returns whether all commits of a group are read from the topic, so that it needs no polling.
+    /// Returns whether the monitor sees all of the group's commits in `__consumer_offsets`, so that
+    /// it need not poll them with OffsetFetch.
     pub(super) fn is_read(&self, group: &str) -> bool {
         self.progress_of(group).is_some_and(|progress| !progress.is_polled)
     }

@@ -58,8 +58,8 @@ impl Monitor {
         }
     }
 
-    /// Forgets deleted groups, then requests the others' members and the offsets not read from
-    /// `__consumer_offsets`.
+    /// Forgets deleted groups, and asks the coordinators for the members of the remaining ones.
+    /// Also requests the offsets of groups whose commits cannot be read from `__consumer_offsets`.
     pub(super) fn ask_for_members(&mut self, now: Instant) {
         // A group whose coordinator cannot answer stays as it was last seen.
         let is_complete = self.groups.silent.is_empty() && self.session.is_ready();
@@ -136,7 +136,7 @@ impl Monitor {
     }
 }
 
-/// Wraps the kind of a group request for `Monitor::ask`.
+/// Pairs a broker with the purpose of a group request, in the form that `Monitor::ask` takes.
 fn question(broker: i32, question: Question) -> (i32, super::Question) {
     (broker, super::Question::Groups(question))
 }
@@ -280,6 +280,7 @@ impl Groups {
     }
 }
 
+/// Expands each topic's list of partition indexes into `(topic, index)` pairs.
 fn flatten<'a>(topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Vec<(Str, i32)> {
     topics.flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index))).collect()
 }

@@ -9,8 +9,9 @@ use std::ops::Range;
 use crate::{Log, LogError, LogStore, ProducerState};
 
 impl<S: LogStore> Log<S> {
-    /// Ends the snapshot's open transactions that have no batch left before it. Their later
-    /// batches, if there are any, open them again.
+    /// Closes each open transaction in a producer snapshot if compaction has removed all its
+    /// batches below the snapshot's offset. Replaying a later batch of the transaction opens it
+    /// again.
     pub(crate) fn end_emptied_transactions(
         &self,
         store: &mut S,

@@ -113,12 +113,14 @@ impl Filter<'_> {
         is_last && !(is_expired && self.removals.may_remove_tombstone(offset))
     }
 
+    /// Tells whether a batch's delete horizon is set and has been reached, so that its tombstones
+    /// or marker have expired.
     fn has_passed(&self, delete_horizon_ms: Option<Timestamp>) -> bool {
         delete_horizon_ms.is_some_and(|horizon| horizon <= self.now_ms)
     }
 
-    /// Tells whether this batch is one of its producer's last five. A transaction that is compacted
-    /// has ended, so none of its batches is sent again.
+    /// Tells whether the producer may still resend this batch, because it is one of its last five.
+    /// This is false for transactional batches, since only ended transactions are compacted.
     fn may_be_retried(&self, header: &BatchHeader) -> bool {
         let producer = self.producers.producer(header.producer_id).filter(|_| !header.is_transactional());
         producer.is_some_and(|producer| {

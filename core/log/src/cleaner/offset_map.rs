@@ -37,8 +37,9 @@ pub(super) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// Creates a map for `entries_max` keys in at most `slots_max` slots. It allocates no more than
-    /// `records` keys need.
+    /// Creates a map for up to `entries_max` keys in at most `slots_max` slots, with `k0` and `k1`
+    /// as the SipHash key. The map is made smaller if `records`, the number of records to index,
+    /// needs less.
     pub fn new([k0, k1]: [u64; 2], slots_max: usize, entries_max: usize, records: usize) -> Self {
         let slots_max = slots_max.max(1);
         let entries_max = entries_max.min(records).clamp(1, slots_max);

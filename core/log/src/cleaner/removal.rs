@@ -26,9 +26,9 @@ impl Removals {
     /// The limits of a log that has no other replica to wait for.
     pub const UNLIMITED: Self = Self::new(i64::MAX, 0);
 
-    /// Creates the limits for a log whose other replicas have all compacted up to
-    /// `cleaned_everywhere`. The transactions whose markers have expired were emptied by records
-    /// below `emptied_below`.
+    /// Creates the limits on removing tombstones and markers. All other replicas have compacted up
+    /// to `cleaned_everywhere`. Expired markers must also wait until they reach `emptied_below`,
+    /// below which lie the records that superseded those markers' transactions.
     pub const fn new(cleaned_everywhere: i64, emptied_below: i64) -> Self {
         Self { cleaned_everywhere, emptied_below, held_back: 0, awaited_offset: 0 }
     }
@@ -39,8 +39,9 @@ impl Removals {
         self.is_cleaned_everywhere(offset.saturating_add(1))
     }
 
-    /// Tells whether all replicas have compacted past the transaction marker at `offset`, and past
-    /// the records that superseded its transaction's. If not, counts it as held back.
+    /// Tells whether the transaction marker at `offset` may be removed. All replicas must have
+    /// compacted past it, and past the records that superseded the transaction's data. Otherwise it
+    /// is counted as held back.
     pub(super) fn may_remove_marker(&mut self, offset: i64) -> bool {
         self.is_cleaned_everywhere(offset.saturating_add(1).max(self.emptied_below))
     }

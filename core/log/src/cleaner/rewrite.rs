@@ -24,9 +24,9 @@ const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 /// Segments that become one, by base offset; the new one has that of the first.
 pub(super) type Group = VecDeque<i64>;
 
-/// Divides the segments that begin below `end` into runs whose records and whose indexes fit into
-/// one segment, and whose offsets fit into one index. What comes together is at most as large as a
-/// full segment, so that cleaning does not make ever smaller ones.
+/// Groups the consecutive segments that begin below `end`, so that each group can be compacted into
+/// one segment. A group's records and indexes must fit a segment's size limits, and its offsets one
+/// index. Merging keeps compaction from leaving ever smaller segments.
 pub(super) fn groups<S: LogStore>(log: &Log<S>, end: i64, first_uncleanable_offset: i64) -> VecDeque<Group> {
     // DeleteRecords can move the first dirty offset, and with it `end`, into the active segment.
     let segments = log.segments_between(i64::MIN, end.min(first_uncleanable_offset));

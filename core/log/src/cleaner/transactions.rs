@@ -21,7 +21,8 @@ pub(super) struct Transactions {
     committed: BTreeSet<i64>,
 }
 
-/// The state of the transaction that a marker ends.
+/// The cleaner's finding at a commit or abort marker: whether the transaction still had batches in
+/// the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
     /// The transaction still had batches, so its marker stays. If aborted, it belongs in the new

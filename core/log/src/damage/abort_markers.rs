@@ -9,8 +9,8 @@ use crate::record::{Batch, BatchHeader, EndTxnMarker};
 use crate::{AbortedTxn, Log, LogError, LogStore};
 
 impl<S: LogStore> Log<S> {
-    /// Recreates the abort markers missing from `batches`, which are to replace the damaged
-    /// `offsets`, for transactions of which this log still has records.
+    /// Adds missing abort markers to `batches`, which were fetched to replace the damaged
+    /// `offsets`. A marker is recreated only if this log still has records of its transaction.
     pub(super) fn restore_abort_markers(
         &self,
         store: &mut S,

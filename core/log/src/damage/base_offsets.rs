@@ -87,8 +87,9 @@ impl Block {
     }
 }
 
-/// Returns a batch's factor in the weighted checksum of base offsets, made from its CRC and
-/// position. It differs for each batch of a segment, and for other records at the same position.
+/// Returns the factor by which a batch's base offset is multiplied in the weighted checksum. It
+/// combines the batch's position and CRC, so it is unique within a segment and changes if other
+/// records take that position.
 fn weight(batch: &BatchAt) -> i64 {
     (u64::from(batch.header.crc) << 32 | batch.position << 1 | 1).cast_signed()
 }
@@ -166,7 +167,8 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Returns the lines of the file that stores the checksums of base offsets in compacted
-    /// segments. Completed segments without offset gaps drop their checksums.
+    /// segments. As a side effect, it drops these checksums from inactive segments that have no
+    /// offset gaps.
     pub(super) fn offset_checksum_lines(&mut self) -> Vec<String> {
         let compacted = self.segments.partition_point(|segment| self.has_gaps_from(segment.base_offset));
         self.segments

@@ -50,7 +50,8 @@ pub struct BatchCheck {
     window_bytes: u64,
 }
 
-/// A position, with the lowest offset and leader epoch that a batch there is expected to have.
+/// A byte position in the segment being checked, with the lowest offset and leader epoch that a
+/// batch there may have.
 #[derive(Clone, Copy, Debug)]
 struct Cursor {
     position: u64,
@@ -85,7 +86,8 @@ impl BatchCheck {
         self
     }
 
-    /// Sets the leader epoch that follows the checked offsets.
+    /// Sets the leader epoch of the records just after the checked range, against which the last
+    /// batch's epoch is checked.
     pub(super) fn followed_by(mut self, epoch: i32) -> Self {
         self.following_epoch = epoch;
         self
@@ -109,6 +111,7 @@ impl BatchCheck {
         self.next.position == position && self.next.offset <= offset
     }
 
+    /// Returns the byte position in the segment that the check has reached.
     pub(super) fn position(&self) -> u64 {
         self.next.position
     }
@@ -156,7 +159,8 @@ impl BatchCheck {
         Ok(())
     }
 
-    /// Takes the previous batch for damaged if the leader epoch rose with it and falls again.
+    /// Marks the previous batch as damaged if its leader epoch is higher than those of both its
+    /// neighbours. `next_epoch` is the epoch of the batch after it.
     fn check_previous_epoch(&mut self, next_epoch: i32) {
         if let Some((previous, before)) = self.previous
             && self.checks_epochs

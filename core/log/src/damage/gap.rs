@@ -10,8 +10,9 @@ use crate::file_names::COMPACTED_FILE;
 use crate::{Log, LogError, LogStore, checkpoint};
 
 impl<S: LogStore> Log<S> {
-    /// Returns the offsets missing between the segment that holds `offset` and the next, unless
-    /// compaction may explain them or the gap was accepted as harmless.
+    /// Returns the offsets that are missing between the segment that holds `offset` and the next.
+    /// Returns `None` if there are none, if compaction may have removed them, or if the gap was
+    /// accepted as harmless.
     #[doc(hidden)]
     pub fn unexplained_gap(&self, store: &mut S, offset: i64) -> Result<Option<Range<i64>>, LogError> {
         let index = self.segment_index(offset).unwrap_or(0);
@@ -32,8 +33,9 @@ impl<S: LogStore> Log<S> {
         self.config.compact || self.cleaned_up_to > Some(offset) || self.compacted_below > offset
     }
 
-    /// Stores that compaction explains the gaps below `offset`. Call it before such a gap is made.
-    /// Once the topic is no longer compacted, recovery would otherwise take it for a power loss.
+    /// Records on disk that offset gaps below `offset` are due to compaction. Call it before making
+    /// such a gap. Otherwise, if compaction is later turned off, recovery would mistake the gap for
+    /// data lost in a power failure.
     #[doc(hidden)]
     pub fn expect_gaps_below(&mut self, store: &mut S, offset: i64) -> Result<(), LogError> {
         if self.compacted_below < offset {

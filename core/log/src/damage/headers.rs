@@ -38,8 +38,9 @@ impl<S: LogStore> Log<S> {
 }
 
 impl<F: Clone> Segment<F> {
-    /// Returns the offsets of the batches in `size` bytes, if each batch follows the one before it.
-    /// `window` has the first of those bytes, if any are known.
+    /// Returns the offset range of the batches in the `size` bytes at `position`, or `None` unless
+    /// their offsets are consecutive. `window` holds the start of those bytes if it was already
+    /// read.
     fn consecutive_offsets<S: LogStore<File = F>>(
         &self,
         store: &mut S,

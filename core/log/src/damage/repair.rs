@@ -76,7 +76,8 @@ struct Patch {
 }
 
 impl<S: LogStore> Repair<S> {
-    /// Begins with the first segment from the base offset `from` on that is suspect or damaged.
+    /// Starts repairing the first segment that is damaged or suspected to be, among those whose
+    /// base offset is at least `from`. Returns `None` if there is nothing to repair.
     pub fn start(store: &mut S, log: &mut Log<S>, now: Now, from: i64) -> Result<Option<Self>, LogError> {
         let mut segments = log.segments.iter().enumerate();
         let Some((index, segment)) =
@@ -293,7 +294,8 @@ impl<S: LogStore> Repair<S> {
         Ok(())
     }
 
-    /// Returns the segment and its index, unless retention or a truncation has interfered.
+    /// Returns the segment under repair, with its index in the log. Returns `None` if retention has
+    /// deleted it, or the log has been truncated since the repair began.
     fn segment<'a>(&self, log: &'a Log<S>) -> Option<(usize, &'a Segment<S::File>)> {
         let index = log.segment_index(self.base_offset).filter(|_| log.generation == self.generation)?;
         let segment = log.segments.get(index).filter(|segment| segment.base_offset == self.base_offset)?;
@@ -343,6 +345,8 @@ impl Patch {
         self.rest.positions.is_empty()
     }
 
+    /// Appends the batches fetched from other replicas to the segment `new`, and removes them from
+    /// the patch.
     fn write_batches<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -355,8 +359,9 @@ impl Patch {
         Ok(())
     }
 
-    /// Appends the batches to `new`, and the damaged bytes too if offsets are still missing.
-    /// Returns the position in `old` at which the copy continues.
+    /// Appends the batches fetched from other replicas to `new`. If they do not cover all the
+    /// damaged offsets, the damaged bytes of `old` are copied too. Returns the position in `old`
+    /// from which to continue copying.
     fn write<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -421,8 +426,9 @@ impl<S: LogStore> Log<S> {
         self.producers.skipped_offset().is_some() && !self.needs_repair()
     }
 
-    /// Adds the leader epochs that begin in the batches fetched for a repair. A recovery that has
-    /// rebuilt the epochs could not see them, and followers would truncate too little.
+    /// Adds the leader epochs that begin in the batches fetched for a repair. They may be missing
+    /// if recovery rebuilt the epochs from the damaged log. Without them, followers would truncate
+    /// too little.
     fn learn_epochs_of(&mut self, store: &mut S, patches: &VecDeque<Patch>) -> Result<(), LogError> {
         let mut has_changed = false;
         for batch in patches.iter().flat_map(|patch| &patch.batches) {
@@ -500,8 +506,9 @@ impl<S: LogStore> Log<S> {
         Ok((remaining.len() < all.len()).then_some(remaining))
     }
 
-    /// Puts a synced segment in place of the one at `index`. The old indexes go first and the new
-    /// ones come last, so a crash leaves either file of records whole, at worst without indexes.
+    /// Replaces the segment at `index` with the repaired and synced segment `new`. The old indexes
+    /// are removed first, and the new ones are renamed last. A crash therefore leaves the old or
+    /// the new `.log` file intact, at worst without indexes.
     fn swap_repaired(
         &mut self,
         store: &mut S,

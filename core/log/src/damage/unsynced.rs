@@ -21,9 +21,10 @@ const LAST_OFFSET_DELTA: Range<usize> = 23..27;
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 impl<F: Clone> Segment<F> {
-    /// Notes the bad batch at `position` as damage, and returns true, if no power loss explains it.
-    /// The batch should begin at `offset`. If it is the file's last, `may_end_segment` judges the
-    /// offset after it.
+    /// Decides whether the invalid batch at `position` is corrupt rather than torn by a power loss.
+    /// If so, records it as damage and returns true. `offset` is its expected base offset. For the
+    /// file's last batch, `may_end_segment` says whether the segment may end at the offset after
+    /// it.
     pub(crate) fn keep_untorn_damage<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -69,9 +70,9 @@ impl<F: Clone> Segment<F> {
     }
 }
 
-/// Lists the batch headers that may have been written where `found` was read. They have the base
-/// offset `offset`, and differ from `found` by at most one bit of the base offset, length, magic or
-/// last offset delta.
+/// Lists the possible originals of the batch header `found`, assuming that at most one bit has
+/// flipped. The bit may be in the base offset, length, magic or last offset delta. Only headers
+/// with the base offset `offset` are listed.
 fn possible_headers(found: &[u8], offset: i64) -> impl Iterator<Item = Vec<u8>> {
     let base_offset = found.first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes));
     let fields: &[Range<usize>] = match (base_offset ^ offset).count_ones() {

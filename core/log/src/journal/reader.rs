@@ -62,8 +62,9 @@ pub(super) fn read(mut file: Bytes) -> Option<Contents> {
 }
 
 impl Contents {
-    /// Adds an entry to its partition. An empty entry, or a discontinuity after damage, drops the
-    /// partition's earlier ones.
+    /// Adds a journal entry to its partition's list. An entry without batches clears the list
+    /// instead. In a damaged journal, the earlier entries are also dropped if this one does not
+    /// follow on from them.
     fn add(&mut self, entry: Entry) {
         let continues = |last: &Entry| {
             last.at.segment_base_offset == entry.at.segment_base_offset
@@ -121,6 +122,7 @@ fn next_entry(entries: &mut Bytes) -> Option<Entry> {
     })
 }
 
+/// Splits off and returns the first `len` bytes, or `None` if there are fewer.
 fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
     (len <= bytes.len()).then(|| bytes.split_to(len))
 }

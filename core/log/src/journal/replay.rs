@@ -97,8 +97,9 @@ impl<F: Clone> Replay<F> {
         Ok(Some(replay))
     }
 
-    /// Plans the writes that restore a segment's lost entries. Fails if entries are lost and
-    /// another program has intervened.
+    /// Plans the writes that restore the journal entries missing from a segment. If any are
+    /// missing, it fails when another program has changed the segment. It also fails then with
+    /// `was_stopped`, which means that another program has run and shut down cleanly.
     fn add<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -186,7 +187,8 @@ impl<'a, F: Clone> Journaled<'a, F> {
         Ok(lost)
     }
 
-    /// Returns whether the entry's offsets lie below all later segments.
+    /// Tells whether this segment's offset range reaches past the journal entry, so that the entry
+    /// overlaps no later segment.
     fn ends_after(&self, entry: &Entry) -> bool {
         self.later.iter().all(|(base_offset, _)| end_offset(&entry.batches) <= *base_offset)
     }
@@ -224,6 +226,7 @@ impl<'a, F: Clone> Journaled<'a, F> {
     }
 }
 
+/// Returns the offset after the last readable batch, or 0 if there is none.
 fn end_offset(batches: &Bytes) -> i64 {
     batch_views(batches).map_while(Result::ok).last().map_or(0, |last| last.next_offset())
 }

@@ -165,7 +165,8 @@ impl BatchBuilder {
         self.records.len()
     }
 
-    /// Gives the batch its producer, when it is drained by an idempotent producer.
+    /// Sets the batch's producer id, epoch, base sequence and transactional flag. An idempotent
+    /// producer does this just before sending the batch.
     pub fn set_producer(
         &mut self,
         producer_id: i64,

@@ -13,9 +13,10 @@ use crate::crc::{CrcAlgorithm, checksum};
 /// Bytes of a message beside its key and value, at most.
 const OVERHEAD_MAX: usize = 34;
 
-/// Converts the records from `offset` on to uncompressed messages of this magic, up to `bytes_max`.
-/// The first message is always whole, and is compressed again if it fits only that way. Drops
-/// control batches, and headers, which these formats do not have.
+/// Converts the records from `offset` on to uncompressed messages of the legacy format `magic`, up
+/// to `bytes_max`. The first message is returned whole even if it is too large, and is recompressed
+/// if that makes it fit. Control batches and record headers are dropped, since these formats have
+/// neither.
 pub fn down_convert(
     log: &Bytes,
     magic: i8,

@@ -18,7 +18,8 @@ pub struct Entry {
     pub attributes: Attributes,
 }
 
-/// Bytes that cannot be an entry: CORRUPT_MESSAGE.
+/// The reason why bytes cannot be a record batch or a legacy message. It is reported as
+/// CORRUPT_MESSAGE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CorruptEntry {
     /// Shorter than the smallest message.

@@ -95,6 +95,7 @@ impl Attributes {
         self.with(Self::DELETE_HORIZON, set)
     }
 
+    /// Returns a copy with the flag `bit` set or cleared.
     const fn with(self, bit: i16, set: bool) -> Self {
         if set { Self(self.0 | bit) } else { Self(self.0 & !bit) }
     }

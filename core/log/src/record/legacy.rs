@@ -81,14 +81,15 @@ impl LegacyError {
     }
 }
 
-/// Reads all whole messages of `bytes`, or the one wrapper; a cut last one is left out. Checksums
-/// are checked.
+/// Reads a v0 or v1 message set, and verifies its checksums. The set is either plain messages or a
+/// single compressed wrapper message. A truncated last message is ignored.
 pub fn message_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
     read_set(bytes, Inner::SameFormat, compressors)
 }
 
-/// Reads a stored entry like [`message_set`], but accepts messages in a wrapper of the other
-/// format, which an early cleaner of Kafka's could write (KAFKA-4298).
+/// Reads a v0 or v1 message set from a log, like [`message_set`]. It also accepts inner messages
+/// whose format version differs from their compressed wrapper's, which early Kafka cleaners could
+/// write (KAFKA-4298).
 pub(super) fn stored_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
     read_set(bytes, Inner::EitherFormat, compressors)
 }

@@ -22,8 +22,7 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
-/// A header of a record (KIP-82). The key is UTF-8 on the client's side; nothing checks it on the
-/// way.
+/// A header of a record (KIP-82). Clients write the key as UTF-8, but this is not validated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Header {
     pub key: Bytes,
@@ -78,7 +77,8 @@ impl From<DecompressError> for RecordError {
     }
 }
 
-/// One record, borrowed, with deltas as they are in the bytes.
+/// A record borrowed from a batch's bytes. Its offset and timestamp are still deltas from the
+/// batch's base values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordView<'a> {
     /// The whole record, its length included, in bytes.

@@ -14,8 +14,9 @@ use super::{
 const MESSAGE_ATTRIBUTES: u8 = 0x0f;
 
 impl BatchHeader {
-    /// Reads a batch's header, or a legacy message's as a batch of one record. A compressed message
-    /// names only its last offset, so the records before it look like a gap.
+    /// Reads the header of a stored batch. A v0 or v1 message is presented as a batch of one
+    /// record. A compressed message states only its last offset, so its other records look like an
+    /// offset gap.
     pub fn read_stored(bytes: &[u8]) -> Result<Self, BatchError> {
         Self::read(bytes).or_else(|error| message_header(bytes).ok_or(error))
     }

@@ -106,6 +106,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// Returns the cursor's byte position in the whole frame.
     fn position(&self) -> usize {
         self.at.saturating_add(self.before.saturating_sub(self.cursor.rest().len()))
     }

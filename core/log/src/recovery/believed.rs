@@ -24,9 +24,9 @@ pub(super) fn ends_at_recovery_point<S: LogStore>(
         && last.has_sound_txn_index(store, end)?)
 }
 
-/// Tells whether the log is unchanged since its last sync, despite an unclean stop: it ends at its
-/// recovery point, and no later write reached its indexes. The ends of the indexes in `segments`
-/// must already be sound.
+/// Tells whether the log is unchanged since its last sync, despite an unclean stop. It must end at
+/// its recovery point, and its indexes must show no later write. The caller must already have
+/// checked the last index entries of `segments`.
 pub(super) fn is_as_synced<S: LogStore>(
     store: &mut S,
     segments: &mut [Segment<S::File>],
@@ -99,8 +99,8 @@ pub(super) fn index_is_possible<S: LogStore>(
     }
 }
 
-/// Tells whether the last indexed batch, or the one that the time index names as the newest, is
-/// newer than that index says.
+/// Tells whether the time index understates the segment's largest timestamp. Only two batches are
+/// compared with its last entry: `last_indexed`, and the batch that the entry points to.
 fn has_newer_batch<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

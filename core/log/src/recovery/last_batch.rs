@@ -13,9 +13,9 @@ const BATCH_BYTES_MAX: u64 = 16 << 20;
 /// The base offset and the length, which counts the bytes after them.
 const PREFIX_BYTES: u64 = 12;
 
-/// Repairs the base offset, length and magic of a segment's last batch, which no checksum covers.
-/// It does so only if the file from `position` on is then one batch with these `offsets` and a
-/// valid checksum. Returns true if the file has changed.
+/// Repairs the base offset, length and magic of a segment's last batch, at `position`; no checksum
+/// covers these fields. The repair is written only if it yields one batch with the expected
+/// `offsets` and a valid checksum. Returns true if the file has changed.
 pub(super) fn restore<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

@@ -20,7 +20,8 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    /// Reads the newest snapshot up to `synced`, before recovery removes it.
+    /// Reads the newest producer snapshot at or below the offset `synced`. Call it before recovery
+    /// removes that file.
     pub fn read<S: LogStore>(store: &mut S, log: &Log<S>, synced: i64) -> Result<Self, LogError> {
         let Some(&offset) = log.snapshots.iter().rfind(|offset| **offset <= synced) else {
             return Ok(Self::default());

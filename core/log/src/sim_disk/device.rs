@@ -148,8 +148,8 @@ impl Device {
         }
     }
 
-    /// Makes the directory changes that `durable` accepts durable, in order. The others stay in the
-    /// journal.
+    /// Makes the pending directory changes durable for which `durable` is true, given the change's
+    /// sequence number and directory. They are applied in order, and the others stay pending.
     fn settle(&mut self, mut durable: impl FnMut(u64, DirectoryId) -> bool) {
         let journal = std::mem::take(&mut self.journal);
         for (number, directory, change) in journal {
@@ -221,7 +221,8 @@ impl Device {
         }
     }
 
-    /// Returns whether the file is in the cache with different content.
+    /// Tells whether the file's content in the simulated page cache differs from `content`. Returns
+    /// false if the file was removed.
     fn differs(&self, inode: Inode, content: &Content) -> bool {
         let cached = self.cache.content(inode);
         cached.is_some_and(|cached| {
@@ -265,8 +266,9 @@ struct Rebuilt {
     damaged: u64,
 }
 
-/// Returns a file's durable content after a sync of `new`. Pages that are unchanged since the
-/// failed sync of `forsaken` are not written, and keep their bytes from `old`.
+/// Returns a file's durable content after a successful sync of `new` that follows a failed sync of
+/// `forsaken`. Pages unchanged since the failure are not written again. They keep their bytes from
+/// `old`, the previous durable content.
 fn without(new: &Content, forsaken: &Content, old: &Content) -> Content {
     let mut kept = new.clone();
     for index in (0..new.pages()).filter(|index| new.page(*index) == forsaken.page(*index)) {
@@ -336,7 +338,8 @@ impl Device {
         Losses { files: damaged, entries }
     }
 
-    /// Fails a sync: its pages count as clean, and are never written.
+    /// Simulates a failed sync. The pages that it covered are marked clean, so later syncs do not
+    /// write them unless they change.
     pub fn forsake(&mut self, pending: PendingSync) {
         self.forsaken.extend(pending.files.into_iter().map(|(inode, content)| (inode.0, content)));
     }

@@ -199,8 +199,9 @@ impl SimDisk {
         matches!(std::mem::take(&mut self.planned_kill), PlannedKill::Lit(..))
     }
 
-    /// Counts an operation towards the planned kill of the process. If the kill is due, saves a
-    /// copy of the disk, to which `partly` applies the operation's partial effect.
+    /// Counts a disk operation towards the planned kill of the process. If the kill is due, it
+    /// saves a copy of the disk as the kill leaves it. `partly` applies the interrupted operation's
+    /// partial effect to that copy.
     fn burn(&mut self, op: DiskOp, partly: impl FnOnce(&mut Self)) {
         match &mut self.planned_kill {
             PlannedKill::Lit(lit, 0) if *lit == op => {
@@ -272,7 +273,8 @@ impl Slot {
         StoreError::Io("input/output error".to_owned())
     }
 
-    /// Counts down to a one-time fault, and returns its error when `left` is 0.
+    /// Counts one operation towards an injected one-time fault. If `left` is 0, clears the fault
+    /// and returns an I/O error. Otherwise stores `next(left - 1)` as the fault.
     fn fails(&mut self, left: u64, next: impl FnOnce(u64) -> Trouble) -> Result<(), StoreError> {
         match left.checked_sub(1) {
             Some(left) => {

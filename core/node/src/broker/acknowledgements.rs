@@ -25,8 +25,9 @@ pub(super) enum AckCondition {
     PassedOn,
 }
 
-/// One partition that a response waits for: it must meet `until` at the offset `up_to`. `index` is
-/// its position in the request.
+/// One partition that a delayed response waits for. The wait ends when the condition `until`, such
+/// as replication, holds up to the offset `up_to`. `index` is the partition's position in the
+/// request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Awaited {
     pub(super) partition: TopicIdPartition,
@@ -93,8 +94,9 @@ impl<S: LogStore> Acknowledgements<S> {
         self.parts.contains_key(&(partition, until))
     }
 
-    /// Ends the waits for the condition `until` on a partition's offsets up to `up_to`, with
-    /// `error` if given. Returns the delayed responses that are now complete.
+    /// Records that the condition `until`, such as replication, now holds for a partition up to the
+    /// offset `up_to`. The waits for those offsets end, with `error` if given. Returns the delayed
+    /// responses that are now complete.
     pub(super) fn reached(
         &mut self,
         partition: TopicIdPartition,
@@ -122,8 +124,8 @@ impl<S: LogStore> Acknowledgements<S> {
         all.into_iter().flat_map(|until| self.reached(partition, until, i64::MAX, Some(error))).collect()
     }
 
-    /// Fails the waits for the commit of records above `end`, to which the log was truncated.
-    /// Returns the responses that are now complete.
+    /// Handles the truncation of a partition's log to `end`: writes beyond it that await
+    /// replication fail with `error`. Returns the delayed responses that are now complete.
     pub(super) fn cut(
         &mut self,
         partition: TopicIdPartition,
@@ -140,8 +142,8 @@ impl<S: LogStore> Acknowledgements<S> {
         lost.into_iter().filter_map(|(_, key, index)| self.settle(key, index, Some(error))).collect()
     }
 
-    /// Stores the new leader's result for the forwarded write `number`. Returns the response if it
-    /// is now complete.
+    /// Stores the result of a write that was forwarded to the partition's new leader; `number`
+    /// identifies the write. Returns the delayed Produce response if it is now complete.
     pub(super) fn answered(
         &mut self,
         partition: TopicIdPartition,

@@ -17,6 +17,7 @@ pub struct Supported {
     pub max: i16,
 }
 
+/// Builds an entry of the table of supported APIs, for the versions `min` to `max`.
 const fn api(key: ApiKey, min: i16, max: i16) -> Supported {
     Supported { key, min, max }
 }
@@ -211,8 +212,8 @@ pub fn is_of_brokers(apis: &[Supported]) -> bool {
     apis.first().is_some_and(|api| api.key == ApiKey::Produce)
 }
 
-/// Returns the lowest version of a client's API that Apache Kafka 4 has kept (KIP-896). Lower ones
-/// are served as 3.9 serves them.
+/// Returns the lowest version of a client API that Apache Kafka 4 still supports (KIP-896). Ottla
+/// also serves the lower ones, as Kafka 3.9 does.
 pub fn kept_from(key: ApiKey) -> i16 {
     match key {
         ApiKey::Fetch => 4,

@@ -19,9 +19,9 @@ const REST_US: u64 = 1_000;
 /// After this wait a cleaning goes on with its share. The borrower's disk may hang.
 const BUFFER_WAIT_MS: i64 = 60_000;
 
-/// A shard's state in borrowing the node's whole `log.cleaner.dedupe.buffer.size`, which one shard
-/// has at a time. A compaction begins with its shard's share, and starts over with the whole buffer
-/// if that fills up.
+/// The state of a shard's request to borrow all of the node's `log.cleaner.dedupe.buffer.size`. A
+/// compaction begins with the shard's own share of that memory, and restarts with all of it if the
+/// share fills up. Only one shard may borrow it at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WholeBuffer {
     Unwanted,
@@ -152,9 +152,9 @@ impl<S: LogStore> Cleaner<S> {
         std::mem::take(&mut self.touched)
     }
 
-    /// Takes one cleaning step if it is due, and returns any files to sync before the next. A
-    /// partition that `is_moving` to another log directory is skipped, since its copy could get a
-    /// value and miss the tombstone.
+    /// Runs one compaction step if it is due, and returns any files to sync before the next. It
+    /// skips partitions that are moving to another log directory, as `is_moving` tells. Otherwise a
+    /// record could be copied, and its tombstone removed before it is copied too.
     pub(super) fn tick(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -210,8 +210,9 @@ impl<S: LogStore> Cleaner<S> {
         None
     }
 
-    /// Handles the grant of the node's whole deduplication buffer: restarts the compaction that
-    /// outgrew this shard's share, or marks the buffer for return if none waits.
+    /// Handles the news that this shard may use the node's whole deduplication buffer. The
+    /// compaction that outgrew the shard's own share restarts with it. If there is none any more,
+    /// the buffer is marked to be given back.
     pub(super) fn buffer_lent(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         self.whole_buffer = WholeBuffer::Returning;
         let waiting = self.current.as_ref().filter(|(_, cleaning)| cleaning.has_outgrown_its_map());

@@ -88,7 +88,8 @@ struct InFlight<S: LogStore> {
     state: State<S>,
 }
 
-/// The progress of a request in flight.
+/// The state of a client's request in flight: waiting, answered, needing no response, or awaiting
+/// its throttle time.
 #[derive(Clone, Debug)]
 enum State<S: LogStore> {
     Waiting(Box<Pending<S>>),
@@ -226,8 +227,8 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// Returns the number of the oldest request, if it is a Metadata request that waits for the new
-    /// leaders after a broker was lost.
+    /// Returns the id of the oldest request in flight, if that is a delayed Metadata request. Such
+    /// a request waits for new leaders to be elected after contact with a broker was lost.
     fn awaits_news(&self) -> Option<u64> {
         let first = self.in_flight.front()?;
         let State::Waiting(pending) = &first.state else { return None };

@@ -97,7 +97,8 @@ impl Coordinators {
         self.all_mut().into_iter().flat_map(|coordinators| coordinators.take_answers()).collect()
     }
 
-    /// Takes the actions that are due, each with the partition of its coordinator.
+    /// Takes the work that coordinators want their shard to do, such as writing transaction
+    /// markers. Each action comes with its coordinator's partition.
     pub(super) fn take_actions<S: LogStore>(&mut self) -> Vec<(TopicIdPartition, Action)> {
         self.all_mut::<S>().into_iter().flat_map(|coordinators| coordinators.take_actions()).collect()
     }

@@ -91,8 +91,8 @@ pub struct Unanswered {
     before: Vec<(usize, Cached)>,
 }
 
-/// A connection's subscription to shards' notices of changed partitions: the fetch session and
-/// reader that it serves, and when it expires.
+/// A connection's subscription to changes in the partitions that it fetches, which the shards
+/// report. It is valid for one fetch session and reader, until it expires.
 #[derive(Clone, Debug)]
 pub struct Watching {
     pub session_id: i32,
@@ -164,9 +164,9 @@ impl FetchSessions {
         })
     }
 
-    /// Replaces the connection's subscription to partition changes with `next`, unless it is still
-    /// valid, and makes the request read all of the session's partitions. Returns true if the old
-    /// subscription must be ended.
+    /// Replaces the connection's subscription to partition changes with `next`, unless the current
+    /// one is still valid. After a replacement, the request reads all of the session's partitions.
+    /// Returns true if it was replaced, in which case the caller must cancel the old one.
     pub fn renew_watches(&mut self, now: Instant, resolved: Resolved, next: Watching) -> bool {
         let is_valid = |last: &Watching| {
             last.session_id == next.session_id
@@ -194,7 +194,8 @@ impl FetchSessions {
         self.watching.as_ref().is_none_or(|watching| watching.until <= now)
     }
 
-    /// Returns the partitions that a request has to handle, in order and with their indexes.
+    /// Returns the partitions that a Fetch must read, in order and with their indexes. In a fetch
+    /// session, this leaves out those that are known to have nothing new.
     pub fn active(&self, resolved: Resolved, request: &FetchRequest) -> Vec<(usize, RequestedPartition)> {
         match self.sessions.get(&resolved.session_id) {
             Some(session) => {
@@ -239,7 +240,8 @@ impl FetchSessions {
         true
     }
 
-    /// Saves the state of some partitions, so that the coming response can be taken back.
+    /// Returns a copy of the fetch session's state for the partitions at `indexes`. It serves to
+    /// roll the session back if the response is not sent, as when it is throttled.
     pub fn unanswered(&self, resolved: Resolved, indexes: impl Iterator<Item = usize>) -> Unanswered {
         let session = self.sessions.get(&resolved.session_id);
         let before = indexes.filter_map(|index| Some((index, session?.partitions.get(&index)?.clone())));
@@ -258,9 +260,9 @@ impl FetchSessions {
         resolved.session_id
     }
 
-    /// Stores the log offsets, such as the high watermark, sent for the session's partition at
-    /// `index`. Returns true if the response must include them, because they have changed or the
-    /// partition is not cached.
+    /// Caches the log offsets, such as the high watermark, of the fetch session's partition at
+    /// `index`. Returns true if the response must include the partition: the offsets have changed,
+    /// or it is in no session.
     pub fn update_bounds(&mut self, resolved: Resolved, index: usize, bounds: Option<Bounds>) -> bool {
         let cached = self
             .sessions
@@ -336,6 +338,8 @@ impl Session {
         }
     }
 
+    /// Adds a partition at the end of the session's order, and marks it to be read by the next
+    /// fetch.
     fn push(&mut self, cached: Cached) {
         self.put(self.next_index, cached);
         self.next_index = self.next_index.wrapping_add(1);
@@ -357,6 +361,8 @@ impl Session {
 type Key = (i32, Uuid, Str);
 
 impl RequestedPartition {
+    /// Returns the partition index, topic id and topic name, which identify the partition in a
+    /// fetch session.
     fn key(&self) -> Key {
         (self.partition, self.topic_id, self.topic.clone())
     }

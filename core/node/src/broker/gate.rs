@@ -76,8 +76,9 @@ pub fn handle<S: LogStore>(
     }
 }
 
-/// Builds the trace event for a denied request. The event's `api` has no variant for
-/// UnregisterController, so that name is appended to `lacks`.
+/// Builds the trace event for a denied request; `lacks` describes the missing permission. For
+/// UnregisterController, which the event's `api` cannot represent, the request's name is appended
+/// to `lacks`.
 fn denial(context: &RequestContext, request: &Request, lacks: String) -> TraceEvent {
     TraceEvent::AccessDenied {
         principal: context.principal.clone(),
@@ -186,7 +187,8 @@ impl<R: Struct + 'static> Check<'_, R> {
         }));
     }
 
-    /// Closes the connection instead of sending a response that fails `holds`.
+    /// Registers a check of the eventual response. If `holds` returns false, the response is
+    /// withheld and the connection is closed.
     fn insist(&mut self, holds: fn(Access<'_>, &R) -> bool) {
         self.changes.push(Box::new(move |access, answer| holds(access, answer)));
     }
@@ -207,8 +209,8 @@ impl<R: Struct + 'static> Check<'_, R> {
         refusals
     }
 
-    /// Removes the forbidden parts from a request, and adds their error entries to a list in the
-    /// response.
+    /// Removes from a request's list `parts` the elements, such as topics, that `judge` denies.
+    /// Their error entries are later added to the response's list that `answers` selects.
     fn part<P: Value, A: Struct + Default + Clone + Send + Sync + 'static>(
         &mut self,
         parts: &mut Vec<P>,

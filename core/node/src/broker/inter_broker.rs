@@ -40,6 +40,7 @@ pub(super) trait Call: Sized {
 
     /// Tells whether two calls can share a request, and be told apart in its response.
     fn goes_with(&self, other: &Self) -> bool;
+    /// Adds this call to the batched request that will be sent to the other broker.
     fn add_to(&self, request: &mut Self::Request);
     /// Extracts this call's result from the response, or fails the call with the request's error.
     fn answer(self, response: Result<&Self::Response, ErrorCode>) -> Answer;
@@ -109,13 +110,15 @@ impl InterBrokerSender {
         self.all().iter().all(|calls| calls.is_empty())
     }
 
-    /// Sends a request on each link that has none under way.
+    /// Batches the queued calls into requests, and sends them. Each broker has at most one request
+    /// of each kind in flight.
     pub fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64) {
         self.all().into_iter().for_each(|calls| calls.send(now, network, timeout_ms));
     }
 
-    /// Fails the calls to a fenced broker, so that their callers turn to the next leader. A broker
-    /// that hangs would keep them, and a transaction open, for `request.timeout.ms`.
+    /// Fails the calls to a fenced broker, so that their callers retry with the next leader.
+    /// Otherwise a hung broker would block them for `request.timeout.ms`, which could keep a
+    /// transaction open that long.
     pub fn give_up(&mut self, target: &Target, network: &mut Network) -> Vec<(Token, Answer)> {
         self.all().into_iter().flat_map(|calls| calls.give_up(target, network)).collect()
     }

@@ -30,8 +30,8 @@ pub enum JournalEvent<S: LogStore> {
     UpkeepSynced(SyncOutcome),
 }
 
-/// A shard's request that the journal make an append durable or, without an append, void the
-/// partition's earlier entries.
+/// A shard's request to the log directory's journal to make an append durable. If it has no append,
+/// it invalidates the partition's earlier journal entries instead.
 #[derive(Clone, Debug)]
 pub struct JournalRequest<S: LogStore> {
     pub(super) partition: TopicIdPartition,
@@ -59,8 +59,8 @@ pub struct Journal<S: LogStore> {
     failure: Option<String>,
 }
 
-/// The state of the background work that creates the journal's file, and frees the half of that
-/// file that is not being written.
+/// The state of the journal's background work: creating its file, and freeing space in it. The
+/// file's two halves are written in turn, and the one not in use is erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Maintenance {
     /// The first request from this time on creates the file.
@@ -93,6 +93,8 @@ impl<S: LogStore> Journal<S> {
         }
     }
 
+    /// Handles new requests or a finished sync, and starts the next group commit if requests are
+    /// queued and none is in progress.
     fn try_handle(&mut self, cx: &mut Cx<'_, S>, event: JournalEvent<S>) -> Result<(), StoreError> {
         match event {
             JournalEvent::Requests(requests) => self.queue.extend(requests),
@@ -239,6 +241,7 @@ impl<S: LogStore> Machine<S> for Journal<S> {
     }
 }
 
+/// Requests a sync of `targets`, whose result is sent to `waiter`.
 fn sync<S: LogStore>(cx: &mut Cx<'_, S>, waiter: Waiter, targets: Vec<SyncTarget<S>>) {
     cx.effects.push(Effect::Sync { targets, then: SyncCompletion { waiter, token: 0 } });
 }

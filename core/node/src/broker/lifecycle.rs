@@ -144,9 +144,9 @@ impl Identity {
         self.is_registered(image) && image.broker(self.id).is_some_and(|broker| !broker.fenced)
     }
 
-    /// Returns the partitions whose ISR this broker has yet to join. It leaves out replicas that a
-    /// reassignment adds, which were never in it, and those in a failed directory, which cannot
-    /// join.
+    /// Returns the partitions whose ISR this broker has yet to rejoin. Replicas that a reassignment
+    /// is adding are left out, since they were never in the ISR. So are those in a failed log
+    /// directory, which cannot rejoin.
     #[doc(hidden)]
     pub fn out_of_sync<'a>(
         &self,
@@ -186,8 +186,8 @@ enum Phase {
 }
 
 impl Lifecycle {
-    /// Creates the machine for an unregistered broker or, with `is_alone`, for one that its own
-    /// controller has already registered.
+    /// Creates the state machine, which begins by registering the broker. With `is_alone` that step
+    /// is skipped, since the node's own controller has already registered it.
     pub fn new(
         config: Arc<BrokerConfig>,
         shards: u16,
@@ -233,8 +233,8 @@ impl Lifecycle {
         self
     }
 
-    /// Updates the cordoned log directories, which take no new replicas, from the configuration,
-    /// and schedules a heartbeat if there is anything to report.
+    /// Reads from the configuration which log directories are cordoned, and so take no new
+    /// replicas. Schedules a heartbeat if the controller must be told.
     fn follow_cordons(&mut self) {
         let in_force = self.published.image.in_force(&self.config);
         self.cordoned =
@@ -501,9 +501,9 @@ impl Lifecycle {
         }
     }
 
-    /// Tells whether a broker in controlled shutdown waits for this one to report the newest
-    /// metadata offset. Apache Kafka reports it a heartbeat interval later, so its shutdowns take
-    /// that long.
+    /// Tells whether some broker's controlled shutdown is waiting for this broker to report the
+    /// newest metadata offset. Apache Kafka leaves that report to the next regular heartbeat, which
+    /// delays its shutdowns by a heartbeat interval.
     fn is_waited_for(&self) -> bool {
         let leaves = |broker: &BrokerRegistration| broker.in_controlled_shutdown && !broker.fenced;
         self.said_offset < self.published.offset && self.published.image.brokers().any(leaves)
@@ -524,8 +524,8 @@ impl Lifecycle {
         }
     }
 
-    /// Registers again, in the same epoch, if the registration lists no log directories and the
-    /// metadata version now supports them.
+    /// Registers the broker again to report its log directories, keeping its broker epoch. This
+    /// happens only if its registration lists none and the metadata version now supports them.
     fn names_directories(&mut self, now: Instant) {
         let registered = self.published.image.broker(self.config.node_id);
         let is_nameless = registered.is_some_and(|broker| {

@@ -72,8 +72,8 @@ pub struct Node<S: LogStore> {
 }
 
 impl<S: LogStore> Node<S> {
-    /// Opens a node from its log directories, formatting them if they are new. Directories that are
-    /// not as the node left them are refused unchanged. The error is a message for the user.
+    /// Opens a node from its log directories, formatting them if they are new. If they are not as
+    /// the node left them, it fails without modifying them. The error is a message for the user.
     pub fn open(cx: &mut Cx<'_, S>, mut config: Arc<BrokerConfig>, seed: u64) -> Result<Self, String> {
         let Checked { metadata_log_dir, lacks_replicas, committed_end, doubts } =
             match cx.traces.planted().is(Mutation::MissingDirectoryReplaced) {

@@ -193,7 +193,8 @@ impl<S: LogStore> Openings<S> {
         }
     }
 
-    /// Removes the partition from the front of each queue that it heads.
+    /// Removes the partition from the urgent queue and from the ordinary queue, but only where it
+    /// is at the front.
     fn pop(&mut self, id: TopicIdPartition) {
         self.urgent.pop_front_if(|first| *first == id);
         self.queue.pop_front_if(|first| *first == id);
@@ -272,8 +273,8 @@ impl<S: LogStore> Openings<S> {
         syncing.into_iter().filter_map(|(id, reached)| Some((self.take_synced(id)?, reached))).collect()
     }
 
-    /// Takes a partition that waits for a sync, as if the sync had finished. Returns `None` if it
-    /// is at another stage, or gone.
+    /// Removes and returns a recovered partition that only awaits its sync, without checking that
+    /// the sync has finished. Returns `None` if it is at another stage of opening, or gone.
     pub fn take_synced(&mut self, id: TopicIdPartition) -> Option<Box<Partition<S>>> {
         match self.stages.remove(&id)? {
             Stage::Syncing(partition) => Some(partition),

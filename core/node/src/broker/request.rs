@@ -105,9 +105,9 @@ impl Request {
         ApiKey::name_on_wire(self.key)
     }
 
-    /// Returns the request's API, or `None` if it only borrows the variant of another, as
-    /// UnregisterController does. Trace events have no variant for such an API, and must not name
-    /// the other one.
+    /// Returns the request's API, for trace events. Returns `None` for an API that has no `ApiKey`
+    /// variant and uses that of another, as UnregisterController does: a trace must not name the
+    /// other API.
     pub(crate) fn own_api(&self) -> Option<ApiKey> {
         (self.api.key() == self.key).then_some(self.api)
     }

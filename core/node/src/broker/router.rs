@@ -47,7 +47,8 @@ pub fn announcements<'a, S: LogStore>(
     others.into_iter().chain(shards).chain(connections).collect()
 }
 
-/// Addresses a link's event to the machine that owns the link.
+/// Wraps an event of an outgoing connection in a message to the state machine that owns the
+/// connection.
 pub fn linked<S: LogStore>(owner: LinkOwner, event: LinkEvent) -> Message<S> {
     match owner {
         LinkOwner::Controller => Message::Controller(ControllerEvent::Link(event)),

@@ -250,7 +250,8 @@ impl<S: LogStore> Shard<S> {
         &self.cleaner
     }
 
-    /// Returns the offsets of every partition, for the checkpoint files.
+    /// Returns each partition's offsets for the checkpoint files, such as its recovery point, high
+    /// watermark and log start offset.
     pub fn offsets(&self) -> Vec<PartitionOffsets> {
         self.partitions().map(Partition::offsets).collect()
     }
@@ -264,7 +265,8 @@ impl<S: LogStore> Shard<S> {
     }
 
     /// Emits trace events with the current state of the shard's partitions and groups, for a new
-    /// subscriber. At most `SURVEY_MAX` of each are sent, since its display is limited too.
+    /// trace subscriber. It reports at most `SURVEY_MAX` partitions and as many groups, since the
+    /// subscriber's display is limited too.
     fn survey(&self, cx: &mut Cx<'_, S>) {
         self.partitions.values().take(SURVEY_MAX).for_each(|partition| partition.trace(cx));
         self.coordinators.groups.trace(cx, SURVEY_MAX);

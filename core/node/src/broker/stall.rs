@@ -46,8 +46,8 @@ impl Stall {
         ConnectionEvent::Stalled { lasted_ms: self.lasted_ms }
     }
 
-    /// Refuses a request on behalf of the stalled shard, with the response of a shard without
-    /// partitions, so that its sender retries.
+    /// Refuses a request on behalf of a shard whose disk is stalled. It responds as a shard without
+    /// partitions would, so that the sender retries.
     pub fn refuse<S: LogStore>(self, cx: &mut Cx<'_, S>, config: &Arc<BrokerConfig>, request: ShardEvent) {
         let Some(id) = self.shard else { return };
         let mut empty = Shard::empty(id, config, cx.now.monotonic);

@@ -65,12 +65,14 @@ impl Watches {
         self.by_connection.values().filter(|watcher| !watcher.parts.is_empty()).count()
     }
 
+    /// Notes that a partition has changed, so that the fetches waiting on it are notified later.
     pub fn mark_changed(&mut self, id: TopicIdPartition) {
         if !self.by_partition.is_empty() && self.changed.last() != Some(&id) {
             self.changed.push(id);
         }
     }
 
+    /// Takes the next changed partition whose waiting fetches have yet to be notified.
     pub fn pop_changed(&mut self) -> Option<TopicIdPartition> {
         self.changed.pop()
     }

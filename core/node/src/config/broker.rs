@@ -237,7 +237,7 @@ impl BrokerConfig {
     }
 
     /// Checks that a value of `cordoned.log.dirs` is `*` or names only entries of this node's
-    /// `log.dirs`, which no controller knows.
+    /// `log.dirs`. The controller cannot check this, since it does not know those entries.
     pub(crate) fn check_cordoned(&self, list: &str) -> Result<(), ConfigError> {
         let unknown = list
             .split(',')
@@ -316,8 +316,8 @@ impl BrokerConfig {
     }
 
     /// Returns this configuration with the dynamic settings applied: the cluster-wide ones, then
-    /// this broker's. Inconsistent values are left out, as in Kafka. Settings that change nothing
-    /// leave the configuration as it is, including values that came from no setting.
+    /// this broker's. Inconsistent values are left out, as in Kafka. If the settings change
+    /// nothing, values that were assigned in code are kept too.
     #[must_use]
     pub fn with_dynamic(&self, cluster: BTreeMap<String, String>, broker: BTreeMap<String, String>) -> Self {
         let mut settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };
@@ -405,8 +405,9 @@ impl BrokerConfig {
         self.security_protocols.get(listener).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
-    /// Tells whether this node keeps a replica of the znodes: it serves ZooKeeper's protocol, is
-    /// told to keep one, or belongs to a cluster that was set up from ZooKeeper's files.
+    /// Tells whether this node keeps a replica of the znodes. It does if it serves ZooKeeper's
+    /// protocol, has `ottla.zookeeper.replica.enable` set, or belongs to a cluster that was set up
+    /// from ZooKeeper's files.
     pub fn serves_zookeeper(&self) -> bool {
         !self.ottla_zookeeper_listeners.is_empty()
             || self.ottla_zookeeper_replica_enable
@@ -426,6 +427,8 @@ impl BrokerConfig {
             || self.controller_listener_names.iter().any(|listener| listener == name)
     }
 
+    /// Fills in the listener fields from `settings`, such as the bound and advertised listeners. An
+    /// error names the key at fault.
     fn derive_listeners(&mut self, settings: &Settings) -> Result<(), (&'static str, ConfigError)> {
         let list = |name: &str| match settings.effective(name) {
             Value::List(elements) => elements,

@@ -34,8 +34,8 @@ pub struct DescribedSynonym {
     pub source: ConfigSource,
 }
 
-/// One entry of a DescribeConfigs response, complete: the handler drops synonyms and documentation
-/// that were not asked for.
+/// One entry of a DescribeConfigs response. It always includes the synonyms and documentation,
+/// which the handler drops if they were not asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
     pub name: String,
@@ -181,7 +181,8 @@ fn names_of<'a>(scope: Scope, overrides: &[(&'a str, &'a str)]) -> Vec<&'a str> 
     names
 }
 
-/// Lists a key's synonyms: the resource's own value if `set`, then the inherited ones.
+/// Builds a key's list of synonyms for DescribeConfigs. If the resource sets the key itself
+/// (`set`), that value comes before the `inherited` ones.
 fn own_first(
     name: &str,
     set: bool,
@@ -221,8 +222,8 @@ fn described(
 }
 
 /// Lists the settings and defaults of a broker key and its synonyms, in order of precedence. As in
-/// Kafka, entries before the key's own first one are dropped, so a key that only a weaker synonym
-/// sets has none.
+/// Kafka, the list starts at the first entry for `name` itself. So it is empty if only the key's
+/// synonyms have a setting or default.
 fn synonyms_of(settings: &Settings, name: &str, key: Option<&'static ConfigKey>) -> Vec<DescribedSynonym> {
     let family = key.map_or(vec![name], |_| broker_synonyms(name));
     let fixed: BTreeMap<&str, &str> =

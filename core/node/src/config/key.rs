@@ -87,6 +87,7 @@ pub enum Bounds {
     ShareOffsetReset,
 }
 
+/// The importance of a configuration key, as rated in Kafka's documentation: high, medium or low.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Importance {
     High,

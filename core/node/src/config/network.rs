@@ -52,9 +52,9 @@ impl NetworkSettings {
         Ok(wanted)
     }
 
-    /// Returns the listeners to open when the node's edited configuration file contradicts these
-    /// dynamic settings. They are the file's, except that a dynamically removed one stays closed
-    /// unless the file advertises it.
+    /// Returns the listeners to open when the node's configuration file was edited and now
+    /// contradicts these dynamic settings. The file's listeners are used. One that was removed
+    /// dynamically stays closed, unless the file advertises it.
     pub fn fallback_listeners(&self, at_start: &BrokerConfig) -> Vec<Listener> {
         let mut listeners = at_start.listeners.clone();
         let Some(stored) = self.broker.get("listeners") else { return listeners };
@@ -92,8 +92,8 @@ impl NetworkSettings {
         kept
     }
 
-    /// Builds the configuration that results from applying the dynamic settings that `is_kept`
-    /// accepts to the start-up configuration.
+    /// Returns the startup configuration `at_start` with some of these dynamic settings applied.
+    /// `is_kept` selects them by key.
     fn over(&self, at_start: &BrokerConfig, is_kept: fn(&str) -> bool) -> Result<BrokerConfig, ConfigError> {
         let Self { cluster, broker } = self.only(is_kept);
         if cluster.is_empty() && broker.is_empty() {
@@ -134,8 +134,9 @@ fn named<'a>(listeners: &'a [Listener], name: &str) -> Option<&'a Listener> {
     listeners.iter().find(|listener| listener.name == name)
 }
 
-/// Checks that a changed listener is still reachable at its advertised address. An advertised host
-/// or port that differs from the bound one is a proxy's, which can be repointed.
+/// Checks that a changed listener is still reachable at its advertised address. If the advertised
+/// host or port already differed from the bound one, a proxy is assumed. That part may then change,
+/// since the proxy can be reconfigured.
 fn check_still_reachable(
     advertised: &Listener,
     at_start: &[Listener],

@@ -55,6 +55,8 @@ impl BrokerConfig {
         })
     }
 
+    /// Checks that the tiered storage settings are consistent and supported on this platform,
+    /// including those of `__remote_log_metadata`.
     pub(super) fn check_remote_storage(&self) -> Result<(), (&'static str, ConfigError)> {
         const KEY: &str = "remote.log.storage.system.enable";
         let sentence = match self.remote_log_storage_system_enable {
@@ -69,6 +71,8 @@ impl BrokerConfig {
 }
 
 impl TopicConfig {
+    /// Returns the age and size limits for a tiered topic's local segments. They default to
+    /// `retention.ms` and `retention.bytes`.
     pub(crate) fn local_retention(&self) -> Retention {
         let or = |local, total| if local == INHERITED { total } else { local };
         Retention {

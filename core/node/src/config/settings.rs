@@ -180,8 +180,8 @@ impl Settings {
         (errors, notices)
     }
 
-    /// Warns of a configured controller role without a controller listener, which Kafka would
-    /// refuse.
+    /// Returns a warning if `process.roles` is set to include `controller` but the node has no
+    /// controller listener. Kafka would refuse to start.
     pub(super) fn alone(&self, config: &super::BrokerConfig) -> Option<Notice> {
         let origin = self.fixed.get("process.roles")?.origin.clone();
         let has_port = config.listeners.iter().any(|listener| config.is_controller_listener(&listener.name));
@@ -302,6 +302,8 @@ pub(super) fn is_of_secure_listeners(key: &ConfigKey) -> bool {
     key.name.starts_with("ssl.") || key.name.starts_with("sasl.") || key.name == "connections.max.reauth.ms"
 }
 
+/// Tells whether `text` parses to the key's default value. An empty string counts as equal to a
+/// null default.
 fn is_default(key: &ConfigKey, text: &str) -> bool {
     let value = key.parse(text).ok();
     let blank = matches!(&value, Some(Value::Text(text)) if text.is_empty());

@@ -35,6 +35,8 @@ impl ShardMap {
         Self { elsewhere: Arc::new(elsewhere.collect()), ..map }
     }
 
+    /// Returns the log directory that decides a partition's shard: the one where it was found at
+    /// startup, or else the one that its index gets in round-robin order.
     pub(crate) fn directory_of(&self, id: TopicIdPartition) -> Option<LogDirId> {
         let index = usize::try_from(id.partition).ok()?.checked_rem(self.stripe.len())?;
         self.elsewhere.get(&id).or(self.stripe.get(index)).copied()

@@ -1,6 +1,6 @@
 //! Which broker keys give a topic or a group its defaults, in order of precedence.
 
-/// How a broker key's value becomes the topic key's.
+/// The conversion applied to a broker key's value when it serves as the default of a topic key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conversion {
     Same,

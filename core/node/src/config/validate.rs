@@ -201,6 +201,7 @@ fn check_all(scope: Scope, configs: &Configs) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Iterates over the settings as `(name, value)` string slices.
 fn pairs(configs: &Configs) -> impl Iterator<Item = (&str, &str)> {
     configs.iter().map(|(name, value)| (name.as_str(), value.as_str()))
 }

@@ -192,6 +192,7 @@ impl ConfigKey {
         Ok(())
     }
 
+    /// Refuses an empty list. `valid` describes the accepted values in the error message.
     fn check_non_empty(&self, elements: &[String], valid: &str) -> Result<(), ConfigError> {
         if elements.is_empty() {
             return Err(ConfigError::Rule(format!(
@@ -269,6 +270,7 @@ pub fn java_decimal<N: Copy + Into<f64> + fmt::Debug + fmt::LowerExp>(number: N)
     }
 }
 
+/// Tells whether a list of throttled replicas is valid: `*` alone, or `partition:broker` pairs.
 fn is_throttled_replicas(elements: &[String]) -> bool {
     let number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let pair = |element: &String| {
@@ -292,6 +294,8 @@ fn is_host_and_port(entry: &str) -> bool {
     })
 }
 
+/// Tells whether `text` is a valid `share.auto.offset.reset`: `latest`, `earliest`, or
+/// `by_duration:` with an ISO 8601 duration.
 fn is_share_offset_reset(text: &str) -> bool {
     matches!(text, "latest" | "earliest") || text.strip_prefix("by_duration:").is_some_and(is_iso_duration)
 }

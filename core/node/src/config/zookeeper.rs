@@ -185,8 +185,8 @@ fn speak_tls_to_zookeeper(given: &mut Given) {
 }
 
 /// Removes `secureClientPort` and its TLS keys from a `zookeeper.properties`, and returns the
-/// equivalent node settings. Without a `clientPort`, brokers use that port too, and the ensemble
-/// also speaks TLS.
+/// equivalent node settings. If there is no `clientPort`, brokers connect to the secure port too.
+/// The ensemble's servers then also use TLS among themselves.
 fn secure_port(given: &mut Given) -> Result<Given, String> {
     let mut node = Given::default();
     let Some(port) = given.remove("secureClientPort") else { return Ok(node) };

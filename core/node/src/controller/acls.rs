@@ -105,6 +105,8 @@ fn check_creation(creation: &AclCreation) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Validates an ACL's host pattern, which must not be empty. A CIDR subnet must parse, and needs
+/// metadata version 4.4-IV1 or higher.
 fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
     let sentence = match host {
         "" => "Host pattern cannot be null or empty".to_owned(),

@@ -151,8 +151,9 @@ impl<S: LogStore> MetadataReplica<S> {
         self.log.tip().tip().features.metadata_version()
     }
 
-    /// Runs `decide` with the current quorum state and appends its records, then any
-    /// `kraft.version` upgrade that it asked for.
+    /// Runs `decide` on the controller's state machine, after giving it the current quorum state.
+    /// Appends the resulting records to the metadata log, followed by any `kraft.version` upgrade
+    /// that was requested.
     fn append(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,

@@ -121,6 +121,8 @@ fn check_entity(entity: &QuotaEntity) -> Result<Scope, ApiError> {
     }
 }
 
+/// Checks that `key` is a quota key of `scope`, and that `value` is positive, finite and fits the
+/// key's type.
 fn check_value(scope: Scope, key: &Str, value: f64) -> Result<(), ApiError> {
     let Some(known) = config::key(scope, key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
@@ -145,6 +147,7 @@ fn check_value(scope: Scope, key: &Str, value: f64) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Builds an `INVALID_REQUEST` error with this message.
 fn invalid(sentence: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, sentence)
 }

@@ -25,7 +25,8 @@ pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// Patterns of client metrics subscriptions that are compiled for one request.
 const PATTERNS_MAX: usize = 100;
 
-/// Decides which keys change. Returns the records to write and the response.
+/// Handles IncrementalAlterConfigs. Returns the metadata records for the configuration keys that
+/// change, and the response.
 pub fn incremental_alter_configs(
     image: &MetadataImage,
     broker: &BrokerConfig,
@@ -117,7 +118,8 @@ fn clear_elr(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataR
 }
 
 /// Validates the configuration changes `asked` of one resource, and returns the records that make
-/// them. With `replace`, keys that are not given are removed.
+/// them. With `replace`, keys that are not given are removed. `patterns` counts the request's
+/// client metrics `match` patterns, which are limited.
 fn alter_resource(
     image: &MetadataImage,
     broker: &BrokerConfig,
@@ -193,8 +195,9 @@ fn alter_resource(
     Ok(changes.into_iter().map(record).collect())
 }
 
-/// Validates the changes of listeners and connection limits among `changes`, and returns each again
-/// under its confirmation key. Such a setting takes effect only together with that second entry.
+/// Validates the changes to listeners and connection limits among `changes`, and returns a
+/// confirmation for each. A confirmation is a second entry with the same value under a derived key.
+/// Such a setting takes effect only together with its confirmation.
 fn confirmations<'a>(
     changes: impl Iterator<Item = &'a (String, Option<String>)>,
 ) -> Result<Vec<(String, Option<String>)>, ApiError> {
@@ -375,6 +378,7 @@ fn validate(
     }
 }
 
+/// Returns the scope of the configuration keys that apply to this type of resource.
 fn scope(resource_type: ConfigResourceType) -> Scope {
     match resource_type {
         ConfigResourceType::Topic => Scope::Topic,

@@ -46,6 +46,7 @@ pub fn alter_user_scram_credentials(
     (records, AlterUserScramCredentialsResponse { throttle_time_ms: 0, results })
 }
 
+/// Fails with `UNSUPPORTED_VERSION` if the cluster's `metadata.version` does not support SCRAM.
 fn check_support(image: &MetadataImage) -> Result<(), ApiError> {
     if image.features.metadata_version().has_scram() {
         return Ok(());
@@ -54,6 +55,8 @@ fn check_support(image: &MetadataImage) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::UnsupportedVersion, sentence))
 }
 
+/// Builds the record that removes a user's SCRAM credential. Fails if the request is invalid or the
+/// credential does not exist.
 fn delete(image: &MetadataImage, asked: &ScramCredentialDeletion) -> Result<MetadataRecord, ApiError> {
     check(&asked.name, asked.mechanism)?;
     if !image.scram.contains_key(&(asked.mechanism, asked.name.clone())) {
@@ -64,6 +67,7 @@ fn delete(image: &MetadataImage, asked: &ScramCredentialDeletion) -> Result<Meta
     Ok(RemoveUserScramCredentialRecord { name, mechanism }.into())
 }
 
+/// Validates a new or changed SCRAM credential, and builds the record that stores it.
 fn upsert(asked: &ScramCredentialUpsertion) -> Result<MetadataRecord, ApiError> {
     check(&asked.name, asked.mechanism)?;
     let unacceptable = |sentence: &str| Err(ApiError::new(ErrorCode::UnacceptableCredential, sentence));
@@ -99,9 +103,9 @@ fn check(user: &str, mechanism: i8) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Returns the stored key and the server key if the request has them in place of the salted
-/// password, as for ZooKeeper's clients. Negative iterations, which Apache Kafka refuses, mark
-/// this.
+/// Returns the SCRAM stored key and server key if the request carries them in its salted password
+/// field, as requests made for ZooKeeper's clients do. Such a request is marked by a negative
+/// iteration count, which Apache Kafka refuses.
 fn known_keys(asked: &ScramCredentialUpsertion) -> Option<(Bytes, Bytes)> {
     let length = if asked.mechanism == SCRAM_SHA_256 { 32 } else { 64 };
     let (stored, server) = asked.salted_password.split_at_checked(length)?;

@@ -11,7 +11,8 @@ use crate::request::RequestContext;
 /// Decodes the active controller's response to a forwarded request.
 pub(super) type ReadAnswer = fn(&Reply) -> Option<ControllerResponse>;
 
-/// A visitor that sends on the Kafka request inside a [`ControllerRequest`], whatever its type.
+/// A visitor that forwards the Kafka request inside a [`ControllerRequest`] to the active
+/// controller, whatever the request's type.
 pub(super) trait Forward {
     /// Forwards `request` to the controller at an API version within `versions`. `read` decodes the
     /// response.

@@ -87,8 +87,9 @@ pub fn next_moves(image: &MetadataImage, config: &BrokerConfig, lost: Vec<i32>) 
 }
 
 impl<S: LogStore> MetadataReplica<S> {
-    /// Schedules a balancer run after the metadata log or its leader has changed, or stops the
-    /// balancer if this node does not lead or there is no goal.
+    /// Schedules a balancer run after the metadata log or its leader has changed. Stops the
+    /// balancer instead if this node is not the active controller, or if the balancer has no goal
+    /// to work towards.
     pub(super) fn wake_balancer(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) {
         let (now, offset) =
             (cx.now.monotonic, if self.log.leads() { self.quorum().log().end_offset() } else { 0 });

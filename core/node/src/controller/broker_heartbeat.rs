@@ -89,6 +89,8 @@ pub fn broker_heartbeat(
     (records, response)
 }
 
+/// Works out a broker's state after a heartbeat: fenced, unfenced, in controlled shutdown or free
+/// to shut down.
 fn next_state(
     image: &MetadataImage,
     heartbeats: &Heartbeats,

@@ -17,8 +17,9 @@ use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION};
 use crate::metadata::goals::Goals;
 use crate::metadata::topics::is_reserved_directory;
 
-/// Decides on a broker's registration. A new incarnation starts fenced, with `next_offset` as its
-/// epoch. It leaves the ISRs, and also the eligible leader replicas unless it stopped cleanly.
+/// Handles BrokerRegistration, and returns the records to write and the response. A new incarnation
+/// starts fenced, with `next_offset` as its epoch, and is removed from all ISRs. Unless it stopped
+/// cleanly, it is removed from the eligible leader replicas too.
 pub fn broker_registration(
     cluster: Cluster<'_>,
     heartbeats: &mut Heartbeats,

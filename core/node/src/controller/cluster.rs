@@ -8,8 +8,8 @@ use crate::metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceType, MetadataImage, PartitionRegistration, TopicImage,
 };
 
-/// The inputs of a decision: the metadata with every appended record, committed or not, and the
-/// controller's own settings as defaults.
+/// The inputs of a controller decision: the cluster metadata, including uncommitted records, and
+/// the controller's own configuration, which supplies defaults.
 #[derive(Clone, Copy, Debug)]
 pub struct Cluster<'a> {
     /// The metadata.
@@ -59,7 +59,7 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// Returns the replicas that a topic needs in sync for writes.
+/// Returns a topic's effective `min.insync.replicas`.
 pub(crate) fn min_isr(image: &MetadataImage, config: &BrokerConfig, topic: &TopicImage) -> usize {
     Cluster { image, config, planted: Planted::default() }.rules(topic).min_isr
 }

@@ -13,7 +13,8 @@ use super::cluster::Cluster;
 use crate::metadata::MetadataImage;
 use crate::request::ApiError;
 
-/// Notes where a controller listens and what it supports.
+/// Handles ControllerRegistration. Returns the record that stores the controller's listeners and
+/// supported features, and the response.
 pub fn controller_registration(
     image: &MetadataImage,
     request: &ControllerRegistrationRequest,

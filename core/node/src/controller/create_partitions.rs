@@ -17,7 +17,7 @@ use crate::metadata::goals::Goals;
 use crate::metadata::{MetadataImage, PartitionRegistration};
 use crate::remote::METADATA_TOPIC;
 
-/// Decides which topics grow. Returns the records to write and the response.
+/// Handles CreatePartitions. Returns the records that add the new partitions, and the response.
 pub fn create_partitions(
     image: &MetadataImage,
     rng: &mut Rng,
@@ -52,6 +52,7 @@ pub fn create_partitions(
     (records, CreatePartitionsResponse { throttle_time_ms: quota.throttle_time_ms(), results })
 }
 
+/// Builds one topic's entry in the CreatePartitions response.
 fn result(name: &Str, outcome: Result<(), ApiError>) -> CreatePartitionsTopicResult {
     let (error_code, error_message) = ApiError::split(outcome);
     CreatePartitionsTopicResult { name: name.clone(), error_code, error_message }

@@ -86,7 +86,7 @@ impl Decisions {
         self.quorum = quorum;
     }
 
-    /// Sets the sender of the next request to be decided.
+    /// Sets the user and client id of the next request, which select its mutation quota.
     pub fn set_asker(&mut self, asker: Asker) {
         self.asker = asker;
     }
@@ -110,8 +110,8 @@ impl Decisions {
         }
     }
 
-    /// Returns the time of the next preferred leader elections: at once if the last round hit its
-    /// limit, `None` if they are disabled.
+    /// Returns when the next round of preferred leader elections is due, or `None` if they are
+    /// disabled. It is due at once if `elected`, the last round's count, reached `ELECTIONS_MAX`.
     fn rebalance_after(&self, now: Instant, elected: usize) -> Option<Instant> {
         let interval_ms = self.config.leader_imbalance_check_interval_seconds.saturating_mul(1_000);
         let due = now.plus_ms(if elected < ELECTIONS_MAX { interval_ms } else { 0 });

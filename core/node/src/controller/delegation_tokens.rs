@@ -150,8 +150,8 @@ impl Tokens<'_> {
         found.ok_or(ErrorCode::DelegationTokenNotFound)
     }
 
-    /// Returns the token's record with a new expiry time, and that time: `period_ms` from now,
-    /// capped at the token's maximum.
+    /// Builds the record that makes a delegation token expire `period_ms` from now, but not beyond
+    /// its maximum lifetime. Returns it with the new expiry time.
     fn until(self, id: &Str, token: &DelegationToken, period_ms: i64) -> (MetadataRecord, i64) {
         let expiration_timestamp = token.max_timestamp.min(self.after(period_ms));
         let token = DelegationToken { expiration_timestamp, ..token.clone() };

@@ -13,8 +13,9 @@ use crate::metadata::cluster::BrokerRegistration;
 use crate::quorum::OpenError;
 
 impl<S: LogStore> MetadataReplica<S> {
-    /// Returns when the next session, election or token expiry is due. Returns `None` on a
-    /// follower, and in a cluster of one node, whose broker exits together with its controller.
+    /// Returns when the next broker session expires, or the next automatic election or delegation
+    /// token expiry is due. Returns `None` on a follower. It also does in a cluster of one node,
+    /// whose broker exits together with its controller.
     pub(super) fn brokers_deadline(&self) -> Option<Instant> {
         self.log.runtime().filter(|_| !self.is_alone || self.published.brokers().count() > 1)?.deadline()
     }
@@ -47,7 +48,8 @@ impl<S: LogStore> MetadataReplica<S> {
         self.take_answers(cx)
     }
 
-    /// Tells whether a broker's process may pause, as a JVM does, so that silence proves nothing.
+    /// Tells whether a broker's process may pause, as a JVM does. If so, a missing response does
+    /// not show that it has failed.
     pub(super) fn may_pause(&self, broker: i32) -> bool {
         self.published.broker(broker).is_none_or(BrokerRegistration::may_pause)
     }
@@ -99,7 +101,7 @@ impl<S: LogStore> MetadataReplica<S> {
         self.carry_out(cx, effects.into())
     }
 
-    /// Lists the brokers that no record has fenced, whether committed or not.
+    /// Lists the unfenced brokers according to the newest metadata, including uncommitted records.
     fn unfenced_brokers(&self) -> Vec<i32> {
         let brokers = self.log.runtime().into_iter().flat_map(|runtime| runtime.tip().tip().brokers());
         brokers.filter(|broker| !broker.fenced).map(|broker| broker.id).collect()

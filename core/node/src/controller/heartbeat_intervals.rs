@@ -37,7 +37,8 @@ struct HeartbeatStats {
 }
 
 impl HeartbeatIntervals {
-    /// Creates empty statistics. No tolerated silence is longer than the session timeout.
+    /// Creates empty statistics. `session_timeout_ms` caps how long a broker may go without a
+    /// heartbeat before it is suspected.
     pub fn new(session_timeout_ms: i64) -> Self {
         Self { limit_max_us: session_timeout_ms.saturating_mul(1_000), brokers: SmallMap::new() }
     }

@@ -64,8 +64,8 @@ impl Heartbeats {
         self.brokers.insert(broker, heartbeat);
     }
 
-    /// Makes sure that a broker is tracked with the epoch in the metadata. It may be tracked with
-    /// another if the write of a later registration failed.
+    /// Starts tracking a broker with `epoch`, its epoch in the metadata, unless it is tracked with
+    /// that one already. The tracked epoch can differ if a later registration failed to be written.
     pub fn know(&mut self, broker: i32, epoch: i64) {
         if self.brokers.get(&broker).is_none_or(|known| known.epoch != epoch) {
             self.register(broker, epoch, epoch);
@@ -115,13 +115,14 @@ impl Heartbeats {
         self.brokers.get(&broker).map_or(i64::MAX, |known| known.registered_at)
     }
 
-    /// Returns the offset at which a broker's leaderships had moved, if it is in controlled
-    /// shutdown.
+    /// Returns the metadata log offset by which a broker's leaderships were moved away, or `None`
+    /// if it is not in controlled shutdown.
     pub fn shutdown_offset(&self, broker: i32) -> Option<i64> {
         self.brokers.get(&broker)?.shutdown_offset
     }
 
-    /// Records that a broker is in controlled shutdown, with its leaderships moved by `offset`.
+    /// Records that a broker is in controlled shutdown. `offset` is the position in the metadata
+    /// log by which its leaderships have moved to other brokers.
     pub fn begin_shutdown(&mut self, broker: i32, offset: i64) {
         if let Some(heartbeat) = self.brokers.get_mut(&broker) {
             heartbeat.shutdown_offset = Some(offset);

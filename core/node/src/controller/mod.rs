@@ -421,7 +421,7 @@ impl<S: LogStore> MetadataReplica<S> {
     }
 
     /// Executes a request if this node is the active controller, and otherwise forwards or refuses
-    /// it.
+    /// it. `is_of_controller` means that it arrived on a controller listener.
     fn decide(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
@@ -635,6 +635,7 @@ impl<S: LogStore> MetadataReplica<S> {
     }
 }
 
+/// Sends the controller's `response` to the sender of the request that `token` identifies.
 fn reply<S: LogStore>(
     cx: &mut Cx<'_, S, impl ControllerMessage>,
     token: Token,

@@ -101,8 +101,9 @@ impl Bucket {
 }
 
 impl MutationQuota<'_> {
-    /// Charges the creation or deletion of `partitions` partitions, which may overdraw the bucket.
-    /// With an overdrawn bucket a strict request is refused, and any other is throttled for longer.
+    /// Charges the quota for creating or deleting `partitions` partitions, which may overdraw it.
+    /// If it is already overdrawn, a request with strict enforcement (KIP-599) fails with
+    /// `THROTTLING_QUOTA_EXCEEDED`. Any other request succeeds, and is throttled for longer.
     pub fn take(&mut self, partitions: usize) -> Result<(), ApiError> {
         let Some(bucket) = &mut self.bucket else { return Ok(()) };
         let must_wait_ms = |bucket: &Bucket| (-bucket.tokens / bucket.rate * 1_000.0 + 0.5).floor() as i64;

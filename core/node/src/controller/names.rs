@@ -69,6 +69,7 @@ impl<'a> Collisions<'a> {
     }
 }
 
+/// Tells whether a topic name contains `.` or `_`, which metric names do not distinguish.
 fn has_collision_chars(name: &str) -> bool {
     name.contains(['.', '_'])
 }

@@ -80,8 +80,8 @@ impl ParkedRequests {
     }
 }
 
-/// Returns a parked request's retry time, or its deadline while there is no leader; `None` if no
-/// retry is scheduled.
+/// Returns when a forwarded request is to be retried, or `None` if no retry is scheduled. While
+/// there is no active controller, returns the time at which the request expires instead.
 fn due_at((_, until, again_at): &(Ask, Instant, Option<Instant>), has_leader: bool) -> Option<Instant> {
     again_at.map(|at| if has_leader { at } else { *until })
 }

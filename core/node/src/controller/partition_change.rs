@@ -173,9 +173,10 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
-    /// Computes the partition's eligible leader replicas: those that left the ISR with every
-    /// committed record, and are not back. A replica that a reassignment removed is not among them,
-    /// since it has deleted its log, even if a later one adds it again.
+    /// Computes the partition's eligible leader replicas: those that had every committed record
+    /// when they left the ISR, and have not rejoined it. A replica that a reassignment removed is
+    /// excluded, since it has deleted its log. That holds even if a later reassignment adds it
+    /// again.
     fn eligible(&self) -> Vec<i32> {
         if self.isr.len() >= self.min_isr {
             return Vec::new();

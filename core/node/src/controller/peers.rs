@@ -29,6 +29,8 @@ pub struct Peers {
     unsent: Vec<(Token, ControllerResponse)>,
 }
 
+/// The purpose of a request that was sent to another node, with the context needed to handle its
+/// response.
 #[derive(Clone, Debug)]
 enum InFlightRequest {
     /// A request of the quorum, with its correlation id.
@@ -148,15 +150,17 @@ impl Peers {
         }
     }
 
-    /// Sends a request of the quorum. [`Peers::take_answers`] returns its response or its failure.
+    /// Sends a Raft request from this node's metadata replica to another. [`Peers::take_answers`]
+    /// returns its response or its failure.
     pub fn send(&mut self, now: Instant, to: &Peer, correlation: u64, request: Request, timeout_ms: i64) {
         let api = request.api_key();
         let id = self.send_to_quorum(now, (to, Lane::Data), request, timeout_ms);
         self.asked.insert(id, InFlightRequest::ByQuorum(correlation, api));
     }
 
-    /// Forwards a client's request about the quorum to the active controller. It avoids the link of
-    /// the fetches: a voter change waits for its commit, which may need this replica's next fetch.
+    /// Forwards a client's request about the quorum to the active controller. It does not use the
+    /// connection that carries Raft fetches. A voter change waits for its commit, so there it could
+    /// block the fetch that the commit needs.
     pub fn forward_to_quorum(
         &mut self,
         now: Instant,

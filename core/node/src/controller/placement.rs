@@ -75,7 +75,8 @@ pub(super) fn check_cordons<'a>(
     })
 }
 
-/// Returns the replication factor that the balancer would raise a new topic to; 0 for none.
+/// Returns the minimum replication factor that automatic balancing gives a new internal topic.
+/// Returns 0 for other topics, or if automatic balancing is off.
 pub(super) fn least_factor(image: &MetadataImage, config: &BrokerConfig, topic: &str) -> i16 {
     let goals = Goals::of(image, config);
     let usable =
@@ -143,8 +144,8 @@ pub fn validate_manual(
     }
 }
 
-/// Returns a new partition whose active replicas are in sync, and the first of them leads; `None`
-/// if no replica is active.
+/// Builds a new partition with these replicas. The ones on active brokers form the ISR, and the
+/// first of them is the leader. Returns `None` if no replica is active.
 fn new_partition(image: &MetadataImage, index: i32, replicas: Vec<i32>) -> Option<PartitionRegistration> {
     let is_active = |id: &i32| image.broker(*id).is_some_and(BrokerRegistration::is_active);
     let isr: Vec<i32> = replicas.iter().copied().filter(is_active).collect();

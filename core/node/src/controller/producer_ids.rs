@@ -28,8 +28,8 @@ impl ProducerIds {
         id
     }
 
-    /// Returns the AllocateProducerIds request for a new block if exactly one request waits for an
-    /// id, so that it is sent only once.
+    /// Returns the AllocateProducerIds request for a new block of ids, if it is to be sent now.
+    /// That is only when exactly one request waits for an id, so that later ones do not ask again.
     pub fn wanted(&self, broker_id: i32, broker_epoch: i64) -> Option<ControllerRequest> {
         let request = AllocateProducerIdsRequest { broker_id, broker_epoch };
         (self.waiting.len() == 1).then_some(ControllerRequest::AllocateProducerIds(request))

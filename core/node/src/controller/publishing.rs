@@ -107,6 +107,8 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(())
     }
 
+    /// Returns when the next periodic metadata snapshot is due; `None` if those are disabled, or
+    /// nothing was written since the last one.
     pub(super) fn snapshot_deadline(&self) -> Option<Instant> {
         let is_wanted = self.snapshot.interval_ms > 0 && self.quorum().log().bytes_since_snapshot() > 0;
         is_wanted.then_some(self.snapshot.due)

@@ -21,6 +21,7 @@ pub struct Racks {
     placed: usize,
 }
 
+/// One rack's brokers for replica placement, split into unfenced and fenced ones.
 #[derive(Debug, Default)]
 struct Rack {
     unfenced: Stripe,
@@ -104,7 +105,8 @@ impl Racks {
         placed
     }
 
-    /// Moves the start of the next partition one rack and one broker further.
+    /// Prepares to place the next partition: the round-robin starts at the next rack, and at the
+    /// next broker within each rack.
     fn advance(&mut self) {
         self.placed += 1;
         self.first = (self.first + 1).checked_rem(self.racks.len()).unwrap_or(0);
@@ -114,6 +116,7 @@ impl Racks {
         }
     }
 
+    /// Shuffles the order of the racks, and of the brokers within each rack.
     fn shuffle(&mut self, rng: &mut Rng) {
         shuffle(rng, &mut self.racks);
         for rack in &mut self.racks {
@@ -136,7 +139,8 @@ impl Stripe {
         self.brokers.get(at).copied()
     }
 
-    /// Begins the next partition, starting one broker further on.
+    /// Prepares to place the next partition's replicas: the round-robin over these brokers starts
+    /// one broker later.
     fn advance(&mut self) {
         self.taken = 0;
         self.start = (self.start + 1).checked_rem(self.brokers.len()).unwrap_or(0);

@@ -29,9 +29,9 @@ pub fn register_controller_again(
     is_kept.then(|| register_controller(config, incarnation_id).into()).into_iter().collect()
 }
 
-/// Returns the records with which the only broker of a cluster starts: its registration, whose
-/// epoch is the record's `offset`, and a new leader epoch for each of its partitions, because
-/// unsynced records may be lost. A partition outside the online `directories` gets no leader.
+/// Returns the records that register and unfence a cluster's only broker at startup, with `offset`
+/// as its broker epoch. Each of its partitions gets a new leader epoch, because unsynced records
+/// may have been lost. A partition outside the online `directories` gets no leader.
 pub fn register(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -77,8 +77,9 @@ fn lead_again(image: &MetadataImage, config: &BrokerConfig, online: &[Uuid]) -> 
     records
 }
 
-/// Returns the change that makes this node the leader again, if it may lead. It may be only in the
-/// ELR, because Kafka empties the ISR when its last broker stops (KIP-966).
+/// Returns the change that makes this node the partition's leader again, or `None` if it may not
+/// lead. Being an eligible leader replica is enough if the ISR is empty, as Kafka leaves it when
+/// its last broker stops (KIP-966).
 fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<PartitionChangeRecord> {
     let change = PartitionChangeRecord { leader: node_id, ..PartitionChangeRecord::default() };
     if partition.leader == node_id || partition.leader == NO_LEADER && partition.isr.contains(&node_id) {
@@ -97,8 +98,9 @@ fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<Partitio
     })
 }
 
-/// Returns the change for a partition whose directory is offline: it has no leader, and its last
-/// in-sync replica stays in the ISR, or moves to the ELR if that is enabled (KIP-966).
+/// Returns the change that leaves a partition without a leader because its log directory is
+/// offline. Its last in-sync replica stays in the ISR, or becomes an eligible leader replica if
+/// `has_elr` (KIP-966).
 fn lose_lead(
     partition: &PartitionRegistration,
     node_id: i32,

@@ -103,7 +103,8 @@ impl ControllerRequest {
         timeout_ms <= 0 && asks
     }
 
-    /// Tells whether a request over the client's quota is refused (KIP-599); earlier versions wait.
+    /// Tells whether this version of the request is refused when the client has exceeded its
+    /// mutation quota (KIP-599). Earlier versions are throttled instead.
     pub fn is_strict(&self, version: Option<i16>) -> bool {
         let version = version.unwrap_or(i16::MAX);
         match self {

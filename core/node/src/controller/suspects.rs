@@ -47,7 +47,8 @@ impl Suspects {
         self.suspects.remove(&broker);
     }
 
-    /// Suspects the broker, if any, that used a connection which has closed.
+    /// Handles a closed connection. If a broker was using it, that broker is now suspected of
+    /// having failed.
     pub fn closed(&mut self, now: Instant, connection: ConnectionId) {
         if let Some((broker, epoch)) = self.connections.remove(&connection) {
             self.suspects.insert(broker, Suspect::new(now, epoch));
@@ -71,8 +72,9 @@ impl Suspects {
         .collect()
     }
 
-    /// Records the result of a probe. Returns the broker's epoch if it is gone or hangs. Silence
-    /// proves nothing about a broker that `may_pause`.
+    /// Records the result of probing a suspected broker. Returns the broker's epoch if it is gone
+    /// or hangs. With `may_pause`, a missing response does not count as a failure, since the
+    /// process may only be paused.
     pub fn looked(&mut self, now: Instant, broker: i32, look: Look, may_pause: bool) -> Option<i64> {
         let suspect = self.suspects.get_mut(&broker)?;
         let is_open = match look {

@@ -163,8 +163,8 @@ fn update_feature(
     Ok(FeatureChanges { records, kraft_version: None })
 }
 
-/// Returns why another node could not run with a feature level, if any cannot. A node supports only
-/// level 0 of a feature that it does not list.
+/// Returns a message naming another node that does not support this feature level, or `None` if all
+/// do. A node supports only level 0 of a feature that it does not list.
 fn unsupported(
     image: &MetadataImage,
     node_id: i32,

@@ -113,7 +113,8 @@ pub trait Coordinator: Clone + Debug + Sized {
     type Request;
     type Response: Clone + Debug;
 
-    /// Handles a request. To park it, keep `token` in soft state and respond in a later decision.
+    /// Handles a request, and returns the records to write and the responses. To respond later,
+    /// keep `token` in memory and use it in a later decision.
     fn decide(
         &mut self,
         cx: &mut DecideCx<'_, Self::State>,

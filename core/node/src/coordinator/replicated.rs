@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// A state that keeps every appended version until it commits. Cloning `S` is O(1).
+/// A state replayed from a log, kept in its committed version and in one version per uncommitted
+/// write. Cloning `S` must be O(1).
 #[derive(Clone, Debug)]
 pub struct Replicated<S> {
     committed: S,

@@ -40,13 +40,15 @@ pub const PREFIXED: i8 = 4;
 /// Every resource of a type, or every host.
 pub const WILDCARD: &str = "*";
 
-/// Returns the name of a code, or the first name if the code is unknown.
+/// Looks up the name of an ACL field's numeric code in `names`, which is indexed by code. An
+/// unknown code gets the first name.
 pub fn named(names: &[&'static str], number: i8) -> &'static str {
     let at = usize::try_from(number).ok().and_then(|at| names.get(at));
     at.or(names.first()).copied().unwrap_or_default()
 }
 
-/// One access control entry; numbers are Kafka's.
+/// One access control entry. Its resource type, pattern type, operation and permission are stored
+/// as Kafka's numeric codes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acl {
     /// `ResourceType`.

@@ -12,9 +12,9 @@ use crate::config::{
     self, BrokerConfig, NetworkSettings, Scope, Settings, Status, is_of_network, why_dynamic_key_is_ignored,
 };
 
-/// Returns the hidden key that must hold the same value as the dynamic listener or connection limit
-/// setting `name`, for that setting to take effect. It has the balancer's prefix because older
-/// nodes already hide such keys from clients, and let no request change them.
+/// Returns the hidden key that confirms `name`, a dynamic listener or connection limit setting. The
+/// setting takes effect only if both keys hold the same value. The key uses the balancer's prefix,
+/// because older nodes already hide such keys from clients and let no request change them.
 pub(crate) fn confirmation_key(name: &str) -> String {
     format!("{}confirmed.{name}", goals::PREFIX)
 }
@@ -32,7 +32,8 @@ impl MetadataImage {
         NetworkSettings { cluster, broker }
     }
 
-    /// Returns a number that was set at run time for this node, or else for all.
+    /// Returns the integer value of the dynamic broker setting `name`: this node's own, or else the
+    /// cluster-wide default.
     pub(crate) fn dynamic_number(&self, node_id: i32, name: &str) -> Option<i32> {
         resources_of(node_id)
             .iter()
@@ -46,9 +47,9 @@ impl MetadataImage {
         visible.map(|(name, value)| (name.to_string(), value.to_string())).into_map()
     }
 
-    /// Tells whether a dynamic setting's hidden confirmation key holds the same value. Listeners
-    /// and connection limits take effect only then, so that values which release 0.1.0 stored
-    /// without applying them stay unapplied.
+    /// Tells whether a dynamic setting's hidden confirmation key holds the same value as the
+    /// setting. Listeners and connection limits take effect only then. This keeps ignoring the
+    /// values that release 0.1.0 stored but never applied.
     fn is_confirmed(&self, resource: &ConfigResource, name: &str) -> bool {
         self.configs.value(resource, &confirmation_key(name)) == self.configs.value(resource, name)
     }

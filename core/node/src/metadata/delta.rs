@@ -7,8 +7,8 @@ use ottla_protocol::{Str, Uuid};
 use super::configs::{ConfigResource, ConfigResourceType};
 use super::{MetadataImage, MetadataRecord};
 
-/// The names of what changed between two images; the values are in the image. It may name something
-/// that ended up unchanged, but never misses a change.
+/// The topics, brokers and other entries that changed between two metadata images, without their
+/// new values. It may list an entry that ended up unchanged, but never misses a change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataDelta {
     /// Topics that are new.
@@ -58,8 +58,8 @@ impl MetadataDelta {
         }
     }
 
-    /// Returns the delta for replacing `before` as a whole: everything in `after` is new, and what
-    /// only `before` has is deleted or changed.
+    /// Returns the delta for replacing the whole image `before` with `after`. Everything in `after`
+    /// counts as new. Entries found only in `before` count as deleted or changed.
     pub fn replacing(before: &MetadataImage, after: &MetadataImage) -> Self {
         let mut delta = Self::everything(after);
         let gone = before.topics.by_id.values().filter(|topic| !after.topics.by_id.contains_key(&topic.id));
@@ -156,6 +156,7 @@ impl MetadataDelta {
         }
     }
 
+    /// Marks a partition as changed.
     fn note_partition(&mut self, topic: Uuid, partition: i32) {
         self.partitions_changed.entry(topic).or_default().insert(partition);
     }

@@ -21,8 +21,9 @@ pub struct GroupSettings<'a> {
 }
 
 impl GroupSettings<'_> {
-    /// Returns the effective number `{family}.{name}`, where `family` is `consumer`, `share` or
-    /// `streams`.
+    /// Returns the group's integer setting `{family}.{name}`, where `family` is `consumer`, `share`
+    /// or `streams`. The group's own value is clamped to the broker's bounds. Without one, the
+    /// broker's default applies.
     pub fn number(&self, family: &str, name: &str) -> i32 {
         let of_broker =
             |prefix, name| i32::from_value(self.of_broker(&format!("group.{family}.{prefix}{name}")));

@@ -48,7 +48,8 @@ pub struct ClientQuotasImage {
     hosts: usize,
 }
 
-/// The number of limits of one kind at each level: client id, user, and both.
+/// The numbers of quotas of one kind that are configured per client id, per user, and per pair of
+/// both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Levels {
     clients: usize,
@@ -62,6 +63,7 @@ type Name<'a> = Option<&'a Str>;
 impl QuotaKind {
     const ALL: [Self; 4] = [Self::Produce, Self::Fetch, Self::Request, Self::ControllerMutation];
 
+    /// Returns the quota's configuration key, such as `producer_byte_rate`.
     fn key(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -91,9 +93,9 @@ impl ClientQuotasImage {
         self.levels.get(kind as usize).is_some_and(|levels| *levels != Levels::default())
     }
 
-    /// Returns the tags under which a client's usage counts, and its limit (`None`: unlimited). The
-    /// most specific limit wins: user and client id, then user, then client id; at each level a
-    /// name before the default.
+    /// Returns the user and client id under which a client's usage is counted, and its quota, or
+    /// `None` if it is unlimited. A quota for both user and client id wins over one for the user,
+    /// and that over one for the client id. At each level, a named entity wins over the default.
     pub fn limit(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> (QuotaTags, Option<f64>) {
         let tags = self.tags(kind, user, client_id);
         let limit = match &tags {
@@ -131,8 +133,9 @@ impl ClientQuotasImage {
         Some(rate as i32).filter(|rate| *rate < i32::MAX)
     }
 
-    /// Returns the tags under which a client's usage counts. If all limits are at one level, that
-    /// level decides; otherwise the level of the client's own limit does.
+    /// Returns the tags under which a client's usage is counted: its user, its client id or both.
+    /// If all quotas of this kind are set at one of those levels, that level is used. Otherwise it
+    /// is the level of the quota that applies to this client.
     fn tags(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> QuotaTags {
         let tags = |user: &Str, client_id: Option<&Str>| QuotaTags {
             user: user.clone(),

@@ -11,6 +11,7 @@ pub fn encode(record: &MetadataRecord, metadata_version: MetadataVersion) -> Res
     record.encode(version_of(record, metadata_version))
 }
 
+/// Returns the schema version at which `record` is written under `metadata_version`.
 fn version_of(record: &MetadataRecord, metadata_version: MetadataVersion) -> i16 {
     match record {
         MetadataRecord::RegisterBroker(_) => metadata_version.register_broker_record(),

@@ -50,15 +50,15 @@ impl Recovered {
     }
 }
 
-/// Returns the producer id at which allocation resumed after the last `ottla recover`, or 0 without
-/// one. Partitions may know later epochs of the ids below it than their transaction coordinator
-/// does.
+/// Returns the producer id at which allocation resumed after the last `ottla recover`, or 0 if
+/// there was none. For a lower id, a partition may have seen a later producer epoch than the
+/// transaction coordinator knows.
 pub(crate) fn first_producer_id(image: &MetadataImage) -> i64 {
     goals::setting(image, FIRST_PRODUCER_ID_KEY).and_then(|id| id.parse().ok()).unwrap_or(0)
 }
 
-/// Tells whether the leader epoch `to` is at least as far above `from` as `ottla recover` raises
-/// epochs, which indicates a recovery between them.
+/// Tells whether `ottla recover` appears to have run between the leader epochs `from` and `to`. A
+/// recovery raises epochs by at least `EPOCH_JUMP`.
 pub(crate) fn has_jumped(from: i32, to: i32) -> bool {
     to.saturating_sub(from) >= EPOCH_JUMP
 }

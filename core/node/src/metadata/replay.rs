@@ -199,6 +199,8 @@ impl MetadataImage {
         broker.ok_or(ReplayError::UnknownBroker(id, epoch))
     }
 
+    /// Applies `change` to a broker's registration. Fails unless the broker is registered with
+    /// exactly this epoch.
     fn change_broker(
         &mut self,
         id: i32,

@@ -42,8 +42,9 @@ impl StoreTokens {
     }
 
     /// Builds the request that asks the controller to set the remote store's id, keep the ownership
-    /// token `seen` and add the token `next`. It is encoded as a topic name in an
-    /// AlterPartitionReassignments request, and has no effect if the id has changed meanwhile.
+    /// token `seen` and add the token `next`. These values are encoded in a topic name of an
+    /// AlterPartitionReassignments request. It has no effect if the stored id has changed
+    /// meanwhile.
     pub fn request(&self, store: Uuid, seen: Uuid, next: Uuid) -> AlterPartitionReassignmentsRequest {
         let name = format!("{ORDER}{},{store},{seen},{next}", self.store).into();
         let topics = vec![ReassignableTopic { name, partitions: Vec::new() }];

@@ -135,8 +135,9 @@ impl PartitionRegistration {
     }
 }
 
-/// Returns `DIRECTORY_MIGRATING` for each replica if the list names no other directory, and
-/// otherwise the list itself.
+/// Fills in a partition's list of replica directories. A list that is empty, or holds only
+/// `DIRECTORY_MIGRATING`, becomes one `DIRECTORY_MIGRATING` per replica. Any other is returned
+/// unchanged.
 fn default_to_migrating(directories: Vec<Uuid>, replicas: usize) -> Vec<Uuid> {
     if directories.iter().all(|directory| *directory == DIRECTORY_MIGRATING) {
         vec![DIRECTORY_MIGRATING; replicas]
@@ -145,6 +146,7 @@ fn default_to_migrating(directories: Vec<Uuid>, replicas: usize) -> Vec<Uuid> {
     }
 }
 
+/// A topic in the cluster metadata: its name, id and partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
     /// The topic's name, which a later topic may take again.

@@ -89,8 +89,8 @@ impl MetadataVersion {
         }
     }
 
-    /// Tells whether a smaller ISR needs a new leader epoch, as brokers of that time expect
-    /// (KAFKA-15021).
+    /// Tells whether shrinking the ISR must raise the leader epoch, as brokers of older metadata
+    /// versions expect (KAFKA-15021).
     pub fn bumps_leader_epoch_on_isr_shrink(self) -> bool {
         self.0 < 12
     }

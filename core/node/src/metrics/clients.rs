@@ -158,6 +158,7 @@ fn read_label(any: Bytes) -> Result<String, Malformed> {
     Ok(text)
 }
 
+/// Decodes a protocol buffers string field as UTF-8.
 fn string(bytes: Bytes) -> Result<String, Malformed> {
     String::from_utf8(bytes.into()).map_err(|_| Malformed)
 }

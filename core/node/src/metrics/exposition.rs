@@ -108,6 +108,7 @@ impl Text {
         _ = writeln!(self.0, "{value}");
     }
 
+    /// Writes the bucket, sum and count lines of a request latency histogram, in seconds.
     fn histogram(&mut self, name: &str, label: (&str, &dyn Display), meter: &RequestMeter) {
         let (bucket, mut below) = (format!("{name}_bucket"), 0_u64);
         for (bound_us, count) in BOUNDS_US.iter().zip(&meter.classes) {

@@ -71,6 +71,8 @@ impl MeasuredNode {
         text.0
     }
 
+    /// Writes the Raft metrics of the metadata log, and the counters of traffic with the
+    /// controllers.
     fn write_quorum(&self, text: &mut Text, node_id: i32) {
         let quorum = &self.quorum;
         let name = "kafka_server_raftmetrics_current_state";
@@ -103,6 +105,8 @@ impl MeasuredNode {
         }
     }
 
+    /// Writes the `ottla_health_problem` gauge for each kind of problem: 1 if this node reports it,
+    /// and otherwise 0.
     fn write_health(&self, text: &mut Text, published: &Published, shards: &[Measured]) {
         let mut present = BTreeSet::new();
         present.extend(shards.iter().flat_map(|shard| &shard.problems).copied());

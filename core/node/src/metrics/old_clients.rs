@@ -43,7 +43,8 @@ impl OldClient {
 pub struct OldClients(pub(super) BTreeMap<OldClient, u64>);
 
 impl OldClients {
-    /// Counts a connection. Returns true the first time that this client is seen, with any API.
+    /// Counts a connection on which `client` used an API version removed in Apache Kafka 4. Returns
+    /// true the first time that this client id and address are seen, with any API.
     pub fn meet(&mut self, client: &OldClient) -> bool {
         if self.0.len() >= ENTRIES_MAX && !self.0.contains_key(client) {
             return false;

@@ -21,7 +21,8 @@ pub struct Written {
     pub records: u64,
 }
 
-/// The count of records and the time of the last, by topic and `client.id`.
+/// The number of records produced, and the time of the latest write, for each topic and
+/// `client.id`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerMeters(BTreeMap<(Uuid, Str), (u64, Instant)>);
 
@@ -53,8 +54,8 @@ impl ProducerMeters {
         }
     }
 
-    /// Returns the value of the topic's key `ottla.producers.v1`: a line `RECORDS CLIENT_ID` for
-    /// each recent producer, as far as a protocol string has room.
+    /// Formats a topic's recent producers as the value of its `ottla.producers.v1` key, one line
+    /// `RECORDS CLIENT_ID` each. Lines that do not fit into a protocol string are left out.
     pub(crate) fn of_topic(&self, now: Instant, topic_id: Uuid) -> String {
         let (mut text, rows) = (String::new(), self.0.range((topic_id, Str::default())..));
         for ((_, client_id), (records, at)) in rows.take_while(|(key, _)| key.0 == topic_id) {

@@ -37,8 +37,8 @@ pub struct RequestMeter {
     pub request_bytes: u64,
 }
 
-/// The stages of a Produce request. A request with partitions of several shards goes through all
-/// but the last once for each shard.
+/// A stage in handling a Produce request, timed for the latency metrics. If the request spans
+/// several shards, every stage except the last is timed once per shard.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProduceStage {

@@ -125,14 +125,15 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Tells whether the reader needs ClusterAction, and is exempt from the quotas of clients.
+    /// Tells whether the fetch comes from another broker. Such a fetch needs the ClusterAction
+    /// permission, and is exempt from client quotas.
     pub(crate) fn is_broker(&self) -> bool {
         self.replica.is_some() || self.is_peer
     }
 }
 
-/// The records and offsets that a replica has fetched from another one without following it, to
-/// repair its own log or to learn how far the other is compacted.
+/// The records and offsets that a one-off fetch from another replica returns. A replica uses them
+/// to repair its own log, or to learn how far the other has compacted.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -148,7 +149,7 @@ pub struct PeerRecords {
     pub(crate) cleaned_offset: i64,
 }
 
-/// A replica that fetches.
+/// The broker id and broker epoch of the follower that sends a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
     /// The follower's broker id.
@@ -313,6 +314,7 @@ impl<S: LogStore> Fetched<S> {
         }
     }
 
+    /// Returns the size of the fetched records, local or remote, in bytes.
     pub(crate) fn size(&self) -> u64 {
         match (&self.records, &self.tiered) {
             (Some((_, len)), _) => u64::from(*len),

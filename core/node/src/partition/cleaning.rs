@@ -25,8 +25,8 @@ impl<S: LogStore> Partition<S> {
         self.log.config().compact
     }
 
-    /// Returns a value that changes when retention, a truncation or a repair may have removed the
-    /// cause of a failed cleaning.
+    /// Returns a fingerprint of the log's segments, for deciding when to retry a failed compaction.
+    /// It changes when retention, a truncation or a repair may have removed the cause.
     pub(crate) fn cleaning_key(&self) -> (i64, u32) {
         (self.log.segments().first().map_or(0, |first| first.base_offset), self.log.layout())
     }
@@ -106,8 +106,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Deletes segments of a compacted log that retention does not cover, or that lie below the log
-    /// start offset.
+    /// Deletes the segments of a compacted log that are past retention or below the log start
+    /// offset.
     pub fn delete_after_cleaning(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         if self.failure.is_none() {
             self.delete_old_segments(cx);

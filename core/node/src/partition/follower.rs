@@ -94,9 +94,9 @@ impl<S: LogStore> Partition<S> {
         is_new_epoch
     }
 
-    /// Returns the position of the next fetch. Returns `None` if the replica is not following, has
-    /// failed or has a full disk, or awaits a required sync: a fetch acknowledges all records below
-    /// its offset.
+    /// Returns the position of the follower's next fetch, or `None` if it is not following, has
+    /// failed or has a full disk. It is also `None` while a required sync is pending, because a
+    /// fetch acknowledges all records below its offset.
     pub fn fetch_position(&self) -> Option<FetchPosition> {
         let is_following = matches!(self.role, Role::Follower) && self.writable().is_ok();
         (is_following && self.unsynced().is_none()).then(|| FetchPosition {
@@ -170,9 +170,10 @@ impl<S: LogStore> Partition<S> {
         self.log.high_watermark() < self.log.log_end_offset() && self.log.latest_epoch() < self.leader_epoch
     }
 
-    /// Tells whether an uncommitted tail of an older epoch ends exactly at the leader's log start.
-    /// The leader has forgotten those epochs and cannot report a divergence. Above its log start it
-    /// can, and this replica has acknowledged those records.
+    /// Tells whether this log ends exactly at the leader's log start, in uncommitted records of an
+    /// older epoch. The leader has forgotten that epoch, so it cannot report whether they diverge.
+    /// A log that ends later does not count: the leader can check it, and this replica has
+    /// acknowledged those records.
     fn has_unknown_tail(&self, leader_start_offset: i64) -> bool {
         self.has_old_tail() && self.log.log_end_offset() == leader_start_offset
     }
@@ -186,9 +187,10 @@ impl<S: LogStore> Partition<S> {
         self.is_compacted() && self.has_old_tail() && self.log.log_end_offset() < leader_high_watermark
     }
 
-    /// Returns the offset to truncate to, given the leader's largest epoch not above the requested
-    /// one and its end offset (KIP-101, 279). If this log lacks that epoch, another fetch narrows
-    /// it down.
+    /// Returns the offset to which a follower truncates when the leader reports a divergence
+    /// (KIP-101, 279). The argument is the leader's largest epoch not above the follower's last
+    /// one, and that epoch's end offset. If this log lacks that epoch, the next fetch may cause a
+    /// further truncation.
     fn common_end(&self, (leader_epoch, leader_end_offset): (i32, i64)) -> i64 {
         let own_end = self.log.log_end_offset();
         if leader_end_offset < 0 {
@@ -233,8 +235,9 @@ impl<S: LogStore> Partition<S> {
         self.shortened(cx, truncated.map(|_| ()))
     }
 
-    /// Keeps a copy of the records from `offset` on, if they are from before `ottla recover`. Stale
-    /// metadata may have elected a leader that lacks acknowledged records.
+    /// Saves the records from `offset` on in a separate directory before they are truncated, if
+    /// they predate a run of `ottla recover`. The recovered metadata may be stale, and so may have
+    /// elected a leader that lacks acknowledged records.
     fn keep_after_recovery(
         &self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

@@ -30,7 +30,7 @@ pub(super) struct Journaling {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Returns the offset below which no power loss can take records.
+    /// Returns the offset below which all records would survive a power loss.
     pub(crate) fn durable_end(&self) -> i64 {
         let journaled = self.journaling.as_ref().map(|journaling| journaling.durable);
         self.if_current(journaled).unwrap_or(0).max(self.log.recovery_point())
@@ -75,8 +75,9 @@ impl<S: LogStore> Partition<S> {
         is_due.then_some(FlushScope::All)
     }
 
-    /// Returns the newly appended data to write to the journal, if any, with the log end offset and
-    /// generation that it reaches, and marks it as submitted. Call it after [`Partition::to_sync`].
+    /// Takes the newly appended data that has to be written to the journal, if any, and marks it as
+    /// submitted. Also returns the log end offset that it reaches, and the log's generation. Call
+    /// it after [`Partition::to_sync`].
     pub(crate) fn next_append(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -145,7 +146,8 @@ impl<S: LogStore> Partition<S> {
         Some(self.submitted()?.at).filter(|at| self.log.has_only_grown_since(*at))
     }
 
-    /// Returns the value only if it belongs to the log's current generation.
+    /// Returns a value if the log generation stored with it is still the current one. A truncation
+    /// changes the generation, which makes older values stale.
     fn if_current<T>(&self, value: Option<(T, u32)>) -> Option<T> {
         value.filter(|(_, generation)| *generation == self.log.generation()).map(|(value, _)| value)
     }

@@ -204,14 +204,15 @@ impl Leadership {
         self.isr.len() == self.effective_min_isr(min_insync_replicas)
     }
 
+    /// Returns `min.insync.replicas`, capped at the replication factor.
     fn effective_min_isr(&self, min_insync_replicas: i32) -> usize {
         usize::try_from(min_insync_replicas).unwrap_or(0).min(self.factor)
     }
 
     /// Returns the offset to which the high watermark may advance, or `None` while the ISR is below
-    /// its minimum. The leader itself counts with `own_end_offset`, and its log ends at
-    /// `log_end_offset`. A caught-up follower that may join counts too, since it must have all
-    /// committed records once it joins.
+    /// its minimum. It is the lowest end offset in the ISR, with `own_end_offset` for the leader. A
+    /// follower that may join and has caught up to `log_end_offset` counts too, since it must have
+    /// all committed records once it joins.
     pub fn committed_offset(
         &self,
         now: Instant,

@@ -363,10 +363,13 @@ impl<S: LogStore> Partition<S> {
         self.durable_start = log_start_offset;
     }
 
+    /// Writes the log start offset to disk, and handles any storage error.
     fn save_log_start(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) -> Result<(), ErrorCode> {
         self.log.save_start(cx.store).map_err(|error| self.log_error(cx, &error))
     }
 
+    /// Writes the log's integrity files if its segments have changed or it `is_idle`, and handles
+    /// any storage error.
     fn save_checksums(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, is_idle: bool) {
         if let Err(error) = self.log.save_checksums(cx.store, is_idle) {
             self.failed(cx, &error.into());
@@ -539,9 +542,9 @@ impl<S: LogStore> Partition<S> {
         self.failed(cx, &LogError::Store(StoreError::Io(reason.to_owned())));
     }
 
-    /// Plans the sync of an idle partition's unflushed records. Returns the files to sync with the
-    /// offset and generation that they reach, as [`Partition::to_sync`] does, or `None` if there is
-    /// nothing to do.
+    /// Plans the sync of an idle partition's unflushed records; `None` if there is nothing to do.
+    /// Like [`Partition::to_sync`], it returns the files to sync, the offset that becomes durable
+    /// and the log's generation.
     pub fn rest(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

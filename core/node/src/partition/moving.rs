@@ -93,8 +93,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Copies about `bytes_max` more bytes. The copy replaces the log once it is complete and
-    /// synced at least as far as the log is.
+    /// Copies about `bytes_max` more bytes of a replica that is moving to another log directory.
+    /// The copy replaces the log once it is complete and synced at least as far as the log is.
     pub fn step_moving(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

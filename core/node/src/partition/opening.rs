@@ -75,7 +75,9 @@ impl<S: LogStore> Opening<S> {
         Ok(Self { id, name, log_dir, config, durable_start, syncs_first, is_journaled, recovery })
     }
 
-    /// Notes that the replica may be elected before it has fetched from a leader.
+    /// Notes that the replica may be elected before it has fetched from a leader. Recovery then
+    /// treats synced records missing from the log's end as damage to repair, since a leader would
+    /// not fetch them again.
     pub(crate) fn expect_election(&mut self) {
         self.recovery.keep_missing_tail();
     }

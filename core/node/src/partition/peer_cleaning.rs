@@ -48,16 +48,17 @@ impl<S: LogStore> Partition<S> {
         self.peers.iter().map(|broker| self.peer_cleaning.of(*broker)).min().unwrap_or(i64::MAX)
     }
 
-    /// Returns the offsets that limit which tombstones and transaction markers a compaction
-    /// starting now may remove, given how far the other replicas have compacted. Remembers
+    /// Returns the offset limits for removing tombstones and transaction markers in a compaction
+    /// that starts now. They depend on how far the other replicas have compacted. Remembers
     /// `first_dirty_offset` for the next compaction.
     pub(super) fn begin_removals(&mut self, first_dirty_offset: i64) -> Removals {
         let previous = self.peer_cleaning.previous_dirty_offset.replace(first_dirty_offset);
         Removals::new(self.cleaned_by_peers(), previous.unwrap_or(first_dirty_offset))
     }
 
-    /// Remembers whether a compaction had to hold records back, and resets the timer for asking the
-    /// other replicas.
+    /// Records whether a finished compaction had to keep tombstones or transaction markers because
+    /// other replicas are behind. Resets the timer for asking those replicas how far they have
+    /// compacted.
     pub(super) fn end_removals(&mut self, now: Instant, removals: Removals) {
         self.peer_cleaning.held = (removals.held_back > 0).then_some(removals);
         self.peer_cleaning.ask_at = now;

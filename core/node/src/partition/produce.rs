@@ -88,6 +88,8 @@ impl<S: LogStore> Partition<S> {
         Some(batches.iter().map(answer).collect())
     }
 
+    /// Validates a client's batch and appends it. Fails if the replica is not a writable leader, or
+    /// if its ISR is too small for `acks=all`.
     fn try_produce(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -155,6 +157,8 @@ impl<S: LogStore> Partition<S> {
         producer_epoch > producer.producer_epoch || (producer_epoch == producer.producer_epoch && is_repeated)
     }
 
+    /// Appends already validated batches as the leader. Unless they are duplicates, it updates the
+    /// metrics and tries to advance the high watermark.
     fn append_validated(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

@@ -68,7 +68,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Tells whether a fetch matters even without records, as when its follower may join the ISR.
+    /// Tells whether the partition must process a fetch even if there are no records to return. For
+    /// example, a fetch from a follower outside the ISR may let it join.
     fn needs_each_fetch(&self, part: &WatchPart, reader: &Reader) -> bool {
         let Some(replica) = reader.replica else {
             return reader.is_peer || self.is_planted(Mutation::ServedBeyondHighWatermark);
@@ -106,6 +107,8 @@ impl<S: LogStore> Partition<S> {
         fetched
     }
 
+    /// Validates a fetch and reads its batches from the local log. The result has no records if the
+    /// reader's log diverges, or if only remote storage holds the offset.
     fn try_read(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -190,10 +193,9 @@ impl<S: LogStore> Partition<S> {
         is_loaded
     }
 
-    /// Tells whether a read's batches must have their checksums verified before they are sent, as
-    /// when a reader catches up on records that have been on disk for a while. An in-sync follower
-    /// gets fresh ones unverified, but fetches the same offset again if they are corrupt, and that
-    /// read is verified.
+    /// Tells whether a read's checksums must be verified before its batches are sent, as for
+    /// records that have been on disk for a while. An in-sync follower gets fresh records
+    /// unverified. If they are corrupt it fetches the same offset again, and that read is verified.
     fn needs_check(&mut self, reader: &Reader, offset: i64, size: u64) -> bool {
         let (Some(replica), Role::Leader(leadership)) = (reader.replica, &mut self.role) else {
             return reader.is_peer || (size > 0 && offset < self.fresh_from);
@@ -292,6 +294,8 @@ impl<S: LogStore> Partition<S> {
         if leader_only || self.is_leader() { self.leading() } else { self.holds() }
     }
 
+    /// Fails with OFFSET_OUT_OF_RANGE unless `offset` lies between the log start offset and the log
+    /// end offset, inclusive.
     pub(super) fn check_range(&self, offset: i64) -> Result<(), ErrorCode> {
         if (self.log.log_start_offset()..=self.log.log_end_offset()).contains(&offset) {
             return Ok(());

@@ -63,9 +63,9 @@ impl<S: LogStore> Partition<S> {
         self.damage().find(|damage| damage.offsets.contains(&offset))
     }
 
-    /// Tells whether damage to this log makes another replica a better leader. That is not so if
-    /// all replicas lack the same committed records. Uncommitted damage always counts, since
-    /// truncation under a new leader removes it.
+    /// Tells whether this log is damaged in a way that makes another replica a better leader.
+    /// Damaged committed records do not count if no replica has an intact copy. Damaged uncommitted
+    /// records always count, since truncation under a new leader removes them.
     pub(crate) fn is_unfit_to_lead(&self) -> bool {
         self.damage().any(|damage| !damage.has_no_copy || damage.offsets.end > self.log.high_watermark())
     }
@@ -101,6 +101,7 @@ impl<S: LogStore> Partition<S> {
         Err(ErrorCode::KafkaStorageError)
     }
 
+    /// Starts a repair if the log has suspect or damaged segments and no repair is running.
     pub(super) fn maybe_begin_repair(&mut self, now: Instant) {
         if self.repairing.is_none() && self.log.needs_repair() {
             self.repairing = Some(Box::new(Repairing {
@@ -219,6 +220,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
+    /// Handles a log error during a repair: abandons the work on the current segment, and schedules
+    /// another round after a backoff.
     fn repair_failed(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, error: &LogError) {
         self.failed(cx, error);
         let Some(repairing) = &mut self.repairing else { return };

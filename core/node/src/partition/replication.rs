@@ -261,8 +261,9 @@ impl<S: LogStore> Partition<S> {
         Ok(has_moved && self.commit(cx))
     }
 
-    /// Tells whether a follower that ends at this log's start has earlier records of an epoch that
-    /// this log has forgotten. They may never have been committed.
+    /// Tells whether a follower may hold records that this leader cannot check for divergence. That
+    /// is so if the follower's log ends at this log's start, in an epoch that this log has
+    /// forgotten. Such records may never have been committed.
     fn may_hold_unknown(&self, part: &WatchPart) -> bool {
         let start = self.log.log_start_offset();
         let is_forgotten =
@@ -287,6 +288,8 @@ impl<S: LogStore> Partition<S> {
         self.log.config().planted.is(mutation)
     }
 
+    /// Returns the partition id and the leader, partition and broker epochs to send with an ISR
+    /// proposal.
     fn proposal_context(&self, broker_epoch: i64) -> ProposalContext {
         ProposalContext {
             partition: self.id,

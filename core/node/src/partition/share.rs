@@ -181,7 +181,8 @@ impl<S: LogStore> Partition<S> {
     }
 }
 
-/// The records that a member may still get of this partition.
+/// The limit on how many more records a share group member may acquire from one partition in the
+/// current fetch.
 struct AcquireLimit {
     records: i64,
     is_exact: bool,
@@ -289,9 +290,10 @@ impl Acquisition<'_> {
         from > batch.start
     }
 
-    /// Returns how many often redelivered records may go out together, or `None` for no limit. The
-    /// portion halves with each delivery and is one record for the last, so that a record that
-    /// crashes its consumer does not get its neighbours archived.
+    /// Returns how many records may be acquired together after `deliveries` delivery attempts, or
+    /// `None` for no limit. As the delivery limit nears, each attempt halves the number, starting
+    /// from `neighbours`, and the last gets one record. So a record that crashes its consumer does
+    /// not get its neighbours archived.
     fn portion(&self, deliveries: i16, neighbours: i64) -> Option<i64> {
         let (deliveries, limit) = (i32::from(deliveries), self.config.delivery_count_limit);
         let halvings = u32::try_from(deliveries - ((limit + 1) / 2).max(2)).ok()? + 1;

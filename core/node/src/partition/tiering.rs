@@ -66,7 +66,8 @@ impl RemoteDamage {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Lists the damaged offsets of both tiers, each with whether no replica has a sound copy.
+    /// Lists the damaged offset ranges in the local log and in remote storage. A range's flag is
+    /// true if no replica has an intact copy.
     pub(crate) fn damaged_offsets(&self) -> impl Iterator<Item = (Range<i64>, bool)> {
         let RemoteDamage { uploaded, unreadable } = &self.remote_damage;
         let remote = uploaded.iter().cloned().chain(unreadable.map(|offset| offset..offset + 1));
@@ -114,8 +115,9 @@ impl<S: LogStore> Partition<S> {
         self.with_reader(cx, remote, |mut reader, store| reader.read(store, extent))
     }
 
-    /// Returns how many bytes a fetch would find in the remote store. A remote failure is reported
-    /// only by the read, after the fetch's wait, because Java's consumer retries at once.
+    /// Returns how many bytes a fetch would find in the remote store. A failure of the store is not
+    /// reported here, but by the read after the fetch's wait. That delay matters because Java's
+    /// consumer retries at once.
     pub(crate) fn readable_remotely(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -143,6 +145,8 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
+    /// Reads batches for a fetch from remote storage, or from the local log if the next records are
+    /// there. Returns no records while the remote data is still loading.
     pub(crate) fn read_remotely(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -395,9 +399,9 @@ impl<S: LogStore> Partition<S> {
         widened.chain(std::iter::once(0..start)).filter(overlaps).collect()
     }
 
-    /// Tells whether the next segment may be uploaded now: no earlier upload of it has failed
-    /// verification, or the backoff since then is over. The backoff is a multiple of `round_ms`,
-    /// and longer on a follower.
+    /// Tells whether the next segment may be uploaded now. If an earlier upload of it failed
+    /// verification, a backoff has to pass first. The backoff is a multiple of `round_ms`, and
+    /// longer on a follower.
     pub(crate) fn may_copy_again(&self, remote: &RemoteLog, now: Instant, round_ms: i64) -> bool {
         let rejections = Vec::from_iter(remote.rejections(remote.tiered_end(&self.log)));
         let Some(last) = rejections.iter().max() else { return true };
@@ -489,6 +493,8 @@ impl<S: LogStore> Partition<S> {
         Some((segment, files))
     }
 
+    /// Returns the partition's tiered storage metrics, including how far its uploads lag in bytes,
+    /// segments and seconds.
     pub(crate) fn measure_remote(
         &self,
         cx: &Cx<'_, S, impl PartitionMessage>,

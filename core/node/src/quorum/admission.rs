@@ -89,8 +89,8 @@ fn sender_of(request: &Request) -> Option<(i32, i32)> {
     }
 }
 
-/// Builds the response that fails a Raft request with `error`. It names no leader, or its receiver
-/// would follow that one and lose its own log.
+/// Builds the response that fails a Raft request with `error`. The response names no leader.
+/// Otherwise the refused node would follow that leader and lose its own log.
 fn refuse(request: &Request, error: ErrorCode) -> Response {
     let error_code = error.code();
     match request {

@@ -130,6 +130,7 @@ impl Voter {
     }
 }
 
+/// Encodes a message at version 0, as the value of a control record.
 fn encode(message: &impl Message) -> Bytes {
     let mut encoder = Encoder::new();
     // These messages have no field that could be too long or null out of place.

@@ -42,8 +42,8 @@ pub fn check_start<S: LogStore>(store: &mut S, config: &BrokerConfig) -> Result<
     Ok(())
 }
 
-/// Says why formatting would refuse these directories, and changes nothing. Succeeds if all of them
-/// are formatted already.
+/// Checks, without changing anything, that the node's log directories can be formatted; the error
+/// says why not. Succeeds if all of them are formatted already.
 #[doc(hidden)]
 pub fn check_format<S: LogStore>(
     store: &mut S,
@@ -76,9 +76,9 @@ pub(super) struct Directories<F> {
     pub sync: ToSync<F>,
 }
 
-/// Reads each directory's `meta.properties`, formats a node that has none, and gives an id to
-/// directories that are new or lack one. [`check`] runs first, and refuses those that only look
-/// new.
+/// Reads each log directory's `meta.properties`, and formats the node if there is none. A directory
+/// that is new or lacks an id is given one. [`check`] must run first, to refuse directories that
+/// only look new, such as an unmounted disk's.
 pub(super) fn open<S: LogStore>(
     store: &mut S,
     now: Now,

@@ -156,8 +156,8 @@ impl std::fmt::Display for FormatError {
 
 impl std::error::Error for FormatError {}
 
-/// Formats every log directory of a node. Refuses an empty directory in the place of a missing
-/// disk, because scripts format before every start.
+/// Formats every log directory of a node. It refuses an empty directory that stands in for a
+/// missing disk. Scripts format before every start, and would otherwise hide the loss.
 pub fn format<S: LogStore>(
     store: &mut S,
     now: Now,
@@ -346,8 +346,8 @@ pub fn other_controllers(config: &BrokerConfig) -> Vec<(Str, u16)> {
     others.flat_map(|voter| voter.endpoints).map(|(_, host, port)| (host, port)).collect()
 }
 
-/// Tells whether an address is this node's own controller listener. It resolves no names: a shell
-/// first gives a listener on every interface the machine's name.
+/// Tells whether an address is this node's own controller listener. It does no DNS lookup. For a
+/// listener bound to every interface, the server fills in the machine's name beforehand.
 fn is_own_controller(config: &BrokerConfig, host: &str, port: u16) -> bool {
     let is_named = |own: &str| {
         let is_localhost = [own, host].iter().any(|name| name.eq_ignore_ascii_case("localhost"));

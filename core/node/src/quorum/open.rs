@@ -148,8 +148,9 @@ impl From<QuorumError> for OpenError {
     }
 }
 
-/// Opens the metadata log, formatting the node if all its directories are empty. Nothing that was
-/// written counts before it is synced: the first of the effects does that.
+/// Opens the metadata log, formatting the node if all its directories are empty. The files that it
+/// writes are not durable until the caller has carried out the first sync among the returned
+/// effects.
 pub fn open<S: LogStore, M>(
     cx: &mut Cx<'_, S, M>,
     rng: &mut Rng,
@@ -190,8 +191,8 @@ pub fn open<S: LogStore, M>(
     Ok(opened)
 }
 
-/// Adds `sync` to the quorum's first sync, or appends a sync for it, so that the directories of a
-/// quorum's log are durable no later than the log.
+/// Adds the files and directories in `sync` to the first sync effect in `effects`, or appends one
+/// for them. This makes the directories of a quorum's log durable no later than the log itself.
 pub fn sync_first<S: LogStore>(effects: &mut Vec<QuorumEffect<S>>, sync: ToSync<S::File>) {
     let more = sync.files.into_iter().map(SyncTarget::File);
     let more = more.chain(sync.directories.into_iter().map(SyncTarget::Directory));

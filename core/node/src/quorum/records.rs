@@ -19,7 +19,8 @@ pub(crate) struct Decoded {
     pub timestamp: i64,
 }
 
-/// Reads the records of whole batches from `offset` on. The error says where and what.
+/// Decodes the metadata records from `offset` on in `bytes`, which must hold whole batches. The
+/// error says what is invalid, and at which offset.
 pub(crate) fn decode(bytes: &Bytes, compressors: &Compressors, offset: i64) -> Result<Decoded, OpenError> {
     let mut decoded = Decoded { next_offset: offset, ..Decoded::default() };
     for batch in batches(bytes) {

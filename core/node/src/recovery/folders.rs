@@ -85,6 +85,7 @@ pub(super) fn list<S: LogStore>(
     Ok(folders)
 }
 
+/// Lists the base offsets of the log segments in `dir`, from their file names.
 fn base_offsets<S: LogStore>(store: &mut S, dir: &str) -> Result<Vec<i64>, String> {
     Ok(entries(store, dir)?
         .iter()

@@ -15,16 +15,17 @@ use crate::quorum::{QuorumState, SnapshotId, Voter, bootstrap_servers, join, met
 use crate::zookeeper::log_format as znodes;
 
 impl Survey<'_> {
-    /// Tells whether this node is one of several voters, and has another address than in its log.
+    /// Tells whether this node is one of several voters, and its configured address differs from
+    /// the one in its metadata log.
     pub fn has_moved(&self) -> bool {
         let stored =
             self.voters.get(self.own.id).filter(|_| self.stored.voters.is_some() && self.voters.len() > 1);
         stored.is_some_and(|stored| address(stored) != address(&self.own))
     }
 
-    /// Plans the recovery of a quorum whose voters have new addresses: those of `--voters`, or else
-    /// the bootstrap servers in the order of the voters' ids. No log changes, so the voters elect
-    /// one that has all committed records.
+    /// Plans the recovery of a quorum whose voters have new addresses. These come from `listed`,
+    /// the value of `--voters`, or else from the bootstrap servers, matched to the voters in order
+    /// of id. No log is changed, so the voters will elect a leader that has all committed records.
     pub fn move_voters<S: LogStore>(&self, store: &mut S, listed: Option<&str>) -> Result<Plan, String> {
         if self.stored.voters.is_none() {
             return Err("this quorum is static: write its new addresses into controller.quorum.voters".into());
@@ -70,15 +71,16 @@ impl Survey<'_> {
         Ok(plan)
     }
 
-    /// Plans for a backup of all nodes that is restored at their old addresses.
+    /// Plans the recovery after all nodes have been restored from a backup at their old addresses.
     pub fn restore_voters<S: LogStore>(&self, store: &mut S) -> Result<Plan, String> {
         let mut plan = self.give_up_replicas();
         let earlier = MovedVoters::read(store, &metadata_dir(self.config)).unwrap_or_default();
         self.plan_jump(store, earlier.moves, &mut plan).map(|()| plan)
     }
 
-    /// Plans the files that give the voters' new addresses and make epochs and producer ids jump
-    /// ahead at the first election.
+    /// Adds to `plan` the files that list the voters' new addresses. They also tell the first
+    /// elected leader to raise the partitions' epochs and the next producer id far above their old
+    /// values.
     fn plan_jump<S: LogStore>(
         &self,
         store: &mut S,
@@ -99,8 +101,9 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Plans a snapshot that makes this node the only voter. Its epoch and offset are far ahead, so
-    /// it replaces the log of this node at the next start, and that of any node that fetches.
+    /// Plans a metadata snapshot that makes this node the only voter. The snapshot's epoch and
+    /// offset are far ahead of the log's. So it replaces this node's log at the next start, and the
+    /// log of any node that fetches from it.
     pub fn vote_alone<S: LogStore>(
         &self,
         store: &mut S,
@@ -239,11 +242,13 @@ fn plan_znodes<S: LogStore>(
     Ok(())
 }
 
+/// Returns a voter's id with the host and port of its first endpoint; `None` if it has no endpoint.
 pub(super) fn address(voter: &Voter) -> Option<Peer> {
     let (_, host, port) = voter.endpoints.first()?.clone();
     Some(Peer { id: voter.id, host, port })
 }
 
+/// Parses one `ID@HOST:PORT` entry of `--voters`.
 fn parse_voter(entry: &str) -> Option<Peer> {
     let (id, address) = entry.trim().split_once('@')?;
     let (host, port) =

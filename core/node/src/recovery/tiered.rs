@@ -80,9 +80,9 @@ pub fn segment_of(record: RemoteLogSegmentMetadataRecord) -> Option<RemoteSegmen
 }
 
 impl Survey<'_> {
-    /// Extends a recovery plan that keeps all voters and takes over the remote store. It abandons
-    /// the remote segments whose offsets this node has used for other records, and removes a
-    /// backup's retention limits where they would delete segments.
+    /// Extends a recovery plan that keeps all voters and takes over the remote store. Remote
+    /// segments are abandoned if this node has used their offsets for other records. Retention
+    /// limits restored from a backup are removed if they would delete remote segments.
     pub fn protect_segments<S: LogStore>(
         &self,
         store: &mut S,
@@ -115,8 +115,8 @@ impl Survey<'_> {
 }
 
 impl Draft<'_> {
-    /// Plans the remote log metadata records for segments that only the store knows, and for those
-    /// that have expired from it.
+    /// Plans the records that bring `__remote_log_metadata` in line with the remote store. They add
+    /// the segments found only in the store, and delete those that have expired from it.
     pub(super) fn adopt_segments<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -302,9 +302,9 @@ impl Draft<'_> {
     }
 
     /// Tells whether the newly found remote segments continue the local replica's log, by comparing
-    /// the last batch that both have. Epochs cannot tell: a backup that has been started reuses
-    /// those of its original. A sole replica that ends before the segments is set aside, so that it
-    /// continues after them.
+    /// the last batch that both have. Leader epochs alone cannot show this, since a cluster started
+    /// from a backup reuses those of the original. If a sole replica ends before the segments, its
+    /// folder is set aside so that the log continues after them.
     fn follows_local_records<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -403,6 +403,7 @@ impl Draft<'_> {
     }
 }
 
+/// Returns the latest leader epoch in a remote segment, or 0 if it has none.
 fn last_epoch(segment: &RemoteSegment) -> i32 {
     segment.epochs.latest().map_or(0, |entry| entry.epoch)
 }

@@ -36,7 +36,8 @@ impl Survey<'_> {
         plan
     }
 
-    /// Adds the losses of partitions whose only replica is this node's and has no folder.
+    /// Records a loss in `plan` for each partition whose only replica is assigned to this node but
+    /// has no folder on disk.
     pub(super) fn plan_missing(&self, image: &MetadataImage, plan: &mut Plan) {
         let (mut tiered, mut plain) = (Vec::new(), Vec::new());
         for (id, name, partition) in partitions(image) {
@@ -70,6 +71,8 @@ impl<'a> Draft<'a> {
         Ok(draft)
     }
 
+    /// Replays `records` onto the metadata that the recovery will write. Panics if one does not
+    /// apply.
     pub fn apply(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
         for record in records {
             self.image.replay(&record).expect("the record was made for this image");
@@ -89,9 +92,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds a partition to the recovered metadata with this node as its only replica, and likewise
-    /// its topic and all lower partitions where they are missing. Returns false if another topic
-    /// has the name or the id.
+    /// Adds a partition to the recovered metadata, with this node as its only replica. Its topic
+    /// and any lower-numbered partitions are added too if they are missing. Returns false if
+    /// another topic has the name or the id.
     pub fn adopt(&mut self, name: &Str, TopicIdPartition { topic_id, partition }: TopicIdPartition) -> bool {
         let mut count = partition + 1;
         match (self.image.topic(name).map(|topic| topic.id), self.image.topic_by_id(topic_id)) {

@@ -36,6 +36,8 @@ pub(crate) struct Cache {
     pub waiting: VecDeque<TopicIdPartition>,
 }
 
+/// A cached index or record chunk of a remote segment, which may still be loading or have failed to
+/// load.
 #[derive(Clone, Debug)]
 struct Entry {
     /// The result of the load; `None` while it is in flight.
@@ -152,15 +154,18 @@ impl Cache {
         }
     }
 
+    /// Evicts the entries that have gone unused for too long, except those still loading.
     pub fn drop_idle(&mut self, now: Instant) {
         self.entries.retain(|_, it| it.content.is_none() || now < it.kept_until.plus_ms(IDLE_MS_MAX));
     }
 
+    /// Returns the total size of the cache's entries, in bytes.
     pub fn size(&self) -> u64 {
         self.entries.values().map(|it| it.bytes).sum()
     }
 }
 
+/// Returns the cache key of an index or record chunk of a remote segment.
 fn key(segment: &RemoteSegment, piece: &Piece) -> Key {
     match piece {
         Piece::Index(index) => (segment.id, Err(*index)),

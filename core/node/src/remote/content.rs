@@ -186,8 +186,9 @@ fn cut_after_damage(bytes: &Bytes, position: u64, allowed: Range<i64>) -> Option
     Some(Cut { position: position + damage.positions.end, offset, base: (offset, offset) })
 }
 
-/// Builds a chunk from the batches before the first damage. The reader meets the damage at the
-/// start of its next chunk.
+/// Parses bytes loaded from `position` in a remote segment into a chunk of valid batches, whose
+/// offsets must lie in `allowed`. It stops before the first damaged batch, which the reader then
+/// meets at the start of its next chunk. Fails if there is no valid batch.
 fn chunk(bytes: Bytes, position: u64, allowed: Range<i64>) -> Result<Content, String> {
     let (mut ends, mut base_offset, mut is_transactional) = (Vec::new(), None, false);
     let reason = loop {

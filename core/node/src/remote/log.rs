@@ -65,16 +65,17 @@ impl RemoteLog {
         }
     }
 
-    /// Records since when each segment whose upload has started but not finished has been known.
-    /// Call it after reading `__remote_log_metadata` to its end.
+    /// Records the time at which each unfinished segment upload was first seen. Call it after
+    /// reading `__remote_log_metadata` to its end.
     pub fn note_unfinished(&mut self, now: Instant) {
         let unfinished = self.segments.values().filter(|copy| copy.state == State::CopyStarted);
         let since = |id| self.unfinished_since.get(&id).copied().unwrap_or(now);
         self.unfinished_since = unfinished.map(|copy| (copy.id, since(copy.id))).collect();
     }
 
-    /// Tells whether a former leader may still be uploading this copy. If it were deleted now and
-    /// that broker died, no record would name the objects that arrive afterwards.
+    /// Tells whether a former leader may still be uploading this remote segment, so that it must
+    /// not be deleted yet. Otherwise, if that broker died, objects uploaded after the deletion
+    /// would stay in the store with no record of them.
     pub fn may_be_uploading(&self, copy: &RemoteSegment, now: Instant, round_ms: i64) -> bool {
         let waited_ms = self.unfinished_since.get(&copy.id).map_or(0, |since| now.ms_since(*since));
         copy.state == State::CopyStarted && waited_ms < round_ms.saturating_mul(UPLOAD_ROUNDS)
@@ -90,6 +91,8 @@ impl RemoteLog {
         self.holding(offset).filter_map(|copy| self.findings.rejected.get(&copy.id).copied())
     }
 
+    /// Iterates over the remote segments whose end offset is above `offset`, in order of end
+    /// offset.
     fn ending_above(&self, offset: i64) -> impl DoubleEndedIterator<Item = &RemoteSegment> {
         self.segments.range((offset.saturating_add(1), Uuid::ZERO)..).map(|(_, segment)| segment)
     }
@@ -144,9 +147,9 @@ impl RemoteLog {
         self.copies(log).last().map_or(log.local_log_start_offset(), |it| it.offsets.end)
     }
 
-    /// Returns the lowest offset at which `log` can start. Its own start is lower if that comes
-    /// from an old checkpoint, or if the last leader deleted segments before its followers learned
-    /// the new start.
+    /// Returns the lowest offset at which `log` can start, given the segments that still exist. The
+    /// log's own start offset may be lower. That happens if it comes from an old checkpoint, or if
+    /// the last leader deleted segments before its followers learned the new start.
     pub fn first_offset<S: LogStore>(&self, log: &Log<S>) -> i64 {
         // The epochs are trimmed at once when the log start moves. Segments that are only missing
         // from the metadata prove nothing, and a higher start would have their objects deleted.

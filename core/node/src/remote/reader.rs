@@ -47,6 +47,7 @@ impl Extent {
     }
 }
 
+/// The batches read from remote storage, with the aborted transactions that overlap them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemoteRecords {
     pub bytes: Bytes,

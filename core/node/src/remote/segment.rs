@@ -20,6 +20,8 @@ const COMMITTED_HEADER: &[u8] = b"ottla.committed.v1";
 const ADDED: [u8; 3] = [1, 0, 0];
 const UPDATED: [u8; 3] = [1, 1, 0];
 
+/// The metadata of one copy of a log segment in remote storage, such as its id, offsets, leader
+/// epochs and state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RemoteSegment {
     /// The segment's id, which is new for each attempt to copy it.

@@ -98,8 +98,8 @@ impl RemoteSegment {
         Ok(())
     }
 
-    /// Checks the segment's batches, which `read` returns by their positions. The error calls them
-    /// `name`.
+    /// Checks the segment's record batches for damage. `read` returns the bytes in a range of file
+    /// positions, and `name` identifies the segment in an error.
     pub fn check_records(
         &self,
         name: &str,
@@ -110,6 +110,7 @@ impl RemoteSegment {
         self.finish_check(name, check)
     }
 
+    /// Starts a check of the segment's record batches, which reads them in chunks.
     fn begin_check(&self) -> BatchCheck {
         BatchCheck::new(self.offsets.clone(), self.size, CHUNK_BYTES_MAX)
     }
@@ -136,9 +137,9 @@ impl RemoteSegment {
     }
 }
 
-/// Tells whether a segment's index of aborted transactions matches those `derived` from its batches
-/// from `start` on. It allows for the transactions already open at `start`, which the batches do
-/// not fully show.
+/// Tells whether a segment's `indexed` aborted transactions match those `derived` by reading its
+/// batches from offset `start` on. A transaction that began before `start` may be missing from
+/// `derived`, or have another first offset there.
 fn fit_from(start: i64, mut indexed: Vec<AbortedTxn>, derived: &[AbortedTxn]) -> bool {
     let began_earlier = |entry: &AbortedTxn| (0..start).contains(&entry.first_offset);
     indexed.retain(|entry| {

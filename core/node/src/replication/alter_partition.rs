@@ -90,8 +90,9 @@ impl AlterPartitions {
         Some(AlterPartitionRequest { broker_id, broker_epoch, topics })
     }
 
-    /// Takes the controller's response, if any. Unsettled proposals are queued again: the request
-    /// was refused as a whole, reached the wrong node, or was lost.
+    /// Handles the controller's AlterPartition response, if any, and returns the result of each
+    /// proposal that it covers. The others are queued again, as when the request was refused as a
+    /// whole, reached the wrong node or was lost.
     pub fn answered(&mut self, response: Option<&AlterPartitionResponse>) -> Vec<IsrAnswer> {
         let mut asked: BTreeMap<TopicIdPartition, IsrProposal> = std::mem::take(&mut self.in_flight)
             .into_iter()

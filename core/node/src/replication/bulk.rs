@@ -23,8 +23,9 @@ impl BulkReplicas {
         self.0.remove(&id);
     }
 
-    /// Notes that a replica has fetched `bytes` in one response. Returns true if it has to move to
-    /// the fetcher for large responses, or back after a period without any.
+    /// Notes that a replica has fetched `bytes` in one response, and returns whether it must change
+    /// fetchers. A large response moves it to the bulk fetcher. It moves back after `QUIET_MS`
+    /// without one.
     pub fn record(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) -> bool {
         if bytes >= BULK_BYTES {
             return self.0.insert(id, now).is_none();

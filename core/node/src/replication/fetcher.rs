@@ -123,8 +123,8 @@ impl Fetcher {
         self.leave_fetch_behind();
     }
 
-    /// Abandons the Fetch in flight, if any, and switches to the other connection and fetch
-    /// session.
+    /// Abandons the Fetch in flight, if any. The fetcher then switches between its two connections
+    /// to the leader, each of which has its own fetch session.
     fn leave_fetch_behind(&mut self) {
         if self.fetch.take().is_some() {
             std::mem::swap(&mut self.session, &mut self.left_behind);
@@ -133,7 +133,7 @@ impl Fetcher {
         }
     }
 
-    /// Returns the link on which the next Fetch is sent.
+    /// Returns which of the two connections to the leader carries the next Fetch.
     pub fn lane(&self) -> Lane {
         if self.is_second_link { Lane::Coordination } else { Lane::Data }
     }
@@ -159,9 +159,9 @@ impl Fetcher {
         self.stop_awaiting(id);
     }
 
-    /// Delays the next Fetch until the replica's disk sync ends and it has
-    /// [changed](Fetcher::changed), or until `until`. A Fetch sent without this replica would wait
-    /// at the leader, which would delay the acknowledgement of its records.
+    /// Delays the next Fetch until [`Fetcher::changed`] reports the end of the replica's disk sync,
+    /// or at most until `until`. A Fetch sent without this replica would wait at the leader, and so
+    /// delay the acknowledgement of its records.
     pub fn await_sync(&mut self, id: TopicIdPartition, until: Instant) {
         self.syncing.insert(id);
         self.retry_at = Some(until);
@@ -192,8 +192,8 @@ impl Fetcher {
         self.asking.remove(&id);
     }
 
-    /// Sets a partition's fetch state, updates the indexes, and marks it as changed for the next
-    /// request.
+    /// Sets a partition's fetch state, and marks it as changed for the next request. Also updates
+    /// the sets of partitions that are paused or await an offset lookup.
     fn set(&mut self, id: TopicIdPartition, state: State) {
         self.leave(id);
         match state {
@@ -234,7 +234,8 @@ impl Fetcher {
         self.set(id, State::Asking(EARLIEST_TIMESTAMP));
     }
 
-    /// Asks for the start of the leader's local log, or for its last copied offset (KIP-1023).
+    /// Queues a lookup of the leader's local log start offset. With `skips_copied`, it looks up the
+    /// last offset copied to remote storage instead (KIP-1023).
     pub(crate) fn ask_tiered(&mut self, id: TopicIdPartition, skips_copied: bool) {
         self.set(
             id,
@@ -356,8 +357,9 @@ impl Fetcher {
         }
     }
 
-    /// Builds the next ListOffsets request to the leader, if any, with the partitions that it
-    /// covers: those that need the same end of the log as the first one waiting.
+    /// Builds the next ListOffsets request to the leader, and returns it with the partitions that
+    /// it covers. A request asks for only one kind of offset, such as earliest or latest. Returns
+    /// `None` if no partition waits or a lookup is in flight.
     pub fn next_lookup(
         &self,
         me: ReplicaIdentity,
@@ -401,8 +403,8 @@ impl Fetcher {
         self.lookup.as_ref().is_some_and(|(asked, _)| *asked == id)
     }
 
-    /// Takes the ListOffsets response, if any. Returns the result for each requested partition that
-    /// still needs it.
+    /// Handles the leader's ListOffsets response, if any. Returns each requested partition that
+    /// still awaits its offset, with that offset or `None` if the lookup failed.
     pub fn found(
         &mut self,
         response: Option<&ListOffsetsResponse>,

@@ -87,6 +87,7 @@ impl Session {
     }
 }
 
+/// Appends a partition and its fetch position to a Fetch request's topics.
 fn add(
     topics: &mut Vec<FetchTopic>,
     id: TopicIdPartition,
@@ -112,6 +113,8 @@ fn add(
     }
 }
 
+/// Appends a partition to a Fetch request's forgotten topics, which the leader removes from the
+/// session.
 fn forget(topics: &mut Vec<ForgottenTopic>, id: TopicIdPartition) {
     match topics.last_mut() {
         Some(last) if last.topic_id == id.topic_id => last.partitions.push(id.partition),

@@ -59,7 +59,8 @@ pub(crate) fn with_fewer_messages<M: Struct + Default>(answer: &M, version: i16)
     })
 }
 
-/// Returns the total length of the error messages; `usize::MAX` if one does not fit a string.
+/// Returns the total length of a response's error messages, or `usize::MAX` if one is too long for
+/// a Kafka protocol string.
 fn message_bytes(structure: &dyn Struct) -> usize {
     let below = |value| if let Ref::Struct(inner) = value { message_bytes(inner) } else { 0 };
     let fields = structure.schema().fields.iter().enumerate();

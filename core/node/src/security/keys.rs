@@ -19,8 +19,8 @@ impl NodeSettings for Settings {
     }
 }
 
-/// Tells whether a broker configuration key affects how clients are authenticated, or to which peer
-/// a node sends its password. The keys of a node's own key store do neither.
+/// Tells whether a broker setting affects how clients are authenticated, or which peer receives
+/// this node's password. The settings of the node's own TLS key store do not count.
 pub(crate) fn decides_logins(key: &str) -> bool {
     const OF_KEY_STORE: [&str; 6] = [
         "ssl.keystore.location",

@@ -10,7 +10,8 @@ use ottla_base::time::Timestamp;
 use super::jaas::Module;
 use super::{Keys, User};
 
-/// A listener's rules for accepting a token.
+/// A listener's rules for accepting an OAuth bearer token, such as its signing keys, issuer and
+/// audiences.
 #[derive(Clone, Debug)]
 pub(super) struct Validator {
     /// The keys that sign tokens. `None` accepts unsigned ones: Kafka's default, for development.

@@ -127,7 +127,8 @@ impl Realm {
         self.mechanisms.iter().map(|(mechanism, _)| *mechanism)
     }
 
-    /// Tells whether a client may name itself in an unsigned token.
+    /// Tells whether the listener accepts unsigned OAuth tokens, in which a client can claim any
+    /// name.
     pub fn takes_unsigned_tokens(&self) -> bool {
         self.validator.as_ref().is_some_and(Validator::is_unsigned)
     }

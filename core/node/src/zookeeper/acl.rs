@@ -56,6 +56,7 @@ impl Id {
         }
     }
 
+    /// Tells whether this is `world:anyone`, the identity that matches every client.
     fn is_anyone(&self) -> bool {
         self.scheme == "world" && self.id == "anyone"
     }
@@ -85,9 +86,9 @@ impl Acl {
         Ok(Self { perms: reader.int()?, id: Id::read(reader)? })
     }
 
-    /// Reads the ACL in a client's request. Strings may be null, as kazoo writes the empty id of
-    /// `auth`. Like Apache ZooKeeper, this fails on null where the id is needed, and where an entry
-    /// is compared with an earlier one.
+    /// Reads the ACL in a client's request. Null strings count as empty, since kazoo sends a null
+    /// id for `auth`. As in Apache ZooKeeper, a null is an error if the scheme needs an id, or if
+    /// the duplicate check must compare it with an earlier entry.
     pub fn read_asked(reader: &mut Reader<'_>) -> Result<Vec<Self>, Malformed> {
         let mut asked: Vec<Self> = Vec::new();
         reader.vector(|reader| {
@@ -199,6 +200,8 @@ fn number(address: &str) -> Option<(u128, u32)> {
     })
 }
 
+/// Tells whether an IP address is in the network `text`, written as `address` or `address/bits`.
+/// Returns false if either is malformed.
 fn is_in_network(address: &str, text: &str) -> bool {
     let (Some((address, width)), Some((of_network, its_width, bits))) = (number(address), network(text))
     else {

@@ -193,7 +193,8 @@ pub fn read(
     Ok(body)
 }
 
-/// Returns the watch to restore for a reconnecting client, or as `Err` the event that it missed.
+/// Returns the watch to restore for a reconnecting client, given the znode's current stat in `now`.
+/// If the watch would have fired after the zxid `since`, returns the missed event as `Err`.
 fn resume(was: Rewatch, now: Option<Stat>, since: i64) -> Result<Kinds, EventType> {
     match (was, now) {
         (Rewatch::Data | Rewatch::Children, None) => Err(EventType::Deleted),

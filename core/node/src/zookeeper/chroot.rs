@@ -9,7 +9,8 @@ use super::request::{Body, Operation, Read, Request};
 use super::tree::Tree;
 use crate::config::zookeeper::CHROOT_MARK;
 
-/// Returns the chroot that the cluster's first broker was given, if any.
+/// Reads from the tree the ZooKeeper chroot path that the cluster's first broker was configured
+/// with, if any.
 pub fn of(tree: &Tree) -> Option<&str> {
     let data = tree.get(CHROOT_MARK)?.data.as_deref()?;
     std::str::from_utf8(data).ok().filter(|chroot| chroot.len() > 1 && chroot.starts_with('/'))

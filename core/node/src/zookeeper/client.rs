@@ -137,7 +137,8 @@ impl Client {
         }
     }
 
-    /// Takes the oldest write if it has an outcome and this server, at `zxid`, has applied it.
+    /// Takes the client's oldest pending write if its response can be sent. That needs the leader's
+    /// outcome, whose zxid must not exceed `zxid`, the last one applied on this server.
     pub fn next_answered(&mut self, zxid: i64) -> Option<Written> {
         let is_ready =
             |written: &mut Written| written.outcome.as_ref().is_some_and(|outcome| outcome.zxid <= zxid);

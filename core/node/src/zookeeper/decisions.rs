@@ -70,7 +70,8 @@ pub enum Ask {
     },
 }
 
-/// The leader's response, with the zxid that a server must have applied before it passes it on.
+/// The ensemble leader's response to a request, with a zxid. A server must have applied that zxid
+/// before it sends the response to its client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
     pub zxid: i64,

@@ -44,7 +44,8 @@ pub struct ControllerRequests {
 /// A client's write: its token, its path and the result to report.
 type Written = (Token, String, Done);
 
-/// The next step after the controller's response.
+/// The action that the ZooKeeper server takes once the Kafka controller has responded to one of its
+/// requests.
 #[derive(Clone, Debug)]
 pub enum NextStep {
     /// Send the remaining requests, then respond to the client's write.
@@ -153,8 +154,8 @@ impl<S: LogStore> ZooKeeper<S> {
         self.answered(cx, token, outcome);
     }
 
-    /// Tells whether this node is the active controller, whose metadata arrives before its
-    /// response.
+    /// Tells whether this node is the active Kafka controller. If so, a request's metadata changes
+    /// arrive here before its response does.
     fn has_active_controller(&self) -> bool {
         self.replica.metadata().leader_id == self.config.node_id
     }

@@ -13,8 +13,9 @@ use crate::effect::{Cx, Effect};
 use crate::quorum::OpenError;
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// Handles the ConnectRequest of a client that has yet to log in. Gives it the id of a session
-    /// to be opened after the login, or looks up the session that it resumes.
+    /// Handles the ConnectRequest of a client that has yet to log in. A new session gets its id
+    /// now, but is opened only after the login. A session to be resumed is looked up after a sync
+    /// with the leader.
     pub(super) fn connect_without_login(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -36,7 +37,8 @@ impl<S: LogStore> ZooKeeper<S> {
         Ok(())
     }
 
-    /// Responds to a client that resumes its session, now that the tree is up to date.
+    /// Tells a client that has yet to log in whether the session that it resumes still exists, and
+    /// disconnects it if not. Called once this server has caught up with the leader.
     pub(super) fn looked_up(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -63,7 +65,8 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
-    /// Handles the leader's decision on the session that a client was given before its login.
+    /// Handles the leader's response to opening or resuming a session, which was deferred until the
+    /// client logged in. Closes the connection unless the leader has confirmed the session.
     pub(super) fn confirmed(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,

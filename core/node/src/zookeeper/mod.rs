@@ -150,7 +150,8 @@ pub struct ZooKeeper<S: LogStore> {
 }
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// Opens the znodes' log, beside the metadata log. The server serves once there is a leader.
+    /// Creates the ZooKeeper server and opens its log of znode transactions, which is stored beside
+    /// the metadata log. Clients are served once that log has a leader.
     pub fn open(
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         config: Arc<BrokerConfig>,
@@ -232,7 +233,8 @@ impl<S: LogStore> ZooKeeper<S> {
         self.settle(cx)
     }
 
-    /// Handles the replica's events and advances clients until there is nothing more to do.
+    /// Handles the log replica's events and the clients' queued requests and responses, until there
+    /// is nothing more to do.
     fn settle(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
         loop {
             if let Some(news) = self.replica.take_news() {

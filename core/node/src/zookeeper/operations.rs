@@ -203,6 +203,7 @@ impl Draft {
         }
     }
 
+    /// Returns the znode at `path` with the draft's changes applied, or fails with `NoNode`.
     fn find(&self, path: &str) -> Result<&Znode, Code> {
         self.tree.get(path).ok_or(Code::NoNode)
     }

@@ -127,7 +127,8 @@ impl ForwardingQueues {
         is_cut_off
     }
 
-    /// Stops reporting clients to the leader: they are gone, or this server leads.
+    /// Drops the pending session heartbeats, and stops timing how long the leader takes to respond.
+    /// Used when the clients have been disconnected, or this server has become the leader.
     pub fn forget_clients(&mut self) {
         self.since = None;
         self.heard.clear();
@@ -165,7 +166,8 @@ struct Open {
 }
 
 impl Batches {
-    /// Registers a batch of `count` requests, and returns the number of the first.
+    /// Registers a forwarded batch of `count` requests, whose response goes to `token`. The
+    /// requests get consecutive numbers, and the first is returned.
     pub fn begin(&mut self, token: Token, count: usize) -> u64 {
         debug_assert!(count > 0, "only an outcome removes a batch, and an empty one would get none");
         let first = self.next.saturating_add(1);

@@ -50,7 +50,8 @@ pub fn descendants_prefix(path: &str) -> String {
     format!("{}/", above(path))
 }
 
-/// Returns the path as a prefix for its children: empty for the root, and otherwise unchanged.
+/// Returns the prefix to which `/name` is appended to form a child's path: empty for the root, and
+/// otherwise `path` itself.
 fn above(path: &str) -> &str {
     if path == ROOT { "" } else { path }
 }

@@ -70,8 +70,8 @@ pub enum ReplicaEvent {
 }
 
 impl<S: LogStore> Replica<S> {
-    /// Opens the replica's files, beside the log of `metadata`. Also returns the tree as far as it
-    /// is known.
+    /// Opens the replica of the znode log, which is stored beside the log of `metadata`. Also
+    /// returns the tree from the latest snapshot, or the initial tree if there is none.
     pub fn open(
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         metadata: &Quorum<S>,
@@ -249,8 +249,8 @@ impl<S: LogStore> Replica<S> {
         self.mirror(cx)
     }
 
-    /// Raises this log's `kraft.version` to the metadata's. This log too must record its voters
-    /// before `controller.quorum.voters` is removed from the configuration.
+    /// Raises the znode log's `kraft.version` to that of the metadata log. Both logs must have
+    /// recorded their voters before `controller.quorum.voters` is removed from the configuration.
     fn follow_kraft_version(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
         let version = self.metadata.kraft_version;
         if version <= self.quorum().kraft_version() {
@@ -453,9 +453,9 @@ impl<S: LogStore> Replica<S> {
     }
 }
 
-/// Bootstraps the znode log by writing its initial voters, taken from the metadata log, before any
-/// other file. Returns the files to sync. A power loss can leave the file empty, so it is rewritten
-/// until the quorum's state is durable, which happens after that sync.
+/// Bootstraps a new znode log by writing its first file, a snapshot with the metadata log's voters,
+/// and returns the files to sync. A power loss before that sync can leave it empty. So each start
+/// rewrites it until the quorum state file exists, which becomes durable only after the sync.
 fn found<S: LogStore>(
     cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
     metadata: &Quorum<S>,

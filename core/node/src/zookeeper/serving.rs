@@ -139,8 +139,9 @@ impl<S: LogStore> ZooKeeper<S> {
         self.ask_for_session(cx, connection, Phase::Connecting { knows_read_only }, ask)
     }
 
-    /// Asks the leader to open or resume a client's session, and moves the client to `phase`. First
-    /// closes a resumed session's old connection, if the password matches.
+    /// Asks the leader to open or resume a client's session, and moves the client to `phase`. If
+    /// the client resumes with the right password, the session's previous connection is closed
+    /// first.
     fn ask_for_session(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,

@@ -178,8 +178,8 @@ impl Tree {
         self.ephemerals.iter().map(|(session, path)| (*session, path.as_str()))
     }
 
-    /// The childless znodes that have expired at `now` (ms): containers that once had a child, and
-    /// znodes past their time to live.
+    /// Returns the paths of the childless znodes that have expired at `now`, in ms. These are
+    /// containers that once had a child, and znodes past their time to live.
     pub fn outlived(&self, now: i64) -> impl Iterator<Item = &str> {
         self.fleeting.iter().map(String::as_str).filter(move |path| {
             self.get(path).is_some_and(|znode| {

@@ -11,7 +11,7 @@ use super::path;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kinds(u8);
 
-/// What happened to a znode (`Watcher.Event.EventType`).
+/// The kind of znode change that a watch notification reports (`Watcher.Event.EventType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventType {
     Created = 1,
@@ -52,10 +52,12 @@ impl Kinds {
         })
     }
 
+    /// Returns the kinds of watch that are in both sets.
     fn and(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
+    /// Returns the kinds of watch that are in either set.
     fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }

@@ -82,8 +82,8 @@ impl Translator<'_> {
         Ok(Some(self.items(property::posix(name).ok_or("invalid character class range")?, is_negated)))
     }
 
-    /// Formats code point ranges as the text between a character class's brackets, in upper and
-    /// lower case if case is ignored. With `is_negated`, the text covers all other characters.
+    /// Formats code point ranges as the contents of a character class, without the brackets. If
+    /// case is ignored, both cases are included. With `is_negated`, it formats the complement.
     pub(super) fn items(&self, ranges: &[Range], is_negated: bool) -> String {
         let mut class = ClassUnicode::empty();
         for &(first, last) in ranges {
@@ -110,6 +110,8 @@ impl Translator<'_> {
     }
 }
 
+/// Builds the character class of the code points from `first` to `last`, leaving out UTF-16
+/// surrogates.
 fn without_surrogates(first: u32, last: u32) -> ClassUnicode {
     let (first, last) =
         (char::from_u32(first).unwrap_or('\u{e000}'), char::from_u32(last).unwrap_or('\u{d7ff}'));

@@ -13,6 +13,8 @@ const HORIZONTAL_SPACE: &[Range] = &[
     (0x2000, 0x200a), (0x202f, 0x202f), (0x205f, 0x205f), (0x3000, 0x3000),
 ];
 
+/// A parsed regex escape sequence: a single character, a character class, an assertion or a back
+/// reference.
 pub(super) enum Escape {
     /// A single character, by its code point.
     Letter(u32),

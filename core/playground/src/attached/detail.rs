@@ -15,6 +15,7 @@ pub fn inspect(view: &View, subject: &Subject) -> Option<Detail> {
     }
 }
 
+/// Finds a partition in the cluster view by its topic and index.
 fn find<'a>(view: &'a View, topic: &str, index: i32) -> Option<&'a PartitionView> {
     let topic = view.topics.iter().find(|own| own.name == topic)?;
     topic.partitions.iter().find(|partition| partition.index == index)

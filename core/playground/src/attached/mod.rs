@@ -53,7 +53,8 @@ pub struct Attached {
 }
 
 impl Attached {
-    /// Attaches to the cluster of `node` at `wall_start`, ms.
+    /// Creates a playground for a real cluster. `node` is the id of the node that served the page,
+    /// and `wall_start` is the wall-clock start time in ms.
     pub fn new(node: i32, wall_start: Timestamp) -> Self {
         Self {
             playground: Playground::elsewhere(wall_start),
@@ -136,8 +137,9 @@ impl Attached {
         effects
     }
 
-    /// Finds the node with this address, or else with this port. Any other address, such as a
-    /// tutorial's, leads to the node that served the page.
+    /// Returns the id of the node that a connection to `target` should reach. It matches by
+    /// address, then by port alone. An unknown address, such as one from a tutorial, gives the node
+    /// that served the page.
     pub fn node_of(&self, target: &Target) -> i32 {
         let known = || self.observer.nodes();
         let exact = known().find(|(_, other)| *other == target);
@@ -230,6 +232,7 @@ impl Attached {
         self.revision
     }
 
+    /// Returns the time span and the notable events that the page draws on its timeline.
     pub fn timeline(&self) -> TimelineView {
         TimelineView {
             begins_us: self.past.front().map_or(0, |first| first.now_us),

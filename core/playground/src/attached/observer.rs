@@ -24,7 +24,8 @@ const BUSY_MS: i64 = 150;
 /// The most record bytes in one response.
 const RECORDS_BYTES_MAX: i32 = 4 << 20;
 
-/// Polls a cluster in steps, each of which waits for all its responses.
+/// An admin client that polls a real cluster to build the playground's view of it. Each round has
+/// several steps, and a step waits for all its responses.
 #[derive(Clone, Debug)]
 pub struct Observer {
     admin: Admin,

@@ -99,7 +99,8 @@ impl Cause {
     }
 }
 
-/// The events of a lesson that cannot be derived from the cluster's state.
+/// A record of past events, such as member crashes and record removals, that shows how a lesson's
+/// goal was reached. They cannot be derived from the cluster's current state.
 #[derive(Clone, Debug, Default)]
 pub struct Causes {
     /// Each topic's last removal.

@@ -72,7 +72,8 @@ fn of_cause(goal: &Goal, cause: &Cause, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
-/// Returns the headline for a known word in a tool's error output.
+/// Returns the announcement that explains a keyword in a tool's error output, such as
+/// `CommitFailedException`; `None` for an unknown one.
 fn of_warning(word: &str) -> Option<Headline> {
     Some(match word {
         "UnknownHostException" => Headline::new(

@@ -23,7 +23,8 @@ pub struct Board {
     pub cards: Vec<Card>,
 }
 
-/// A box with a title, a note beside that, and boxes inside.
+/// A box drawn in the page's Connect or SQL tab. It has a title, a note beside the title, and
+/// nested cards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Card {
     /// Classes of `www/parts.css`.
@@ -58,11 +59,12 @@ impl<T: Into<String>> From<T> for Phrase {
 }
 
 impl Card {
+    /// Creates a card without children. `class` holds its CSS classes.
     pub fn new(class: &str, title: impl Into<Phrase>, note: impl Into<Phrase>) -> Self {
         Self { class: class.to_owned(), title: title.into(), note: note.into(), cards: Vec::new() }
     }
 
-    /// A box that only arranges others.
+    /// Creates a card without text that only lays out its child `cards`.
     pub fn group(class: &str, cards: impl IntoIterator<Item = Card>) -> Self {
         Self::new(class, "", "").with(cards)
     }

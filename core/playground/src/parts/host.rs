@@ -36,7 +36,8 @@ impl<'a> Sight<'a> {
         self.world.now().monotonic.0
     }
 
-    /// The processes of one type, the oldest first. One that has ended is there until it is reaped.
+    /// Returns the processes of type `T`, oldest first. A process that has exited is included until
+    /// it is reaped.
     pub fn processes<T: Process>(self) -> impl Iterator<Item = (ProcessId, &'a T)> {
         self.world.programs().filter_map(|(id, program)| {
             let process: &dyn Any = program.job.part()?;
@@ -44,7 +45,7 @@ impl<'a> Sight<'a> {
         })
     }
 
-    /// The number by which `kill` knows a process.
+    /// Converts a simulation process id into the pid that the shell's `kill` takes.
     pub fn pid(id: ProcessId) -> u32 {
         client_process(id)
     }
@@ -78,7 +79,8 @@ impl Host<'_> {
         self.world.spawn(ToolProgram::new(Job::Part(PartJob::Running(process)), false))
     }
 
-    /// The output of a process since the last call, and its exit code. `None` if it was killed.
+    /// Takes a process's output since the last call, with its exit code if it has exited. Returns
+    /// `None` if the process was killed.
     pub fn listen(&mut self, id: ProcessId) -> Option<(Output, Option<i32>)> {
         let program = self.world.program_mut(id)?;
         Some((std::mem::take(&mut program.output), program.exit_code()))

@@ -54,6 +54,7 @@ struct Interpreter {
     bytes: usize,
 }
 
+/// The state of a Python interpreter: loading, running code or waiting for events.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 enum State {
     #[default]
@@ -67,7 +68,8 @@ enum State {
 }
 
 impl Interpreters {
-    /// Notes an input of the visitor, which may allow Python in its terminal.
+    /// Allows Python interpreters to start in a terminal if the visitor's input there is a command
+    /// line that may run Python.
     pub fn note(&mut self, input: &Input) {
         if let Input::ShellLine { terminal, text } = input
             && may_start_python(text)

@@ -129,6 +129,7 @@ impl Terminal {
     }
 }
 
+/// Splits a text into words at whitespace.
 fn split(words: &str) -> Vec<String> {
     words.split_whitespace().map(str::to_owned).collect()
 }

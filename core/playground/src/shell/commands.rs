@@ -109,8 +109,8 @@ pub fn is_known(line: &str) -> bool {
     is_about_kafka(line) || WELL_KNOWN.split_whitespace().any(|known| known == first_word(line))
 }
 
-/// Whether a line begins with a known command. A path that may begin with the name of a variable,
-/// such as `KAFKA_HOME/bin/…`, does not count.
+/// Tells whether a line begins with a known command. A path counts only if it starts with `.`, `/`,
+/// `~` or `bin/`. Any other may begin with a variable's name, as `KAFKA_HOME/bin/…` does.
 pub fn is_known_by_name(line: &str) -> bool {
     let is_path = first_word(line).contains('/');
     is_known(line) && (!is_path || line.starts_with(['.', '/', '~']) || line.starts_with("bin/"))
@@ -139,7 +139,7 @@ pub fn is_tutorial_step(line: &str) -> bool {
         || ["apt", "apt-get", "dnf", "systemctl", "tar", "wget", "yum"].contains(&name)
 }
 
-/// Whether a line is one command that touches no file but those which it names.
+/// Tells whether a line is a single command that can access only the files named in its arguments.
 pub fn is_plain(line: &str) -> bool {
     let words = Vec::from_iter(line.split_whitespace().take(2));
     let is_control = matches!(
@@ -276,6 +276,8 @@ impl Terminal {
         }
     }
 
+    /// Runs the shell's `exit`, which ends the innermost script. Outside a script it leaves the
+    /// container's shell for the Docker host's.
     fn exit(&mut self, code: Option<i32>) {
         self.exit_code = Some(code.unwrap_or(0));
         if !self.leave_script() {

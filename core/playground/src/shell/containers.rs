@@ -81,7 +81,8 @@ impl Terminal {
         }
     }
 
-    /// `docker exec [OPTIONS] NAME COMMAND…`. Containers share their files, so any name will do.
+    /// Runs `docker exec [OPTIONS] NAME COMMAND…`. The container's name is ignored, since all
+    /// simulated containers share their files.
     fn exec(&mut self, world: &Machines, files: &Files, arguments: &[String]) {
         match skip_options(arguments) {
             [_, command @ ..] if !command.is_empty() => {
@@ -269,8 +270,8 @@ pub fn option<'a>(arguments: &'a [String], names: &[&str]) -> Option<&'a str> {
     })
 }
 
-/// The broker that a container's name or id stands for: that of the first number behind `kafka` or
-/// `broker`, as in `lab-kafka2-1`, or else the first broker.
+/// Returns the id of the broker that a container's name or id refers to, if any. It is the first
+/// number after `kafka` or `broker`, so 2 for `lab-kafka2-1`. Without a number it is 1.
 fn broker_of(world: &Machines, files: &Files, name: &str) -> Option<i32> {
     let lower = name.to_lowercase();
     if lower.contains("zoo") {

@@ -104,12 +104,14 @@ impl Values<'_> {
         })
     }
 
-    /// The word as one text, as an assignment or a redirection takes it.
+    /// Expands a shell word into one string, without splitting it at whitespace, as for an
+    /// assignment or a redirection.
     pub fn text(&self, word: &Word) -> Result<String, ExpansionError> {
         Ok(self.pieces(word)?.into_iter().map(|(text, _)| text).collect())
     }
 
-    /// The word as arguments: a value outside of quotes is split at its blanks.
+    /// Expands a shell word into command arguments. The result of an unquoted expansion is split at
+    /// whitespace.
     fn fields(&self, word: &Word) -> Result<Vec<String>, ExpansionError> {
         let (mut fields, mut field) = (Vec::new(), None::<String>);
         for (text, splits) in self.pieces(word)? {
@@ -163,7 +165,8 @@ impl Values<'_> {
         Ok(pieces)
     }
 
-    /// Replaces a leading `~`, and cmd's `%NAME%` of a variable that is set.
+    /// Expands an unquoted part of a shell word. A leading `~` becomes the home directory if the
+    /// part is the word's first. Windows' `%NAME%` becomes the variable's value, if it is set.
     fn bare(&self, text: &str, is_first: bool) -> String {
         if let Some(rest) = text.strip_prefix('~').filter(|it| it.is_empty() || it.starts_with('/'))
             && is_first
@@ -244,7 +247,8 @@ fn take_sign(rest: &mut &str, signs: &str) -> Option<char> {
     Some(sign)
 }
 
-/// The words that the first `{FIRST..LAST}` in a word stands for; without one, the word itself.
+/// Expands the first `{FIRST..LAST}` range in a shell word into one word per number. A word without
+/// a range is returned unchanged.
 fn ranges(word: &Word) -> Result<Vec<Word>, String> {
     let found = word.0.iter().enumerate().find_map(|(at, part)| {
         let Part::Bare(text) = part else { return None };

@@ -222,7 +222,8 @@ impl Terminal {
             );
     }
 
-    /// Every `mkdir` is `mkdir -p`, since a tutorial may make a directory that the tab has.
+    /// Runs `mkdir`, always as if with `-p`, since a tutorial may create a directory that the
+    /// playground already has.
     pub(super) fn mkdir(&mut self, files: &mut Files, arguments: &[String]) {
         let (_, operands) = split_options(arguments);
         if operands.is_empty() {
@@ -257,7 +258,8 @@ impl Terminal {
         self.print(LineKind::Out, &input);
     }
 
-    /// Opens a file, or a new one, for the page to show and to [`save`](Self::save).
+    /// Opens an existing or new file in the page's editor, as for `nano FILE`. [`save`](Self::save)
+    /// closes the editor.
     pub(super) fn edit(&mut self, world: &Machines, files: &Files, path: Option<&String>) {
         let Some(path) = path else {
             return self.fail(1, "usage: nano FILE, as in nano config/server.properties");
@@ -275,7 +277,7 @@ impl Terminal {
     }
 }
 
-/// The letters of the short options, and the operands.
+/// Splits a command's arguments into the letters of its short options and its operands.
 fn split_options(arguments: &[String]) -> (String, Vec<&str>) {
     let (options, operands): (Vec<&str>, _) =
         arguments.iter().map(String::as_str).partition(|word| word.starts_with('-'));

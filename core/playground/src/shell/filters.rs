@@ -198,7 +198,8 @@ impl Filter {
         Ok(())
     }
 
-    /// The lines that it prints at the end of its input.
+    /// Returns the lines that the filter prints once its input has ended, such as the output of
+    /// `sort` or `tail`.
     pub fn finish(&mut self) -> Result<Vec<String>, String> {
         Ok(match self {
             Self::Grep { flags, matched, .. } if flags.has('c') => vec![matched.to_string()],
@@ -249,7 +250,8 @@ impl Flags {
 }
 
 impl Held {
-    /// Keeps the last `count` lines.
+    /// Buffers a line, and drops the oldest if there are then more than `count`. Fails if the
+    /// buffer exceeds `HELD_BYTES_MAX`.
     fn push(&mut self, line: String, count: usize) -> Result<(), PipeError> {
         self.bytes += line.len() + 1;
         self.lines.push_back(line);
@@ -291,6 +293,7 @@ fn pattern(text: &str, flags: &Flags) -> Result<JavaPattern, String> {
         .map_err(|_| format!("invalid regular expression: {text}"))
 }
 
+/// Sorts lines as `sort` does, with its flags `-n`, `-u` and `-r`.
 fn sorted(mut lines: Vec<String>, flags: &Flags) -> Vec<String> {
     let number = |line: &str| {
         let text = line.trim_start();

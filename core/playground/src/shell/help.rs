@@ -184,7 +184,8 @@ impl Terminal {
     }
 }
 
-/// The length of the stretch in which two words differ, between their common start and end.
+/// Estimates how much two words differ: the length of the longer one without their common prefix
+/// and suffix.
 fn distance(a: &str, b: &str) -> usize {
     let start = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
     let end =

@@ -4,6 +4,7 @@ use ottla_base::json::{Json, quoted};
 
 use super::filters::{HELD_BYTES_MAX, PipeError};
 
+/// A minimal `jq` for the shell's pipelines, which selects values from its JSON input by a path.
 #[derive(Clone, Debug)]
 pub struct Jq {
     path: Vec<Step>,

@@ -57,8 +57,8 @@ impl Terminal {
         }
     }
 
-    /// Ends the script after an error. At the prompt, where bash would close the terminal, it drops
-    /// the rest of the line and of the pasted text.
+    /// Ends the running script after an error. Outside a script, it discards the rest of the
+    /// command line and any pasted lines. Unlike bash, it does not close the terminal.
     pub(super) fn exit_on_error(&mut self) {
         if self.leave_script() {
             return;

@@ -216,8 +216,8 @@ impl Terminal {
         None
     }
 
-    /// Discards the queued input lines after Ctrl-C. If Ctrl-C is the usual way to end the running
-    /// program, the pasted commands that follow it are kept.
+    /// Discards the queued input lines after Ctrl-C. Pasted shell commands are kept if the
+    /// interrupted program is one that runs until it is stopped, such as a console consumer.
     pub(super) fn drop_ahead(&mut self, world: &Machines) {
         let next = self
             .ahead

@@ -92,9 +92,9 @@ impl Terminal {
     }
 
     /// Returns the absolute path of the file that a command overwrites, or edits if `modifies` is
-    /// set. It may be an existing file in Kafka's directories. Outside the directories in which a
-    /// terminal starts, only Kafka's configuration is searched, so that a program of the same name
-    /// elsewhere stays untouched.
+    /// set. `path` may resolve to an existing file in Kafka's directories. Once the terminal has
+    /// left its starting directory, only Kafka's configuration files match that way, which protects
+    /// programs of the same name.
     pub(super) fn target(&self, world: &Machines, files: &Files, path: &str, modifies: bool) -> String {
         let own = self.resolve(files, path);
         let is_meant = |found: &String| match below(CONFIG, found) {
@@ -247,7 +247,8 @@ pub fn entries(world: &Machines, files: &Files, directory: &str) -> Option<Small
     found
 }
 
-/// The names and lengths in a directory of the brokers' disks. The first broker's copy counts.
+/// Lists the names and lengths of a directory's entries across all brokers' disks; `None` if no
+/// disk has it. If several disks have an entry, the first broker's length is used.
 pub fn on_disks(world: &Machines, path: &str) -> Option<SmallMap<String, u64>> {
     let mut found = None::<SmallMap<_, _>>;
     for entries in world.hosts().filter_map(|(_, host)| host.store.clone().list(path).ok()) {

@@ -204,6 +204,8 @@ impl Pipe {
         }
     }
 
+    /// Returns whether the pipe's output is displayed as standard output or, after `>&2`, as
+    /// standard error.
     fn output_kind(&self) -> LineKind {
         if self.sink == Sink::Errors { LineKind::Err } else { LineKind::Out }
     }
@@ -239,7 +241,8 @@ impl Terminal {
         self.pipe.is_direct() && self.calls.iter().all(|call| call.pipe.is_direct())
     }
 
-    /// True once, when nothing reads the running program's output any more.
+    /// Tells whether the running program's pipe has stopped accepting output. It returns true only
+    /// once.
     pub(super) fn has_broken_pipe(&mut self) -> bool {
         self.pipe.breaks() || self.calls.iter_mut().any(|call| call.pipe.breaks())
     }
@@ -298,8 +301,8 @@ impl Terminal {
         );
     }
 
-    /// Starts the first program of a pipeline. On an error, which has an exit code, nothing has
-    /// run.
+    /// Starts the first program of the pipeline `rest`, with `input` as its standard input. An
+    /// error holds an exit code and a message, and means that nothing has run.
     fn start(
         &mut self,
         world: &mut Machines,

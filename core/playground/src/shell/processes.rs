@@ -133,7 +133,7 @@ impl Terminal {
     }
 }
 
-/// The number by which `kill` knows a terminal's program.
+/// Converts a client program's simulation id into the pid that the shell's `kill` takes.
 pub fn client_process(id: ProcessId) -> u32 {
     CLIENT_PROCESS + id.0
 }
@@ -168,7 +168,7 @@ pub(super) fn is_running(world: &Machines, broker: i32) -> bool {
     processes(world).any(|(config, _)| config.node_id == broker)
 }
 
-/// Brokers that run, and the numbers of their processes.
+/// Lists the configuration and pid of each running broker.
 pub(super) fn processes(world: &Machines) -> impl Iterator<Item = (&BrokerConfig, u32)> {
     let running = world.hosts().filter(|(_, host)| host.node().is_some());
     running.map(|(id, host)| (&*host.config, process_id(id, host.incarnation())))

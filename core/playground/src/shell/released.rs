@@ -19,8 +19,8 @@ const DIRECTORIES: [&str; 7] = ["/", "/opt", "/opt/kafka", BIN, CONFIG, "/bin", 
 
 impl Input {
     /// Converts an input to the form stored in a recording, where `Input::Line` becomes
-    /// `Input::ShellLine`. Only the lines `undo` and `clear` stay as they are: all releases read
-    /// them alike, and `undo` skips them.
+    /// `Input::ShellLine`. The commands `undo` and `clear` are not converted. They mean the same in
+    /// every release, and cannot themselves be undone.
     #[doc(hidden)]
     #[must_use]
     pub fn recorded(self) -> Self {

@@ -154,6 +154,8 @@ impl Terminal {
         }
     }
 
+    /// Expands and runs a shell statement, unless its `&&` or `||` condition fails. Its `$(…)`
+    /// substitutions run first, one per call, and `outputs` holds their results so far.
     fn run_statement(
         &mut self,
         world: &mut Machines,
@@ -215,7 +217,8 @@ impl Terminal {
         }
     }
 
-    /// Queues the step that acts on the exit code of a statement, if it needs one.
+    /// Queues a step to follow a statement, if it needs one. The step negates the exit code for
+    /// `!`, or exits on failure for `set -e`.
     fn queue_exit_check(&mut self, statement: &Statement) {
         // The statements inside a loop, an `if` or braces are checked one by one.
         let is_block = statement.stages.len() == 1
@@ -230,7 +233,8 @@ impl Terminal {
         }
     }
 
-    /// Expands the words, and makes the assignments that stand without a command.
+    /// Expands a statement's words into the commands of its pipeline. `outputs` holds the results
+    /// of its `$(…)` substitutions. A `NAME=VALUE` without a command sets the shell variable.
     fn expand(
         &mut self,
         world: &mut Machines,
@@ -262,7 +266,9 @@ impl Terminal {
         Ok(commands)
     }
 
-    /// Gives `NAME=VALUE` words to the script that a command has just called. No tool reads them.
+    /// Sets a command's leading `NAME=VALUE` variables in the subshell that it has just started, if
+    /// any. Kafka's tools do not read them. `outer_calls` is the call stack's depth before the
+    /// command.
     pub(super) fn pass_environment(&mut self, outer_calls: usize, environment: &[(String, String)]) {
         if self.calls.get(outer_calls).is_some_and(|call| call.scope.is_some()) {
             environment.iter().for_each(|(name, value)| self.assign(name, value));
@@ -274,7 +280,8 @@ impl Terminal {
         self.variables.set(name, value).unwrap_or_else(|reason| self.fail(1, &reason));
     }
 
-    /// Begins a loop, an `if` or a group. `values` are those of a `for`.
+    /// Starts running a shell loop, `if` or command group. `values` are the words over which a
+    /// `for` iterates.
     pub(super) fn run_compound(&mut self, compound: Compound, values: Vec<String>) {
         if !self.begin_call(matches!(compound, Compound::Group { is_subshell: true, .. })) {
             return;

@@ -49,8 +49,8 @@ impl Terminal {
         done.is_ok()
     }
 
-    /// Runs `kafka-server-start` as tutorials use it: starts the broker that a properties file
-    /// describes, unless a running playground broker already takes its place.
+    /// Runs `kafka-server-start` as tutorials use it, starting the broker that a properties file
+    /// describes. If a matching playground broker is already running, it only tells the visitor so.
     pub(super) fn start_server(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let Some(file) = arguments.iter().find(|word| !word.starts_with('-')) else {
             return self.server_start(world, files, arguments);
@@ -105,7 +105,8 @@ impl Terminal {
         is_needless
     }
 
-    /// The broker that a file and its overrides name, if it is down or can be added.
+    /// Reads a broker id from a properties file and the overrides in `arguments`. Returns it only
+    /// if that broker is stopped, or can be added to the cluster.
     fn stopped_broker(
         &self,
         world: &Machines,
@@ -144,8 +145,9 @@ impl Terminal {
         arguments
     }
 
-    /// Adapts a tool's arguments where a tutorial assumes that the first broker has the id 0, or
-    /// that a consumer can ask ZooKeeper, as it could before Kafka 2.0.
+    /// Rewrites a tool's arguments from a tutorial to fit the playground. For `kafka-configs`,
+    /// broker id 0 becomes 1. For the console consumer, `--zookeeper`, which Kafka 2.0 removed,
+    /// becomes `--bootstrap-server`.
     pub(super) fn with_own_cluster(&mut self, tool: &str, mut arguments: Vec<String>) -> Vec<String> {
         let is_of_brokers =
             matches!(option(&arguments, &["--entity-type"]), Some("brokers" | "broker-loggers"));

@@ -28,7 +28,8 @@ const SERVER_WORDS: &str = "kafka zookeeper confluent apache cp server broker co
 /// Parts of the addresses of archives, their signatures, package sources and Compose files.
 const DOWNLOADS: &str = ".tgz .tar .zip .rpm .deb KEYS gpg .key .repo .yml .yaml compose get.docker";
 
-/// Whether an image or a service is Kafka or ZooKeeper itself, and not a program beside it.
+/// Tells whether a Docker image or service name is that of Kafka or ZooKeeper itself, rather than
+/// of a companion program.
 pub fn is_server(name: &str) -> bool {
     let bare = name.rsplit('/').next().and_then(|name| name.split([':', '@']).next()).unwrap_or(name);
     let mut words = bare.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty());
@@ -40,6 +41,7 @@ fn is_download(address: &str) -> bool {
     is_about_kafka(address) && DOWNLOADS.split(' ').any(|part| address.contains(part))
 }
 
+/// Tells whether the text contains the name of Kafka or related software, ignoring case.
 pub fn is_about_kafka(text: &str) -> bool {
     let text = text.to_lowercase();
     SOFTWARE.split(' ').any(|name| text.contains(name))
@@ -157,7 +159,7 @@ impl Terminal {
         }
     }
 
-    /// `systemctl VERB UNIT…`, where Kafka's unit stands for all brokers.
+    /// Runs `systemctl VERB UNIT…`. An action on Kafka's unit applies to all simulated brokers.
     fn service(&mut self, world: &mut Machines, files: &mut Files, verb: &str, units: &[&str]) {
         if let Some(unit) = units
             .iter()
@@ -203,7 +205,8 @@ impl Terminal {
         }
     }
 
-    /// Ends all brokers at once. They have no peer left to hand their partitions to.
+    /// Kills all running brokers at once. There is no controlled shutdown, since no broker would be
+    /// left to take over their partitions.
     pub(super) fn stop_all(&mut self, world: &mut Machines, files: &mut Files) {
         for id in broker_ids(world) {
             if is_running(world, id) && self.operate(world, files, id, Operation::Kill) {

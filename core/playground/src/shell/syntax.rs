@@ -72,12 +72,14 @@ pub fn parse(text: &str) -> Result<Script, SyntaxError> {
 }
 
 impl Stage {
+    /// Sets the destination of the command's standard error, and its target file if there is one.
     fn redirect_errors(&mut self, stderr: Stderr, file: Option<(Word, bool)>) {
         self.stderr = stderr;
         self.error_file = file;
     }
 }
 
+/// A parser of the playground shell's command lines and scripts.
 struct Parser {
     /// The lines of a here-document are cut out of it when its `<<` is read.
     text: String,

@@ -91,7 +91,7 @@ impl TextFilter {
         Ok((filter, operands))
     }
 
-    /// The changed line, unless it is deleted.
+    /// Runs the filter on one line, and returns the result, or `None` if the line is deleted.
     pub fn apply(&self, line: String) -> Result<Option<String>, PipeError> {
         let (separator, printed) = match self {
             Self::Sed(edits) => {

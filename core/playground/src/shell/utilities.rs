@@ -182,7 +182,7 @@ impl Terminal {
     }
 }
 
-/// The text of `echo`, and whether it was given `-e`.
+/// Parses the arguments of `echo` into the text to print and whether `-e` was given.
 pub fn echoed(arguments: &[String]) -> (String, bool) {
     let is_flag = |word: &&String| ["-e", "-n", "-ne", "-en"].contains(&word.as_str());
     let (flags, words) = arguments.split_at(arguments.iter().take_while(is_flag).count());
@@ -195,7 +195,8 @@ pub fn unescaped(text: &str) -> String {
     pieces.collect::<Vec<_>>().join(r"\")
 }
 
-/// The year, month and day of a day since 1970. Years are counted from March, in eras of 400.
+/// Converts a number of days since 1970-01-01 into a year, month and day. The calculation uses
+/// 400-year cycles of years that begin in March.
 fn civil_date(days: i64) -> (i64, i64, i64) {
     let (era, day_of_era) = ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
     let year = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;

@@ -112,6 +112,8 @@ impl Poll {
         }
     }
 
+    /// Draws the consumer's processing time as a bar at height `y`, with its heartbeats, its
+    /// `max.poll.interval.ms` and the result of its commit.
     fn draw(&self, sketch: &mut Sketch, sheet: Sheet, axis: Axis, y: i64) {
         let (start, limit_ms) = (axis.x(0), self.pace.poll_interval_ms);
         let group = short(&self.group);

@@ -73,8 +73,8 @@ fn answer(delivery: &Delivery) -> (&'static str, &'static str) {
     }
 }
 
-/// Returns the CSS class and the label for a share group record's state after its last delivery. A
-/// member's locks end with its process.
+/// Returns the CSS class and the label for a share group record's state after its last delivery. An
+/// unacknowledged record counts as available again once the member's process is gone.
 fn state(world: &Machines, last: &Delivery) -> (&'static str, &'static str) {
     match last.answer {
         _ if last.archives() => ("fault middle", "archived"),

@@ -22,7 +22,8 @@ const SECONDS_MAX: u16 = 600;
 const PARTITIONS_MAX: u16 = 12;
 
 /// Builds the topology and configuration of a `sim streams` example from its arguments. The
-/// application id is derived from the options, since a group refuses a topology other than its own.
+/// application id is derived from the options, because all members of a streams group must have the
+/// same topology.
 pub fn launch(words: &[String]) -> Result<Launch, String> {
     let (kind, options) = words.split_first().ok_or(USAGE)?;
     let (options, builder) =
@@ -127,9 +128,9 @@ fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> R
     Ok(name)
 }
 
-/// Returns a record's event time in ms: `value` as seconds since midnight on the day of
-/// `timestamp`, or `timestamp` if it does not parse. As seconds since 1970, retention would delete
-/// it at once.
+/// Returns a record's event time in ms, reading `value` as seconds since midnight on the day of
+/// `timestamp`. Falls back to `timestamp` if it does not parse. Counting from 1970 instead would
+/// make retention delete the record at once.
 pub fn event_time(timestamp: i64, value: &str) -> i64 {
     let midnight = timestamp - timestamp % DAY_MS;
     value.parse::<u16>().map_or(timestamp, |second| midnight + i64::from(second) * 1_000)

@@ -31,6 +31,7 @@ pub struct Launch {
     pub crashes: bool,
 }
 
+/// One running instance of a Kafka Streams application in the playground, with its stream threads.
 #[derive(Debug)]
 pub struct Instance {
     pub class: String,
@@ -92,7 +93,8 @@ impl Instance {
         }
     }
 
-    /// Closes each thread once. A second close would request a tick at once, and stall the clock.
+    /// Starts closing each stream thread that is not closing yet. Closing one again would request
+    /// an immediate tick, and so stall the virtual clock.
     fn close(&mut self) {
         let open = self.threads.iter_mut().filter(|thread| thread.state() != State::Closing);
         open.for_each(StreamThread::close);

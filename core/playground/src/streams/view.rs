@@ -14,6 +14,7 @@ use crate::view::text;
 const ROWS_MAX: usize = 24;
 const ROWS_READ_MAX: usize = 500;
 
+/// A running Kafka Streams application as the page draws it, with its instances and subtopologies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplicationView {
     pub id: String,
@@ -88,6 +89,7 @@ pub fn applications(world: &Machines) -> Vec<ApplicationView> {
     all
 }
 
+/// Builds the view of a Streams subtopology, with its topics and operations but no tasks yet.
 fn subtopology(it: &Outline) -> SubtopologyView {
     let chains = it.chains.iter().map(|chain| chain.iter().filter_map(|name| operation(name)).collect());
     SubtopologyView {
@@ -116,6 +118,8 @@ fn operation(node: &str) -> Option<String> {
     Some(name.to_owned())
 }
 
+/// Builds the view of a Streams task, with its input positions and state stores. `instance` is the
+/// number of the application instance that runs it.
 fn task(thread: &StreamThread, id: TaskId, instance: u8) -> TaskView {
     let positions = thread.positions(id);
     let stores =

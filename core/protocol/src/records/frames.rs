@@ -27,8 +27,9 @@ impl From<UnregisterControllerRecord> for MetadataRecord {
 }
 
 impl MetadataRecord {
-    /// Returns the controller unregistration that a specially marked `RegisterController` record
-    /// stands for, or `None` for any other record.
+    /// Returns the controller unregistration that this record represents, if any. One is held as a
+    /// `RegisterController` record with the incarnation id `UNREGISTERED` and `zk_migration_ready`
+    /// set.
     #[doc(hidden)]
     pub fn unregistration(&self) -> Option<UnregisterControllerRecord> {
         let Self::RegisterController(record) = self else { return None };

@@ -63,6 +63,7 @@ impl Decoder {
         }
     }
 
+    /// Creates a decoding error of this kind at the current position.
     pub(crate) fn error(&self, kind: DecodeErrorKind) -> DecodeError {
         DecodeError::new(kind, self.at)
     }

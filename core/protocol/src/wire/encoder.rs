@@ -8,8 +8,8 @@ use crate::Uuid;
 /// Records of at least this many bytes are not copied into the buffer, but become their own piece.
 const COPY_MAX: usize = 1024;
 
-/// Writes a frame. What it writes is a list of [`Piece`]s: its own bytes, interleaved with records
-/// that were not copied.
+/// A writer of Kafka protocol frames. Its output is a list of [`Piece`]s, so that record data can
+/// be sent between the encoded bytes without being copied.
 #[derive(Debug, Default)]
 pub struct Encoder {
     buffer: Vec<u8>,

@@ -46,6 +46,7 @@ pub(crate) fn find(decoder: &mut Decoder, spec: &MessageSpec, version: i16, name
     None
 }
 
+/// A schema-driven decoder of one Kafka protocol message at one version.
 struct Reader<'a> {
     decoder: &'a mut Decoder,
     version: i16,
@@ -54,6 +55,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Decodes a structure's fields into `target`, including any tagged fields. Without a target,
+    /// it only checks them.
     fn structure(
         &mut self,
         schema: &'static Schema,
@@ -131,6 +134,8 @@ impl Reader<'_> {
         self.value(kind, true, false, slot)
     }
 
+    /// Decodes one value of type `kind` into `slot`. With `flexible`, lengths are in the compact
+    /// encoding.
     fn value(
         &mut self,
         kind: &Kind,

@@ -17,6 +17,7 @@ pub(crate) fn write(
     Writer { encoder, version, flexible: spec.flexible.contains(version) }.structure(message)
 }
 
+/// A schema-driven encoder of one Kafka protocol message at one version.
 struct Writer<'a> {
     encoder: &'a mut Encoder,
     version: i16,
@@ -92,6 +93,7 @@ impl Writer<'_> {
         written.map_err(|error| error.in_field(field.name))
     }
 
+    /// Writes the encoding of null for a field of type `kind`.
     fn null(&mut self, kind: &Kind, flexible: bool) {
         match kind {
             Kind::Struct(_) => self.encoder.put_i8(-1),

@@ -13,8 +13,8 @@ use crate::world::Astray;
 const ACCIDENT_US: u64 = 400_000;
 
 impl Scenario {
-    /// Makes a healthy broker briefly unreachable, and checks that it keeps its place in the
-    /// cluster. A run with such faults does this at its end.
+    /// Makes a healthy broker briefly unreachable, and checks that it is not fenced and its
+    /// partitions do not change. This happens at the end of a run that has such a fault enabled.
     pub(super) fn lead_one_astray(&mut self) {
         // The sessions and heartbeat estimates of earlier faults have to run out first.
         self.pass(5_000_000);

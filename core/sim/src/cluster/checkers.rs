@@ -184,7 +184,8 @@ impl Scenario {
         }
     }
 
-    /// Checks that a leader which has yet to hear of a grown ISR already waits for the new member.
+    /// Checks a leader that has not yet learnt that the controller expanded its ISR. It must
+    /// already wait for the new member before committing records.
     fn check_joiner_awaited(&mut self, id: TopicIdPartition) {
         let Some((leader, known)) = self.leader(id).zip(self.registration(id)) else { return };
         let is_behind = leader.partition_epoch() + 1 == known.partition_epoch;

@@ -110,9 +110,9 @@ impl Scenario {
         self.host(node).is_some_and(|host| flips.any(|flip| flip.is_on(&host.store)))
     }
 
-    /// Restores the flipped bits that no broker has to find, as an operator would after consumers
-    /// have failed: a fetch sends a file's bytes unread. Damage stays if a broker has found it, or
-    /// has yet to upload it.
+    /// Undoes the injected bit flips that no broker is bound to notice, since a fetch sends file
+    /// bytes unchecked. This simulates an operator's repair after consumers have failed. A flip
+    /// stays if a broker has found it, or has yet to upload its segment.
     pub(super) fn restore_unread_damage(&mut self) {
         if self.damage.flips.is_empty() {
             return;
@@ -135,9 +135,9 @@ impl Scenario {
         }
     }
 
-    /// Corrupts or deletes a random remote segment whose local files are not about to be deleted,
-    /// or else schedules the fault for the next upload. No broker could notice damage between its
-    /// last check of a remote segment and its deletion of the local file.
+    /// Corrupts or deletes a random remote segment. If there is none, or its local files may soon
+    /// be deleted, the fault hits the next upload instead. No broker could notice damage done
+    /// between its last check of a remote segment and its deletion of the local file.
     pub(super) fn harm_some_object(&mut self, rng: &mut Rng, fault: Fault) {
         let objects: Vec<Uuid> = self.objects().collect();
         let stays_local = |object: &Uuid| {

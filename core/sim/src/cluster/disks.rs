@@ -33,8 +33,9 @@ pub(super) struct BadDisk {
 }
 
 impl BadDisk {
-    /// Returns whether this fault justifies the node's exit: the disk holds the metadata or is the
-    /// only one, or the node could not report the failure to the controller for long.
+    /// Tells whether this disk fault justifies the node's exit with `reason`. It does if the disk
+    /// holds the metadata or is the only one. It also does if the node timed out reporting the
+    /// failure to the controller.
     pub(super) fn excuses(&self, reason: &str) -> bool {
         self.device == 0 || reason.contains("could not be told")
     }
@@ -101,9 +102,9 @@ impl Scenario {
         }
     }
 
-    /// Checks that a broker refuses to start, and changes no file, with an empty directory in place
-    /// of one of its own. Then swaps its disks, or drops the second so that it copies those
-    /// replicas again.
+    /// Replaces one of a broker's log directories with an empty one, and checks that it refuses to
+    /// start and changes no file. It then restarts with its own directories swapped, or without the
+    /// second, whose replicas it must copy again.
     pub(super) fn mix_up_disks(&mut self) {
         let brokers = self.shape.brokers.clone();
         let Some(id) = brokers.into_iter().find(|id| self.devices(*id) > 1 && self.may_die(*id, true)) else {
@@ -171,7 +172,8 @@ impl Scenario {
         }
     }
 
-    /// Tells whether a full disk has failed a replica between two writes that belong together.
+    /// Tells whether a replica on node `id` has failed because its disk filled up partway through
+    /// an update that takes two writes.
     fn has_half_done_write(&self, id: i32) -> bool {
         let shards = self.node(id).into_iter().flat_map(|node| &node.shards);
         let mut failures =

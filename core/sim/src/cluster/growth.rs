@@ -148,7 +148,8 @@ impl Scenario {
         }
     }
 
-    /// Queues an order for the balancer, unless the administrator is busy.
+    /// Queues an admin operation that sends this instruction to the replica balancer. Does nothing
+    /// if the admin client is busy.
     fn order(&mut self, order: Order) {
         if self.admin.is_idle() {
             self.admin.queue.push_back(Operation::Balance(order));
@@ -281,7 +282,8 @@ fn sorted(layout: &Layout) -> Layout {
     sorted
 }
 
-/// Sums the squares of the nodes' numbers of preferred leaderships. Levelling lowers that sum.
+/// Measures how unevenly preferred leaders are spread, as the sum of each node's squared leader
+/// count. Balancing lowers it. With `by_topic`, each topic is counted separately.
 fn leader_imbalance(layout: &Layout, by_topic: bool) -> usize {
     let mut counts = BTreeMap::new();
     for (id, replicas) in layout {

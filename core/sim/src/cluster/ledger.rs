@@ -141,7 +141,9 @@ impl Scenario {
         })
     }
 
-    /// Looks up a group's offset in the present topic. `None` while the group has no coordinator.
+    /// Returns a group's committed offset for a partition, ignoring one from a deleted topic of the
+    /// same name. `Some(None)` means that there is no such offset. `None` means that the topic or
+    /// the group's coordinator is unavailable.
     pub(super) fn committed_offset(&self, group: &str, partition: &TopicPartition) -> Option<Option<i64>> {
         let image = self.model.image()?;
         let topic = image.topic(&partition.topic)?;

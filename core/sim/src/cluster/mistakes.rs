@@ -45,8 +45,9 @@ impl Scenario {
         self.world.host_mut(id).into_iter().for_each(|host| host.config = own.clone());
     }
 
-    /// Gives a controller an empty disk and formats it. If it then started a new cluster, the
-    /// promises about leaders and metadata would break.
+    /// Gives a controller an empty disk, checks that it refuses to start, and then formats the
+    /// disk. It must rejoin the existing cluster, since starting a new one would violate the
+    /// invariants on leaders and metadata.
     fn replace_disk(&mut self, id: i32) {
         let Some(host) = self.world.host_mut(id) else { return };
         let config = host.config.clone();

@@ -87,13 +87,15 @@ impl Model {
         self.partitions_of(name).map(History::end).sum()
     }
 
-    /// Tells whether a topic of this name was deleted. Many requests have only the name.
+    /// Tells whether any topic of this name was ever deleted. Many requests carry no topic id, and
+    /// so cannot tell it from a recreated one.
     pub fn was_deleted(&self, name: &str) -> bool {
         let mut named = self.histories.values().filter(|history| history.name.topic == name);
         named.any(|history| self.deleted_topics.contains(&history.id.topic_id))
     }
 
-    /// Finds the highest position that a consumer can have from a deleted topic of the same name.
+    /// Returns the highest end offset that this partition had in deleted topics of the same name,
+    /// or 0. A consumer may carry such a position over to the recreated topic.
     pub fn inherited_position_max(&self, history: &History) -> i64 {
         let earlier =
             self.histories.values().filter(|other| other.name == history.name && other.id != history.id);
@@ -170,8 +172,8 @@ impl Model {
         true
     }
 
-    /// Records the commit or abort markers in a replica's log, if its last stable offset has passed
-    /// a transaction that the model still has as undecided.
+    /// Updates the model with the commit and abort markers in a replica's log. The log is read only
+    /// if its last stable offset has passed a transaction whose outcome the model lacks.
     pub fn learn_verdicts(&mut self, replica: &Partition<SimDisk>, disk: &SimDisk) {
         let Some(history) = self.histories.get_mut(&replica.id()) else { return };
         if let Some(first) =
@@ -282,8 +284,9 @@ pub(super) fn read_batches(replica: &Partition<SimDisk>, disk: &SimDisk, from: i
     found
 }
 
-/// Reads the batches of all segment files, also of those that await their removal. One event may
-/// both commit a record and delete it. Of two batches at one offset, the later epoch's comes first.
+/// Reads the batches of all a replica's segment files, in offset order and with the later leader
+/// epoch first on a tie. Files that await deletion are included, since one simulation event may
+/// both commit a record and delete it.
 fn read_files(replica: &Partition<SimDisk>, disk: &SimDisk) -> Vec<Batch> {
     let mut disk = disk.readable();
     let dir = replica.log().dir();

@@ -240,10 +240,10 @@ impl Scenario {
         }
     }
 
-    /// Returns whether every partition keeps a replica with all committed records if a node dies
-    /// now. With `acks=all` that is guaranteed as long as fewer than `min.insync.replicas` of the
-    /// replicas that the controller trusts stop uncleanly. So after a power loss all other brokers
-    /// stay up until that one has registered again.
+    /// Tells whether node `id` can die now without any partition losing committed records.
+    /// `acks=all` guarantees that only while fewer than `min.insync.replicas` ISR or ELR members
+    /// stop uncleanly. So after one broker's power loss, no other may die until it has registered
+    /// again.
     pub(super) fn may_die(&self, id: i32, is_power_loss: bool) -> bool {
         let is_all_synced = self.shape.syncs_first && !self.faults.contains_key(&Fault::SegmentDamaged);
         if is_all_synced || !self.shape.brokers.contains(&id) {

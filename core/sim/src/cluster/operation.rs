@@ -153,8 +153,9 @@ impl Operation {
         expected.contains(&error)
     }
 
-    /// Tells whether an error may be caused by the operation's own effect. As in Apache Kafka, a
-    /// broker forwards a request again if its connection to the controller closes.
+    /// Tells whether this error may mean that the operation has already succeeded, as
+    /// `TopicAlreadyExists` may. As in Apache Kafka, a broker forwards a request a second time if
+    /// its connection to the controller closes.
     pub fn may_be_refused_after_its_effect(&self, error: ErrorCode) -> bool {
         use ErrorCode::*;
         matches!(

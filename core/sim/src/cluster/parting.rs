@@ -14,8 +14,9 @@ const WAITING: usize = 0;
 const OVERTAKING: usize = 1;
 
 impl Scenario {
-    /// Shuts down a leader that has a record which its followers may lack. Before it hears from the
-    /// next leader, that leader gives the offset to another record and deletes it.
+    /// Simulates a slow controlled shutdown of a leader that holds a record which its followers may
+    /// lack. The new leader writes another record at that offset and deletes it, all before the old
+    /// leader hears from it.
     pub(super) fn part_slowly(&mut self) {
         let Some(controller) = self.active_controller() else { return };
         let led = self

@@ -359,7 +359,8 @@ impl Scenario {
         session(&self.plan)
     }
 
-    /// Counts an injected fault, and marks the cluster's growth as disturbed.
+    /// Counts an injected fault for the report. It also turns off the cluster growth checks that
+    /// hold only in a run without faults.
     pub(super) fn count(&mut self, fault: Fault) {
         *self.faults.entry(fault).or_default() += 1;
         self.growth.is_calm = false;

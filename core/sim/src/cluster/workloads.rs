@@ -103,7 +103,8 @@ impl Workloads {
     }
 }
 
-/// Lists the requests of a run's clients that may be late. Some are listed twice, as a weight.
+/// Lists the client APIs whose frames a fault may delay in this run. Some appear twice, so that a
+/// random pick favours them.
 pub(super) fn delayable_apis(plan: &Plan) -> Vec<ApiKey> {
     use ApiKey::*;
     let mut apis = vec![Produce, Produce, Fetch, InitProducerId];

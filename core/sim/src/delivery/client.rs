@@ -58,6 +58,7 @@ impl Program for Client {
 }
 
 impl World<SimDisk, Client> {
+    /// Returns the admin client session that runs in `process`. Panics if there is none.
     pub(crate) fn admin(&mut self, process: ProcessId) -> &mut Session {
         match self.program_mut(process) {
             Some(Client::Admin(session)) => session,

@@ -37,6 +37,8 @@ const HANG_MS: u64 = 28_000;
 /// The time allowed for the application to finish after the last fault, in seconds.
 const RECOVERY_MAX_S: usize = 120;
 
+/// A fault that the simulation injects into a node, the network or a worker of the application
+/// under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     Crash,
@@ -79,7 +81,8 @@ impl Fault {
     ];
 }
 
-/// The outcome of one seed.
+/// The results of one seeded simulation run: the faults injected, and the checks of the invariants
+/// of type `P`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report<P> {
     /// A digest of everything that happened.
@@ -90,7 +93,8 @@ pub struct Report<P> {
     pub journal: Vec<String>,
 }
 
-/// The code under test, which drives some clients. Higher crates implement it.
+/// A client application that is tested against a simulated cluster under faults. Crates that depend
+/// on this one implement it.
 pub trait Application {
     type Program: Program;
     type Promise;

@@ -287,8 +287,8 @@ impl Client {
         Ok(())
     }
 
-    /// Records a version of the shared znode, checking that it has not gone back or changed before
-    /// its watch fired.
+    /// Records a version of the shared znode that the client has observed. Checks that versions
+    /// never decrease, and that a pending watch fires before a new version is seen.
     fn sees(&mut self, version: i32) {
         let (before, watched) = (self.version, self.watches);
         self.promises.check(Promise::NothingGoesBack, version >= before, || {

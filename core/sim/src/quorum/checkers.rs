@@ -104,7 +104,8 @@ pub struct Checkers {
     synced: BTreeMap<ReplicaKey, i64>,
 }
 
-/// Compares replica keys, allowing for old requests, which have no directory id.
+/// Tells whether two keys identify the same Raft replica. A key from an old request version has no
+/// directory id, and matches by node id alone.
 fn is_same(one: ReplicaKey, other: ReplicaKey) -> bool {
     one.stands_for(other) || other.stands_for(one)
 }
@@ -151,7 +152,8 @@ impl Checkers {
         }
     }
 
-    /// Checks a request that a replica sends: a vote for itself, or a fetch from its synced end.
+    /// Checks a request that Raft replica `id` sends. A Vote counts as its own vote in that epoch.
+    /// A Fetch must not start beyond the offset that it has synced to disk.
     pub fn sent(&mut self, nodes: &BTreeMap<i32, Node>, id: i32, request: &Request) {
         let Some(node) = nodes.get(&id) else { return };
         if let Some((candidate, epoch)) = vote_asked(request) {
@@ -274,7 +276,8 @@ impl Checkers {
         });
     }
 
-    /// Applies committed batches to a replica's ledger, and compares both with other replicas'.
+    /// Applies committed batches to a replica's state machine, `ledger`. Checks that each batch and
+    /// the resulting state equal those of other replicas at that offset.
     pub fn committed(&mut self, id: i32, ledger: &mut Ledger, bytes: &Bytes) {
         for batch in batches(bytes).map_while(Result::ok) {
             if batch.base_offset < ledger.next_offset {

@@ -30,7 +30,7 @@ pub enum Asker {
     Admin,
 }
 
-/// A clock that is off, and runs too fast or too slow.
+/// A simulated node's inaccurate clock, with a drift rate and a wall-clock offset.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
     /// The drift, in parts per million.
@@ -63,7 +63,7 @@ impl Clock {
     }
 }
 
-/// A replica.
+/// A simulated machine that runs one Raft replica, with its disk, clock and state machine.
 #[derive(Clone, Debug)]
 pub struct Node {
     /// `node.id`

@@ -328,6 +328,7 @@ impl Scenario {
         !self.world.checkers.violations.is_empty()
     }
 
+    /// Returns the ids of all simulated nodes, running or not.
     fn ids(&self) -> Vec<i32> {
         self.world.nodes.keys().copied().collect()
     }
@@ -337,6 +338,7 @@ impl Scenario {
         from.get(index).copied()
     }
 
+    /// Counts an injected fault for the run's report.
     fn count(&mut self, fault: Fault) {
         self.world.tell_of(0, format_args!("{fault:?}"));
         *self.faults.entry(fault).or_default() += 1;
@@ -885,6 +887,7 @@ fn endpoints(id: i32, port: u16) -> Endpoints {
     vec![(LISTENER.into(), host(id), port)]
 }
 
+/// Builds a replica's configuration from `template`, with its own node id, directory id and port.
 fn config_of(template: &QuorumConfig, id: i32, directory_id: Uuid, port: u16) -> Arc<QuorumConfig> {
     let endpoints = endpoints(id, port);
     Arc::new(QuorumConfig { node_id: id, directory_id, endpoints, ..template.clone() })

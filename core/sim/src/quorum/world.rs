@@ -453,6 +453,8 @@ impl World {
         }
     }
 
+    /// Sends a Raft request from replica `from` over the simulated network, which may lose or
+    /// duplicate it. `life` is the sender's incarnation, to which the response is addressed.
     fn send(&mut self, from: i32, life: u64, to: &Peer, correlation: u64, request: &Request) {
         self.counts.messages += 1;
         let target = node_at(&to.host);

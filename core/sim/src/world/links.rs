@@ -106,7 +106,9 @@ impl Links {
         self.all.iter().filter(|(_, link)| is_one(link)).map(|(id, _)| *id).collect()
     }
 
-    /// Keeps later frames to this end of the connection from overtaking earlier ones.
+    /// Makes later frames on the connection arrive no earlier than `at`, which keeps frames in
+    /// order. It applies to those towards the accepting host if `to` is that host's id, and
+    /// otherwise to those towards the opener.
     pub fn not_before(&mut self, connection: ConnectionId, to: Option<i32>, at: Instant) {
         if let Some(link) = self.all.get_mut(&connection) {
             let last = if to == Some(link.host) { &mut link.last_to_host } else { &mut link.last_to_opener };
@@ -333,6 +335,8 @@ impl<S: Disk, P: Program> World<S, P> {
         number
     }
 
+    /// Starts a simulated connection attempt from `opener` to `target`. It is refused if the
+    /// address resolves to no host.
     fn open(&mut self, opener: End, link: LinkId, target: &Target) {
         let is_nameless = |host: &i32| self.astray.get(host) == Some(&Astray::Nameless);
         let Some(host) = self.resolve(target).filter(|host| !is_nameless(host)) else {

@@ -599,8 +599,9 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Returns whether the process died in the middle of a write. If so, crashes the host and drops
-    /// its traces, and the caller drops its effects.
+    /// Tells whether an injected crash hit the host in the middle of a disk write. If so, it resets
+    /// the disk to that moment, crashes the host and discards its trace events. The caller must
+    /// then discard the host's effects.
     fn died_writing(&mut self, host_id: i32) -> bool {
         let remains = self.hosts.get_mut(&host_id).and_then(|host| Some((host.store.take_remains()?, host)));
         let Some((remains, host)) = remains else { return false };

@@ -29,8 +29,8 @@ pub(crate) struct RemoteStore {
 }
 
 impl RemoteStore {
-    /// Counts the distinct offsets, from `start` on, at which one uploaded segment of a partition
-    /// ends inside another. Unfinished uploads count too.
+    /// Measures how much a partition's uploaded segments overlap, including unfinished uploads. It
+    /// counts the distinct segment end offsets, from `start` on, that lie inside another segment.
     pub(crate) fn overlaps(&self, partition: TopicIdPartition, start: i64) -> u64 {
         let copies = || self.begun.iter().filter(|(of, _)| *of == partition).map(|(_, offsets)| offsets);
         let ends = BTreeSet::from_iter(copies().map(|copy| copy.end));
@@ -38,11 +38,13 @@ impl RemoteStore {
             as u64
     }
 
+    /// Returns the stored records and indexes of a remote segment, or fails if they are missing.
     fn files(&self, segment: &RemoteSegment) -> Result<&SegmentFiles<Bytes>, StoreFailure> {
         let files = self.segments.get(&segment.id).and_then(Option::as_ref);
         files.ok_or_else(|| StoreFailure::Refused(format!("{} is missing", name(segment))))
     }
 
+    /// Reads the index or the records that `load` requests from a remote segment.
     fn load(&self, load: &Load) -> Result<Content, StoreFailure> {
         let files = self.files(&load.segment)?;
         load.run(&name(&load.segment), |piece| match piece {
@@ -51,12 +53,14 @@ impl RemoteStore {
         })
     }
 
+    /// Checks that a remote segment's indexes can be loaded and that its record batches are intact.
     fn verify(&self, segment: &RemoteSegment) -> Result<(), StoreFailure> {
         segment.index_loads().try_for_each(|load| self.load(&load).map(drop))?;
         segment.check_records(&name(segment), |positions| Ok(slice(&self.files(segment)?.records, positions)))
     }
 }
 
+/// Returns a remote segment's name for error messages, prefixed with its topic.
 fn name(segment: &RemoteSegment) -> String {
     format!("{}/{segment}", segment.topic)
 }

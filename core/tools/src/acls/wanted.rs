@@ -174,6 +174,7 @@ impl Wanted {
         }
     }
 
+    /// Adds ACL entries to those wanted for this resource pattern.
     fn add(&mut self, pattern: &Pattern, entries: &[Entry]) {
         let own = self.0.or_default(pattern.clone());
         own.extend(entries.iter().filter(|entry| !own.contains(entry)).cloned().collect::<Vec<_>>());

@@ -72,6 +72,8 @@ impl Trouble {
 }
 
 impl Patience {
+    /// Creates a tracker of failed attempts to reach the cluster. `connect` is the address that its
+    /// messages name.
     pub fn new(connect: &str) -> Self {
         Self {
             connect: connect.to_owned(),

@@ -164,8 +164,8 @@ impl ZooKeeperPort {
     }
 }
 
-/// Returns the servers of a `zookeeper.connect`, and fallback addresses for a broker without
-/// ZooKeeper: port 9092 on each host that is listed with ZooKeeper's default port.
+/// Parses a `zookeeper.connect` into its servers, and fallback addresses in case a broker runs
+/// there without ZooKeeper. Each host with ZooKeeper's default port gets a fallback on port 9092.
 pub fn addresses(connect: &str) -> (Vec<Target>, Vec<Target>) {
     let target = |(host, port): (&str, u16)| Target { host: host.into(), port };
     let servers: Vec<Target> = servers(connect).into_iter().map(target).collect();

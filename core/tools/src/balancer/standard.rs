@@ -24,8 +24,8 @@ pub(super) fn ask(now: Instant, admin: &mut Admin) {
 }
 
 /// Builds a cluster status report from the Metadata, ListPartitionReassignments and DescribeQuorum
-/// responses. Returns `None` if the requests have to be repeated. The last may fail, since a
-/// cluster with ZooKeeper has no quorum.
+/// responses. Returns `None` if the requests have to be repeated. DescribeQuorum is allowed to
+/// fail, since a cluster with ZooKeeper has no quorum.
 pub(super) fn report(replies: &[Reply]) -> Option<Report> {
     let metadata: MetadataResponse = replies.first()?.decode().ok()?;
     let moves: ListPartitionReassignmentsResponse = replies.get(1)?.decode().ok()?;

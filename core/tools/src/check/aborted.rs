@@ -20,7 +20,8 @@ pub(super) struct AbortedTransactions {
 
 impl AbortedTransactions {
     /// Reads and validates a segment's `.txnindex`, which is missing if no transaction was aborted.
-    /// With `mended`, faults are only notes, since recovery repairs them.
+    /// `mended` means that the broker's next start repairs the file, so problems are reported as
+    /// notes rather than faults.
     pub(super) fn read<S: LogStore>(
         run: &mut Run<'_, S>,
         path: String,
@@ -62,8 +63,8 @@ impl AbortedTransactions {
         read
     }
 
-    /// Checks the next batch. An abort marker needs an index entry if records of its transaction
-    /// were seen.
+    /// Checks the segment's next batch against the index of aborted transactions. An abort marker
+    /// must have an entry if records of its transaction were seen.
     pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, batch: &Batch, walk: &mut Walk) {
         let header = batch.header();
         if !header.is_transactional() {
@@ -95,7 +96,8 @@ impl AbortedTransactions {
         }
     }
 
-    /// Reports the remaining entries, which have no marker, unless compaction may have removed it.
+    /// Reports the index entries whose abort marker was not found in the segment. With
+    /// `may_have_gaps` it reports nothing, since compaction may have removed the markers.
     pub(super) fn finish<S: LogStore>(self, run: &mut Run<'_, S>, may_have_gaps: bool) {
         for (at, entry) in self.entries.values().filter(|_| !may_have_gaps) {
             let what = format_args!("there is no marker of an abort at offset {}", entry.last_offset);

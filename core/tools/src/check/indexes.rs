@@ -80,8 +80,8 @@ impl<T: Copy> Entries<T> {
 pub(super) struct OffsetEntries(Entries<offset_index::OffsetPosition>);
 
 impl OffsetEntries {
-    /// Reads an `.index` file, and checks that its entries ascend. With `mended`, faults are only
-    /// notes, since recovery repairs them.
+    /// Reads an `.index` file, and checks that its entries ascend. `mended` means that the broker's
+    /// next start repairs the file, so problems are reported as notes rather than faults.
     pub(super) fn read<S: LogStore>(
         run: &mut Run<'_, S>,
         path: String,
@@ -137,8 +137,8 @@ pub(super) struct TimeEntries {
 }
 
 impl TimeEntries {
-    /// Reads a `.timeindex` file, and checks that its entries ascend. With `mended`, faults are
-    /// only notes, since recovery repairs them.
+    /// Reads a `.timeindex` file, and checks that its entries ascend. `mended` means that the
+    /// broker's next start repairs the file, so problems are reported as notes rather than faults.
     pub(super) fn read<S: LogStore>(
         run: &mut Run<'_, S>,
         path: String,
@@ -152,8 +152,9 @@ impl TimeEntries {
         Self { entries, newest: -1, newest_before: -1 }
     }
 
-    /// Checks the entries up to this batch. An entry's timestamp must be reached by its batch, and
-    /// must not be exceeded by an earlier batch.
+    /// Checks the time index entries up to this batch's last offset. No earlier batch may have a
+    /// timestamp above the entry's. Some batch up to this one must have a timestamp at least as
+    /// high.
     pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, header: &BatchHeader) {
         self.newest_before = self.newest;
         self.newest = self.newest.max(header.max_timestamp);

@@ -39,6 +39,8 @@ pub(super) enum At {
 }
 
 impl<'a> Report<'a> {
+    /// Creates an empty report that prints through `say`. Progress is printed after every
+    /// `progress_bytes` bytes that are read.
     pub(super) fn new(say: &'a mut dyn FnMut(Output), progress_bytes: u64) -> Self {
         Self {
             say,
@@ -79,6 +81,8 @@ impl<'a> Report<'a> {
         self.line("unreadable", path, At::Whole, &error);
     }
 
+    /// Prints one finding as a line with its kind, its file, its position in the file and the
+    /// message `what`.
     fn line(&mut self, kind: &str, path: &str, at: At, what: &dyn Display) {
         let stdout = match at {
             At::Byte(byte) => format!("{kind}: {path} at byte {byte}: {what}\n"),

@@ -27,8 +27,9 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    /// Starts a walk with the entries of `leader-epoch-checkpoint`. If there are none, epochs are
-    /// not compared.
+    /// Creates the state for checking a log from its first segment. `entries` are the epochs and
+    /// start offsets in `leader-epoch-checkpoint`. If there are none, the batches' epochs are not
+    /// checked.
     pub(super) fn new(entries: &[(i32, i64)]) -> Self {
         let mut epochs = LeaderEpochs::default();
         for (epoch, start_offset) in entries {
@@ -136,6 +137,7 @@ impl Segments<'_> {
         I::default()
     }
 
+    /// Returns the path of the segment file with this base offset and suffix.
     fn path(&self, base_offset: i64, suffix: &str) -> String {
         format!("{}/{}", self.place.dir, with_offset(base_offset, suffix))
     }

@@ -78,7 +78,8 @@ pub fn warnings(tool: &str, properties: &Properties) -> Vec<String> {
     warnings.chain(properties.partitioner_warning()).collect()
 }
 
-/// Returns whether a tool ignores a key that other tools with the same kind of client read.
+/// Tells whether `tool` ignores the client property `key`, although other tools support it. For
+/// example, the console producer ignores `transactional.id`.
 fn is_left_out(tool: &str, key: &str) -> bool {
     let is_of_load = matches!(key, "buffer.memory" | "transaction.timeout.ms" | "transactional.id");
     match tool {

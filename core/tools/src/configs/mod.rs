@@ -66,9 +66,9 @@ pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> 
 }
 
 impl Step {
-    /// Splits the command into separate operations, and returns the first step of each. With
-    /// `--zookeeper` one command may change a user's quotas and several credentials, which the
-    /// controller accepts only one at a time.
+    /// Splits a `kafka-configs` command into separate operations, and returns the first step of
+    /// each. With `--zookeeper`, one command may change a user's quotas and several SCRAM
+    /// credentials. The controller accepts these only in separate requests.
     fn all(command: &Command, rng: &mut Rng) -> Result<VecDeque<Self>, Refusal> {
         let parts = match &command.alter {
             Some(changes) if command.is_old && command.types == [USERS] => quotas::one_by_one(changes),
@@ -139,7 +139,8 @@ impl Configs {
         self.command.names.first().cloned().unwrap_or_default()
     }
 
-    /// Returns the code of the resource type, and the code of its dynamic config source.
+    /// Returns the protocol's `ResourceType` code for the command's entity type, and the
+    /// `ConfigSource` code of that type's dynamic settings. Broker loggers have no such source.
     fn resource(&self) -> (i8, Option<i8>) {
         match self.kind() {
             TOPICS => (resources::TOPIC, Some(1)),
@@ -250,8 +251,8 @@ impl Configs {
     }
 }
 
-/// Adds advice to the error for an unknown broker. Kafka 2 stored settings for a broker that had
-/// never run, but the controller does not.
+/// Adds advice to the unknown-broker error of a `--zookeeper` command. Kafka 2 accepted settings
+/// for a broker that had never run, whereas the KRaft controller refuses them.
 fn advised(command: &Command, mut refusal: Refusal) -> Refusal {
     if command.is_old && refusal.message.starts_with("No node with id") {
         refusal.message.push_str(" Start that broker once, or write the setting into its server.properties.");

@@ -135,8 +135,8 @@ fn escaped(byte: u8) -> String {
     }
 }
 
-/// Parses a UUID as Java does: five hexadecimal numbers, each of which may be too short or too
-/// long.
+/// Parses a UUID as leniently as Java does, and returns it in canonical form. Each of its five
+/// hexadecimal groups is padded or truncated to the standard length.
 fn uuid(bytes: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(bytes).ok().filter(|text| text.len() <= 36)?;
     let parts: Option<Vec<i64>> = text.split('-').map(|part| i64::from_str_radix(part, 16).ok()).collect();

@@ -215,7 +215,8 @@ impl Formatter {
         Ok(deserializer.read(bytes)?.unwrap_or_else(|| self.raw(bytes)))
     }
 
-    /// Keeps the bytes unchanged if the output accepts them, or else replaces invalid UTF-8.
+    /// Converts raw record bytes into the text to print. They are preserved exactly if the tool's
+    /// output can carry arbitrary bytes. Otherwise invalid UTF-8 is replaced.
     fn raw(&self, bytes: &[u8]) -> String {
         match self.takes_bytes {
             true => text::of_bytes(bytes),

@@ -102,6 +102,8 @@ impl ConsoleConsumer {
         }
     }
 
+    /// Handles the consumer's events and prints the fetched records. Begins to exit on a fatal
+    /// error, or once `--max-messages` is reached.
     fn consume(&mut self, cx: &mut ToolCx<'_>) {
         loop {
             let Some(consumer) = self.reader.consumer().filter(|_| self.ending.is_none()) else { return };

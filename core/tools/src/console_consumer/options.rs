@@ -184,6 +184,8 @@ fn config(
     Ok((properties.consumer("console-consumer")?, properties.group_protocol(rng)?))
 }
 
+/// Builds the console consumer's record formatter from the options, and returns it with its
+/// properties.
 pub(super) fn formatter(
     options: &Options,
     environment: &Environment,

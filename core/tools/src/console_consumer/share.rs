@@ -98,6 +98,8 @@ pub fn start(
     })
 }
 
+/// Builds the share consumer's settings from the options and the properties files that they name.
+/// Fails if `--group` and `group.id` differ.
 fn config(options: &Options, environment: &Environment) -> Result<ShareConsumerConfig, String> {
     let (files, pairs) = (["consumer-config", "command-config"], ["consumer-property", "command-property"]);
     let properties = Properties::gather(options, environment, &files, &pairs)?;

@@ -16,8 +16,8 @@ pub struct Work {
 }
 
 impl Work {
-    /// Creates the simulation. `record_ms` passes between printing a record and committing it, or
-    /// the other way round with `commits_first`.
+    /// Creates a simulated processing delay of `record_ms` for each record. A record is printed
+    /// before the delay and committed after it. `commits_first` reverses that order.
     pub fn new(record_ms: i64, commits_first: bool) -> Self {
         Self { record_ms, commits_first, until: None, committed: None }
     }

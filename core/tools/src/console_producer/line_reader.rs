@@ -19,6 +19,8 @@ pub struct LineReader {
     line_number: u64,
 }
 
+/// The separators of the record headers in a console producer's input line: between key and value,
+/// between headers, and after the last header.
 #[derive(Clone, Debug)]
 struct HeaderSeparators {
     /// Between the headers and the rest of the line.
@@ -135,6 +137,7 @@ impl LineReader {
         Ok(headers)
     }
 
+    /// Tells whether the text equals the configured `null.marker`.
     fn is_null(&self, text: &str) -> bool {
         self.null_marker.as_deref() == Some(text)
     }

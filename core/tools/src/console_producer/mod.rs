@@ -256,6 +256,7 @@ fn properties(options: &Options, environment: &Environment) -> Result<Properties
     Ok(properties)
 }
 
+/// Formats a message as Kafka's `ConfigException`.
 fn config_error(sentence: &str) -> String {
     format!("org.apache.kafka.common.config.ConfigException: {sentence}")
 }

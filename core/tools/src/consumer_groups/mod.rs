@@ -63,7 +63,8 @@ enum Step {
     DeleteOffsets(Deletion),
 }
 
-/// How the tool goes on after a step.
+/// The next action of `kafka-consumer-groups` after a response: proceed, retry, move to the next
+/// group or exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum After {
     Proceed,

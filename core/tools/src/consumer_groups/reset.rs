@@ -66,8 +66,8 @@ impl Reset {
         }
     }
 
-    /// Makes the reset apply to `partitions`, as well as any whole topics that the command names,
-    /// and skips the check that the group is inactive.
+    /// Sets the partitions whose offsets are reset, besides any whole topics that the command
+    /// names. The reset then skips its check that the group is inactive.
     pub fn of(self, partitions: BTreeSet<TopicPartition>) -> Self {
         Self { partitions, stage: Stage::Topics, ..self }
     }

@@ -5,8 +5,8 @@ use crate::options::Options;
 
 pub const NEEDS_GROUP: &str = "takes one of these options: [all-groups], [group]";
 
-/// Fails with the message `Option [name] rest` if the option `name` was given and `is_wrong` is
-/// true.
+/// Rejects the option `name` if it was given and `is_wrong` is true. The error message is `Option
+/// [name]` followed by the text in `rest`.
 pub fn refuse(options: &Options, name: &str, is_wrong: bool, rest: &str) -> Result<(), String> {
     if options.has(name) && is_wrong { Err(format!("Option [{name}] {rest}")) } else { Ok(()) }
 }

@@ -21,7 +21,7 @@ pub enum Action {
     DeleteOffsets,
 }
 
-/// What `--describe` shows.
+/// The table that `kafka-consumer-groups --describe` prints: offsets, members or state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum View {
     Offsets,
@@ -42,7 +42,8 @@ pub enum Scope {
     },
 }
 
-/// The target of `--reset-offsets`. An invalid time is reported only when it is used.
+/// The rule by which `--reset-offsets` chooses the new offsets, such as `--to-earliest` or
+/// `--shift-by`. An invalid time or duration is stored, and reported only when it is used.
 #[derive(Clone, Debug)]
 pub enum Scenario {
     Offset(i64),
@@ -325,7 +326,8 @@ fn validated(regex: &str) -> Exit {
 }
 
 impl Scope {
-    /// Parses the scope from the options that are named `all_topics` and `topic`.
+    /// Parses which topics and partitions the command applies to. `all_topics` names the option
+    /// that selects all topics, and `topic` the one that takes `TOPIC` or `TOPIC:0,1`.
     pub fn of(options: &Options, all_topics: &str, topic: &str) -> Result<Self, String> {
         if options.has(all_topics) {
             return Ok(Self::AllTopics);

@@ -32,8 +32,8 @@ pub fn reset(planned: &BTreeMap<Str, Offsets>) -> String {
     format!("\n{}", columns(&layout, &plan::rows(planned)))
 }
 
-/// Formats the table of `--list`. `states` adds a column of states. If it is not empty, only groups
-/// in those states are listed.
+/// Formats the output of `--list`: only group ids if `states` is `None`, and otherwise a table with
+/// each group's state. A non-empty `states` keeps only the groups in those states.
 pub fn listing(mut groups: Vec<[Str; 4]>, states: Option<&[String]>) -> String {
     let Some(states) = states else { return groups.iter().map(|[id, ..]| format!("{id}\n")).collect() };
     groups.retain(|[.., state]| states.is_empty() || states.iter().any(|wanted| state == wanted));

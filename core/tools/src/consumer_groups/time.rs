@@ -44,7 +44,8 @@ fn parsed(text: &str) -> Option<i64> {
     Some(days_since_1970(year, month, day) * DAY_MS + time - zone_ms(rest)?)
 }
 
-/// Converts a Gregorian date. It counts years from March, so that a leap day is a year's last day.
+/// Returns the number of days from 1970-01-01 to a Gregorian date. The calculation starts each year
+/// in March, so that a leap day comes last.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let of_years = 365 * year + year / 4 - year / 100 + year / 400;

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 
 use ottla_base::tree::BTreeMap;
 
-/// The mismatches of each kind, by the absolute path of the file.
+/// The index mismatches and offset gaps that `kafka-dump-log` has found, grouped by kind and by the
+/// file's absolute path.
 #[derive(Debug, Default)]
 pub(super) struct Complaints {
     /// Offset index entries: their offset, and the last offset of the batch that they point at.

@@ -14,7 +14,8 @@ use ottla_protocol::{DecodeError, DecodeErrorKind, Message, Struct, json};
 
 use super::{Refusal, failed, remote};
 
-/// How records are decoded.
+/// The record format that `kafka-dump-log` decodes: plain keys and values, or that of an internal
+/// topic such as `__consumer_offsets`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decoder {
     Plain {
@@ -33,8 +34,9 @@ pub(super) enum Decoder {
     RemoteLogMetadata,
 }
 
-/// A decoder that prints a key or value as a string, an integer or a long. These are the decoders
-/// of `org.apache.kafka.tools.api`, except the one that would print a Java array's identity hash.
+/// A decoder that prints a key or value as a string, an integer or a long, like those in
+/// `org.apache.kafka.tools.api`. Kafka's byte array decoder is left out, since it prints only a
+/// Java identity hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Plain {
     String,

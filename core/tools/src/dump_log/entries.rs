@@ -96,6 +96,7 @@ impl<'a, F: Clone> Entries<'a, F> {
             .map_err(|error| self.unreadable(position, &error))
     }
 
+    /// Reads up to `size` bytes of the file, starting at `position`.
     fn read<S: LogStore<File = F>>(
         &self,
         store: &mut S,

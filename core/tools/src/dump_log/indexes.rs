@@ -191,6 +191,8 @@ impl<S: LogStore> Dump<'_, S> {
         Ok(())
     }
 
+    /// Checks a time index for corruption. Fails if its last timestamp is below its first, its last
+    /// offset is below the base offset, or it ends in a partial entry.
     fn time_index_is_sane(
         &self,
         path: &str,

@@ -142,7 +142,8 @@ fn custom(metadata: Option<&Bytes>) -> String {
     )
 }
 
-/// Looks up a state's name by its id.
+/// Returns the name at index `id` of `states`, the state names of a remote segment or of a
+/// partition's deletion. Fails if the id is unknown.
 fn state(states: &[&'static str], id: i8) -> Result<&'static str, String> {
     let state = usize::try_from(id).ok().and_then(|id| states.get(id)).copied();
     state.ok_or_else(|| format!("state {id} is unknown"))

@@ -16,7 +16,9 @@ impl Committer {
         Self { duration_ms, began: Instant(0) }
     }
 
-    /// Begins or commits a transaction if that is due. Returns the error of a failed transaction.
+    /// Begins a transaction if none is open and `has_more` says that records remain to be sent.
+    /// Commits the open one once its duration has passed or no records remain. Returns the error of
+    /// a failed transaction.
     pub fn drive(
         &mut self,
         now: Instant,

@@ -242,6 +242,7 @@ impl ConsumerPerformance {
         Ok(())
     }
 
+    /// Sets the exit code, unless one is already set, and closes the consumer's connections.
     fn exit(&mut self, code: i32) {
         self.exit_code.get_or_insert(code);
         self.reader.hang_up();

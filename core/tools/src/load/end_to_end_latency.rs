@@ -25,7 +25,7 @@ const POLL_TIMEOUT_MS: i64 = 60_000;
 /// A latency is printed once in this many records.
 const PROGRESS: usize = 1_000;
 
-/// Declares an option that may take a number of bytes.
+/// Declares a command-line option whose optional value is a size in bytes.
 const fn size(name: &'static str, help: &'static str) -> OptionSpec {
     OptionSpec { name, takes: Takes::MaybeValue("bytes"), help }
 }
@@ -309,6 +309,7 @@ impl EndToEndLatency {
         format!("Avg latency: {average_ms:.4} ms\nPercentiles: 50th = {p50}, 99th = {p99}, 99.9th = {p999}\n")
     }
 
+    /// Sets the exit code, unless one is already set, and closes the tool's connections.
     fn exit(&mut self, code: i32) {
         self.exit_code.get_or_insert(code);
         match &mut self.phase {

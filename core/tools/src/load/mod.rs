@@ -40,7 +40,8 @@ fn bootstrap(properties: &Properties, client: &str) -> Result<Vec<Target>, Refus
     })
 }
 
-/// Formats the table of `--print-metrics`. This client has fewer metrics than Java's.
+/// Formats the table of `--print-metrics` from each metric's group, name and value. This client has
+/// fewer metrics than Java's.
 fn metrics(counts: &[(&str, &str, u64)], client_id: &str) -> String {
     let name = |(group, name, _): &(&str, &str, u64)| format!("{group}:{name}:{{client-id={client_id}}}");
     let width = counts.iter().map(|count| name(count).len()).max().unwrap_or(0);

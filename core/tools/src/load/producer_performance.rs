@@ -352,6 +352,7 @@ impl ProducerPerformance {
         self.exit(0);
     }
 
+    /// Sets the exit code, unless one is already set, and closes the producer's connections.
     fn exit(&mut self, code: i32) {
         self.exit_code.get_or_insert(code);
         self.producer.session().network().close();

@@ -17,7 +17,8 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// Builds a record in which each part repeats a random letter.
+    /// Builds a record whose key, value and headers have these sizes. Each is filled with one
+    /// random capital letter.
     pub fn record(self, topic: &Str, rng: &mut Rng) -> ProducerRecord {
         let mut letters = |size: i32| -> Bytes {
             let letter = b'A' + u8::try_from(rng.below(26)).unwrap_or(0);

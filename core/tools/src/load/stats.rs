@@ -52,7 +52,8 @@ impl Sums {
 }
 
 impl Stats {
-    /// Starts the statistics for a test of `records` records.
+    /// Starts the statistics for a test of `records` records. `is_steady_state` says that they
+    /// cover only the part after the warm-up.
     pub fn new(now: Timestamp, records: u64, reporting_interval_ms: i64, is_steady_state: bool) -> Self {
         Self {
             start: now,
@@ -67,8 +68,8 @@ impl Stats {
         }
     }
 
-    /// Counts a delivered record, and prints the window's line if the reporting interval has
-    /// passed.
+    /// Counts a delivered record. Once the reporting interval has passed, appends that interval's
+    /// throughput and latency to `out`, unless `is_quiet` is set.
     pub fn record(&mut self, now: Timestamp, latency_ms: i64, bytes: u64, out: &mut String) {
         if self.whole.count.checked_rem(self.sampling) == Some(0) {
             self.latencies.push(latency_ms);

@@ -72,7 +72,8 @@ pub struct VerifiableConsumer {
     exit_code: Option<i32>,
 }
 
-/// The state of the commit, which must finish before more records are polled.
+/// The state of the verifiable consumer's offset commit. A commit must finish before more records
+/// are polled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Commit {
     None,
@@ -169,7 +170,8 @@ pub fn start(
     })
 }
 
-/// Formats an event as a line of JSON. `members` holds its other fields, each after a comma.
+/// Formats a JSON line with an event's timestamp and name. `members` is the JSON text of any
+/// further fields, such as `,"count":3`.
 fn event(now: Now, name: &str, members: &str) -> String {
     format!("{{\"timestamp\":{},\"name\":\"{name}\"{members}}}\n", now.wall)
 }

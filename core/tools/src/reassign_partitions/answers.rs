@@ -22,8 +22,8 @@ const EXISTING: &str = "Cannot execute because there is an existing partition as
 const VERIFY: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
 
 impl ReassignPartitions {
-    /// Chooses the next stage once the ongoing reassignments are fetched, and prints them for
-    /// `--list`.
+    /// Chooses the next stage after the ongoing reassignments have been fetched. For `--list`,
+    /// prints them. `--execute` fails if there are any, unless `--additional` is given.
     pub(super) fn reassignments_known(&mut self, out: &mut String) -> Result<Stage, Refusal> {
         Ok(match &self.action {
             Action::List => {

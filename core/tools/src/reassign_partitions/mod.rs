@@ -148,8 +148,9 @@ impl ReassignPartitions {
         }
     }
 
-    /// Prepares the next stage's config changes for the named resources in `holders`, whose
-    /// resource type is `kind`. `saying` is printed once they are applied.
+    /// Stores the config changes that the next stage will send. `holders` pairs each topic or
+    /// broker name with its changes, and `kind` is their resource type. The message `saying` is
+    /// printed once they are applied.
     fn set(&mut self, kind: i8, holders: impl IntoIterator<Item = (Str, Settings)>, saying: String) {
         self.altering = holders.into_iter().map(|(name, settings)| (kind, name, settings)).collect();
         self.saying = saying;
@@ -163,8 +164,8 @@ impl ReassignPartitions {
         self.set(BROKER, named, saying);
     }
 
-    /// Clears the throttles once all moves are done. It covers every broker, because the
-    /// participants are no longer known.
+    /// Prepares to remove the broker-level throttles once all moves are done, and returns the stage
+    /// that removes them. It covers every broker, because those that took part are no longer known.
     fn clear(&mut self, admin: &Admin, out: &mut String) -> Stage {
         let Some(plan) = self.plan() else { return Stage::End };
         let mut brokers: BTreeSet<i32> = admin.brokers().into_iter().collect();
@@ -209,8 +210,9 @@ impl ReassignPartitions {
         }
     }
 
-    /// Returns the stage after the moves between log directories: the end, or for `--cancel`
-    /// without `--preserve-throttles` the clearing of throttles, which it prepares.
+    /// Returns the stage that follows the moves between log directories, which is normally `End`.
+    /// For `--cancel` without `--preserve-throttles`, prepares and returns the stage that clears
+    /// the throttles.
     fn moved(&mut self, admin: &Admin, out: &mut String) -> Stage {
         match self.action {
             Action::Cancel { preserves_throttles: false, .. } => self.clear(admin, out),

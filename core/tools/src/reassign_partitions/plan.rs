@@ -26,7 +26,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Parses a plan without validating it.
+    /// Parses a reassignment plan from a file's path and JSON text. It does not check for an empty
+    /// plan or for duplicates.
     pub fn parse((path, json): (&str, &str)) -> Result<Self, Refusal> {
         let plan = decode_json::plan(path, json)?;
         check_version(&plan)?;
@@ -106,8 +107,9 @@ fn wrong(sentence: String) -> Refusal {
     Refusal::new("AdminCommandFailedException", sentence)
 }
 
-/// Returns the items of an optional array field. A field name in the wrong letter case is an error,
-/// because Kafka's tool reads it as an empty list and then verifies nothing.
+/// Returns the items of the JSON array `name`, or none if the field is missing. Fails if the name
+/// is there in another letter case. Kafka's tool would read that as an empty list and verify
+/// nothing.
 fn list<'j>(plan: &'j Json, name: &str) -> Result<&'j [Json], Refusal> {
     if let (None, Json::Object(members)) = (plan.get(name), plan)
         && let Some((key, _)) = members.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))

@@ -50,8 +50,8 @@ impl ReassignPartitions {
         admin.ask(now, &admin.anyone(), (0, 0), request);
     }
 
-    /// Returns the brokers to ask for their replicas' directories. ZooKeeper's port cannot report
-    /// directories, so there are none then.
+    /// Returns the brokers to ask for their replicas' log directories. The list is empty if the
+    /// tool talks to the ZooKeeper port, which cannot report directories.
     pub(super) fn holders(&self, admin: &Admin) -> Vec<i32> {
         if admin.zookeeper().is_some() {
             return Vec::new();

@@ -47,8 +47,8 @@ struct ShareGroups {
     refused: Vec<(Str, Refusal)>,
 }
 
-/// The tool's current request. `Starts` fetches the group's start offsets, and `Plan` computes new
-/// ones.
+/// The current step of `kafka-share-groups`. `Starts` fetches the group's start offsets, and `Plan`
+/// computes new ones for a reset.
 #[derive(Clone, Debug)]
 enum Step {
     List,
@@ -290,8 +290,8 @@ impl ShareGroups {
     }
 }
 
-/// Converts an error code to a result, in which a moved, loading or unavailable coordinator is
-/// `CoordinatorMoved`.
+/// Fails unless the error code is `NONE`. The error is `Setback::CoordinatorMoved` if the
+/// coordinator has moved, is loading or is unavailable.
 fn check(code: i16, message: Option<&str>) -> Result<(), Setback> {
     match ErrorCode::of(code) {
         ErrorCode::None => Ok(()),

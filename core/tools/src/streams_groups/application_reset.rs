@@ -210,8 +210,9 @@ impl ApplicationReset {
         Refusal::new("IllegalStateException", sentence)
     }
 
-    /// Works out and checks the internal and input topics. Returns the step that resets the inputs,
-    /// or the deletion step if none of them exists.
+    /// Finds the application's internal and input topics in `metadata`, and fails if a topic named
+    /// as internal is not. Returns the step that resets the input topics' offsets. If no input
+    /// topic exists, returns the step that deletes the internal topics.
     fn plan(
         &mut self,
         out: &mut String,
@@ -260,8 +261,8 @@ impl ApplicationReset {
     }
 }
 
-/// Returns the member ids of a classic group and of a streams group, or `None` if the coordinator
-/// has to be looked up again.
+/// Extracts the group's member ids from a DescribeGroups reply and a StreamsGroupDescribe reply, in
+/// that order. Returns `None` if the coordinator has to be looked up again.
 fn members(classic: &Reply, streams: &Reply) -> Result<Option<[Vec<Str>; 2]>, Refusal> {
     let classic = classic.decode::<DescribeGroupsResponse>()?.groups.pop().unwrap_or_default();
     // An older broker has no streams groups.

@@ -27,6 +27,7 @@ impl Group {
         self.described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten())
     }
 
+    /// Returns whether any of the group's subtopologies has `topic` as a source topic.
     fn is_source(&self, topic: &Str) -> bool {
         self.subtopologies().any(|subtopology| subtopology.source_topics.contains(topic))
     }
@@ -51,8 +52,9 @@ impl Group {
         partitions
     }
 
-    /// Returns the internal topics that are safe to delete, and reports the others to `out`. A
-    /// topology may declare any topic internal, so the name must look internal too.
+    /// Returns the group's repartition and changelog topics that are safe to delete, and reports
+    /// the others to `out`. A topic is safe only if it is named like this application's internal
+    /// topics, since a topology may declare any topic internal.
     pub fn internal_topics(&self, out: &mut String) -> Vec<Str> {
         let id = &self.described.group_id;
         let named = self
@@ -156,7 +158,8 @@ pub fn is_internal(id: &str, name: &str) -> bool {
         && (is_of_join || INTERNAL_ENDINGS.iter().any(|it| name.ends_with(it)))
 }
 
-/// Formats tasks as `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `.
+/// Formats a streams member's tasks by role and subtopology, as in `ACTIVE: 0:[0,1]; STANDBY:
+/// 1:[2]; `. `prefix` goes before each role.
 fn tasks(prefix: &str, assignment: &Assignment) -> String {
     let lists = [
         ("ACTIVE", &assignment.active_tasks),

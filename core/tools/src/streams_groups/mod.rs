@@ -191,7 +191,8 @@ impl StreamsGroups {
         After::Again
     }
 
-    /// Prints the streams groups for `--list`, or queues them for any other action.
+    /// Picks the streams groups from all listed groups, each given as id, type, protocol type and
+    /// state. Prints them for `--list`, and otherwise queues them to be handled one by one.
     fn listed(&mut self, out: &mut String, mut groups: Vec<[Str; 4]>) -> After {
         groups.retain(|[_, kind, ..]| kind == "streams");
         groups.sort_unstable();
@@ -292,7 +293,8 @@ impl StreamsGroups {
         }
     }
 
-    /// Deletes the group only if it is an empty streams group: DeleteGroups would delete any kind.
+    /// Moves on to deleting the group if it is an empty streams group, and otherwise records an
+    /// error for it. The check is needed because DeleteGroups would delete any kind of group.
     fn delete(&mut self, coordinator: Target) -> After {
         let id = self.id.clone();
         let refusal = match &*self.group.described.group_state {

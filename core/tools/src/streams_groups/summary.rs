@@ -81,7 +81,8 @@ fn failed(deletions: &Deletions) -> impl Iterator<Item = (&Str, &Refusal)> {
     deletions.iter().filter_map(|(group, refusal)| Some((group, refusal.as_ref()?)))
 }
 
-/// Joins the ids of the groups whose deletion succeeded with `', '`.
+/// Lists the ids of the groups whose deletion succeeded, as in `a', 'b`. The outer quotes are left
+/// to the caller.
 fn succeeded(deletions: &Deletions) -> String {
     let groups = deletions.iter().filter(|(_, refusal)| refusal.is_none());
     groups.map(|(group, _)| group.as_str()).collect::<Vec<_>>().join("', '")

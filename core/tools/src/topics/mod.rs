@@ -113,6 +113,7 @@ impl TopicsTool {
         self.admin.exit_code()
     }
 
+    /// Prints the error and exits with code 1.
     fn fail(&mut self, cx: &mut ToolCx<'_>, refusal: &Refusal) {
         if !self.command.is_json {
             cx.output
@@ -287,9 +288,9 @@ enum Next {
     Exit,
 }
 
-/// Chooses how to continue from the topics' error codes: `Exit` if all succeeded or have the
-/// `tolerated` error, and `Again` for `NOT_CONTROLLER` or `THROTTLING_QUOTA_EXCEEDED`. Fails at any
-/// other error.
+/// Chooses how `kafka-topics` continues from each topic's error code and message. Returns `Exit` if
+/// every topic succeeded or has the `tolerated` error. Returns `Again` for `NOT_CONTROLLER` or
+/// `THROTTLING_QUOTA_EXCEEDED`, and fails at any other error.
 fn settle(
     results: impl Iterator<Item = (i16, Option<Str>)>,
     tolerated: Option<ErrorCode>,

@@ -109,8 +109,8 @@ impl Producers {
         if matches!(self.stage, Stage::Metadata) { Next::Again } else { Next::Proceed }
     }
 
-    /// Groups the selected partitions by the broker to query, and retries if one has no such
-    /// broker.
+    /// Groups the selected partitions by the broker to query, which is `--broker-id` or else the
+    /// partition's leader. Fetches the metadata again if a needed leader is unknown.
     fn locate(&mut self, metadata: &MetadataResponse) -> Result<Next, Refusal> {
         let mut places = Vec::new();
         for topic in &metadata.topics {
@@ -196,8 +196,9 @@ impl Producers {
         }
     }
 
-    /// Prints the hanging transactions: those open in a partition that their coordinator does not
-    /// list.
+    /// Handles the DescribeTransactions responses, and prints the hanging transactions. A
+    /// transaction hangs if it is open in a partition, but its coordinator does not list that
+    /// partition for it.
     fn take_transactions(&mut self, cx: &mut ToolCx<'_>, replies: &[Reply]) -> Result<Next, Refusal> {
         for reply in replies {
             let states = reply.decode::<DescribeTransactionsResponse>()?.transaction_states;

@@ -41,7 +41,7 @@ enum Action {
     Delete,
 }
 
-/// The request in flight.
+/// The ZooKeeper request whose response a quota command is waiting for.
 #[derive(Clone, Debug)]
 enum Step {
     Exists,
@@ -52,7 +52,8 @@ enum Step {
     Stats,
 }
 
-/// The data of a quota's znodes: limits or usage, by name.
+/// The named numbers in a ZooKeeper quota znode, such as `count=5,bytes=-1`. They are either the
+/// limits or the current usage.
 #[derive(Clone, Debug, Default)]
 struct Figures(BTreeMap<String, i64>);
 
@@ -176,9 +177,9 @@ impl Quota {
         })
     }
 
-    /// Decides which quota znodes to create, change or delete, once all existing ones have been
-    /// listed, and returns how the command continues. `setquota` fails if an ancestor or a
-    /// descendant has a quota.
+    /// Decides which quota znodes to create, change or delete, and returns how the command
+    /// continues. The existing ones must already have been listed. `setquota` fails if an ancestor
+    /// or a descendant has a quota.
     fn plan(&mut self, root: &Root, output: &mut Output) -> Next {
         let holder = self.holder();
         let is_there = self.found.contains(&below(&holder, LIMITS));
@@ -240,8 +241,8 @@ impl Quota {
         self.writes.push_back((path, frame));
     }
 
-    /// Returns the next queued request that changes a quota znode. After the last, `listquota` and
-    /// `setquota` read the usage, and `delquota` is done.
+    /// Returns the next queued request that changes a quota znode. If none is left, `delquota` is
+    /// done. `listquota` and `setquota` then request the quota's current usage.
     fn write(&mut self, root: &Root) -> Next {
         match (self.writes.pop_front(), self.action) {
             (Some((path, frame)), _) => {
@@ -253,8 +254,8 @@ impl Quota {
         }
     }
 
-    /// Formats the limits and the usage for `listquota`, and otherwise warnings about limits that
-    /// are already exceeded.
+    /// Formats a quota command's output. For `listquota` that is the limits and the usage. For
+    /// other commands it is warnings about limits that `usage` already exceeds.
     fn report(&self, usage: &Figures) -> String {
         let Self { path, limits, .. } = self;
         if self.action == Action::List {

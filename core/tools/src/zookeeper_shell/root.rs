@@ -6,7 +6,8 @@ use ottla_node::zookeeper::op;
 
 use super::XID;
 
-/// The chroot of `host:port/chroot`; empty without one. The server knows nothing of it.
+/// The chroot path of a ZooKeeper connection string, `host:port/chroot`, or an empty string if it
+/// has none. The client prepends it to each path, since the server knows nothing of it.
 #[derive(Clone, Debug, Default)]
 pub struct Root(String);
 

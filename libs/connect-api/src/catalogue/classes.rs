@@ -7,6 +7,7 @@ use crate::{Error, Plugin, Properties, Result};
 /// The class name suffixes that an alias may omit.
 const SUFFIXES: [&str; 4] = ["Connector", "Converter", "Transformation", "Predicate"];
 
+/// The source of a plugin: built into the worker, or installed in `plugin.path`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     BuiltIn,

@@ -84,7 +84,8 @@ pub(crate) fn version(name: &str) -> ConfigKey {
     ConfigKey::string(name).optional().doc("The version of the class, if several are installed.")
 }
 
-/// Defines a key that lists distinct aliases, such as `transforms`.
+/// Defines a configuration key that lists distinct aliases, such as `transforms`. `label` is its
+/// display name, and `of` completes its documentation, "Names for the …".
 fn aliases(name: &str, label: &str, of: &str) -> ConfigKey {
     ConfigKey::list(name).default("").distinct().low().display_name(label).doc(format!("Names for the {of}."))
 }

@@ -168,8 +168,9 @@ impl ConfigKey {
         Self { display_name: name.into(), ..self }
     }
 
-    /// Marks the value as a file path, so that `ottla.connect.file.roots` applies. In a URL, this
-    /// covers `jdbc:sqlite:PATH`, `file:PATH` and JDBC parameters such as `sslrootcert`.
+    /// Marks the key's value as a file path, which `ottla.connect.file.roots` then restricts. Paths
+    /// inside a URL are covered too: `jdbc:sqlite:PATH`, `file:PATH` and JDBC parameters such as
+    /// `sslrootcert`.
     #[must_use]
     pub fn path(self) -> Self {
         Self { is_path: true, ..self }
@@ -238,11 +239,13 @@ impl ConfigKey {
         })
     }
 
+    /// Adds a check of the key's parsed value. `check` returns the reason if the value is invalid.
     fn validator(mut self, check: impl Fn(&Parsed) -> Result<(), String> + Send + Sync + 'static) -> Self {
         self.validators.push(Validator(Arc::new(check)));
         self
     }
 
+    /// Sets the group in which a configuration form shows the key, and its position there.
     pub(super) fn in_group(self, group: &str, order: i32) -> Self {
         Self { group: Some(group.to_owned()), order, ..self }
     }

@@ -9,6 +9,7 @@ use crate::{ConfigDef, Converter, ConverterPlugin, Result, Schema, SchemaAndValu
 
 const DAY_MS: i64 = 86_400_000;
 
+/// Returns the plugin for Kafka's `SimpleHeaderConverter`.
 pub(super) fn plugin() -> ConverterPlugin {
     let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
     ConverterPlugin::new(class, ConfigDef::new(), |_, _, _| Ok(Box::new(SimpleHeaderConverter)))
@@ -62,8 +63,8 @@ fn quote(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Formats `ms` as a time, date or timestamp, chosen by its value: Java has one class for all
-/// three.
+/// Formats epoch milliseconds as a time if they are less than a day, as a date if they are whole
+/// days, and otherwise as a timestamp. The value decides because Java has one class for all three.
 fn time_text(ms: i64) -> String {
     let (ms, layout) = match ms {
         ..DAY_MS => (ms.rem_euclid(DAY_MS), "%H:%M:%S%.3fZ"),
@@ -210,8 +211,9 @@ fn number(text: &str) -> Option<Value> {
     Some(float.filter(|_| number.fractional_digit_count() != 0).unwrap_or(Value::Decimal(number)))
 }
 
-/// Finds the items' common schema, if any, and converts their values to it. That schema is not
-/// optional, so a null item then makes this return `None`.
+/// Converts the items of a parsed array or map to their common schema, and returns it with the
+/// values. Without a common schema, the values stay unchanged. Returns `None` if there is one but
+/// an item is null, since that schema is not optional.
 fn align(items: Vec<SchemaAndValue>) -> Option<(Option<Schema>, Vec<Value>)> {
     let mut schemas = items.iter().filter_map(|item| item.schema.as_ref());
     let common = schemas.next().and_then(|first| schemas.try_fold(first, wider)).cloned();

@@ -12,6 +12,7 @@ pub(super) const CLASS: &str = "org.apache.kafka.connect.json.JsonConverter";
 const SCHEMAS_ENABLE: &str = "schemas.enable";
 const SCHEMA_CONTENT: &str = "schema.content";
 
+/// Returns the plugin for Kafka's `JsonConverter`, with its configuration keys.
 pub(super) fn plugin() -> ConverterPlugin {
     let schemas =
         [
@@ -69,6 +70,7 @@ impl JsonConverter {
         Ok(Self { mapping, envelopes, content, texts: Cache::new(capacity), schemas: Cache::new(capacity) })
     }
 
+    /// Writes a Connect schema as JSON, and caches the text for later records.
     fn write_schema(&mut self, out: &mut Writer, schema: &Schema) -> Result<(), DataError> {
         if let Some(text) = self.texts.get(schema) {
             out.raw(text);
@@ -82,6 +84,7 @@ impl JsonConverter {
         Ok(())
     }
 
+    /// Parses a Connect schema from JSON text, and caches the result for later records.
     fn read_schema(&mut self, text: &[u8]) -> Result<Option<Schema>, DataError> {
         if let Some(schema) = self.schemas.get(text) {
             return Ok(schema.clone());

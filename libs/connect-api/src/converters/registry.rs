@@ -16,6 +16,8 @@ use crate::{
 const VERSION: &str = "8.1.0";
 const URL: &str = "schema.registry.url";
 
+/// Returns the plugins for the Avro, Protobuf and JSON Schema converters, which use a schema
+/// registry.
 pub(super) fn plugins() -> impl Iterator<Item = ConverterPlugin> {
     [Format::Avro, Format::Protobuf, Format::Json].into_iter().map(|format| {
         ConverterPlugin::new(
@@ -107,9 +109,9 @@ impl Converter for RegistryConverter {
     }
 }
 
-/// Refuses alternative spellings of keys that name files. The registry client accepts keys with and
-/// without `schema.registry.`, but only defined keys are checked against
-/// `ottla.connect.file.roots`.
+/// Fails if a setting that holds a file path is not spelt as defined, for example without
+/// `schema.registry.`. The registry client would accept that spelling, but the path would escape
+/// the check against `ottla.connect.file.roots`.
 fn refuse_other_files(format: Format, config: &Config) -> Result<()> {
     let definition = definition(format);
     let paths = definition.keys().iter().filter(|key| key.is_path).map(|key| key.name.as_str());
@@ -123,8 +125,9 @@ fn refuse_other_files(format: Format, config: &Config) -> Result<()> {
     Ok(())
 }
 
-/// Converts a registry error, so that `errors.tolerance=all` skips only a record that is itself at
-/// fault.
+/// Converts a schema registry error to a Connect error. An unreachable registry is retriable, and a
+/// bad setting or denied access is a setting error. All others are record errors, the only kind
+/// that `errors.tolerance=all` skips.
 fn converted(error: registry::Error) -> Error {
     let kind = match error.kind {
         ErrorKind::Unreachable => crate::ErrorKind::Retriable,

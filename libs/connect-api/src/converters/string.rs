@@ -12,6 +12,7 @@ use crate::{ConfigKey, Converter, ConverterPlugin, Error, Result, Schema, Schema
 pub(super) const CLASS: &str = "org.apache.kafka.connect.storage.StringConverter";
 const ENCODING: &str = "converter.encoding";
 
+/// Returns the plugin for Kafka's `StringConverter`, with its configuration keys.
 pub(super) fn plugin() -> ConverterPlugin {
     let encoding = ConfigKey::string(ENCODING)
         .default("UTF-8")
@@ -51,8 +52,9 @@ impl Converter for StringConverter {
     }
 }
 
-/// A character set. Only `Standard` uses the WHATWG definitions of `encoding_rs`, which differ from
-/// Java's for the other variants.
+/// A character set of `StringConverter`. Most are `Standard`, handled by `encoding_rs`. ASCII,
+/// ISO-8859-1 and UTF-16 have their own variants, because that crate's WHATWG definitions of them
+/// differ from Java's.
 #[derive(Clone, Copy)]
 enum Charset {
     /// US-ASCII or ISO-8859-1: each byte up to this maximum is its own code point.
@@ -65,6 +67,7 @@ enum Charset {
 }
 
 impl Charset {
+    /// Looks up a character set by a name such as `UTF-8` or `MS949`, ignoring case.
     fn named(name: &str) -> Result<Self, String> {
         Ok(match name.to_ascii_lowercase().replace(['-', '_'], "").as_str() {
             "usascii" | "ascii" => Self::Direct(0x7f),

@@ -144,8 +144,8 @@ impl FileSourceTask {
         }
     }
 
-    /// Converts the buffered lines to records. An undecodable line gets its own poll, so that the
-    /// offsets before it are saved.
+    /// Converts up to one batch of buffered lines to records. A line that cannot be decoded is
+    /// returned alone, as a failed record, so that the offsets of the lines before it are saved.
     fn records(&mut self) -> Result<Vec<SourceRecord>> {
         let (name, mut records) = (self.name().to_owned(), Vec::new());
         let Follower { path, file: Some(OpenFile { lines, is_complete, .. }), context, .. } =
@@ -230,6 +230,7 @@ fn offset(path: Option<&str>, Mark { position, fingerprint }: Mark) -> SourceOff
     SourceOffset::new(json!({ "filename": path }), offset)
 }
 
+/// Returns the configured character encoding of the source file, by default UTF-8.
 fn encoding(config: &Config) -> Result<&'static Encoding> {
     let Some(name) = config.originals().get(ENCODING) else { return Ok(UTF_8) };
     let label = name.trim().to_ascii_lowercase();

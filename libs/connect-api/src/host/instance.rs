@@ -11,6 +11,7 @@ use crate::{
 
 /// A running connector or task pipeline. Times come from the host's monotonic clock.
 pub(crate) trait Running {
+    /// Handles a command from the worker, and appends the resulting events to `events`.
     fn handle(&mut self, command: Command, now_ms: i64, events: &mut Vec<Event>) -> Result<()>;
 
     /// Returns when [`work`](Self::work) is due, or `None` to wait for a command.
@@ -47,6 +48,8 @@ impl Start {
 }
 
 impl Instance {
+    /// Starts the connector, task or single call that `start` describes, and appends the outcome to
+    /// `events`. After an error, that is `Event::Failed` and the instance has already ended.
     pub(crate) fn start(
         catalogue: &Catalogue,
         start: Start,
@@ -83,8 +86,9 @@ impl Instance {
         }
     }
 
-    /// Runs `call` on the connector or task unless it has ended, and emits its new warnings and
-    /// counters before the call's events. An error fails the instance.
+    /// Runs `call` on the connector or task, unless it has ended. New warnings and counters are put
+    /// into `events` ahead of the call's own events. An error ends the instance with
+    /// `Event::Failed`.
     fn run(
         &mut self,
         events: &mut Vec<Event>,
@@ -99,8 +103,8 @@ impl Instance {
         }
     }
 
-    /// Drops the plugins and then emits the last event, so that a successor finds their files and
-    /// replication slots free.
+    /// Ends the instance, if it is running, and emits `last` as its final event. The plugins are
+    /// dropped first, so that their files and replication slots are free when a replacement starts.
     fn end(&mut self, last: Event, events: &mut Vec<Event>) {
         if self.running.take().is_some() {
             events.push(last);
@@ -168,7 +172,8 @@ fn start_task(
     }
 }
 
-/// Asks a connector for the configurations of its tasks, and tells the worker of each change.
+/// A started connector. It is asked for its task configurations, and each change in them is
+/// reported to the worker.
 struct RunningConnector {
     connector: Arc<dyn Connector>,
     config: Config,

@@ -17,7 +17,8 @@ const RETRY_DELAY_MIN_MS: i64 = 300;
 /// The maximum backoff before retrying a task's own call, unless the task requests another.
 const TASK_RETRY_DELAY_MAX_MS: i64 = 5_000;
 
-/// Where in a pipeline a record has failed. The names are Java's.
+/// The pipeline stage at which a record failed, such as a transform or the key converter. The names
+/// match those of Kafka Connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub(crate) enum Stage {
@@ -64,7 +65,8 @@ pub(crate) struct Failure {
     pub(crate) exception: Option<String>,
 }
 
-/// Where a bad record comes from. A source's partition and offset are JSON.
+/// The topic, partition and offset of a failed record, for error reports. For a source record,
+/// these are the source partition and source offset as JSON text.
 pub(super) struct Place {
     pub(super) topic: Arc<str>,
     pub(super) partition: Option<String>,
@@ -188,7 +190,8 @@ impl Policy {
         Some(letter)
     }
 
-    /// Returns the class that failed, defaulting to the task's class.
+    /// Returns the class name of the plugin that caused `failure`, or the task's if the failure
+    /// names none.
     fn class<'a>(&'a self, failure: &'a Failure) -> &'a str {
         if failure.class.is_empty() { &self.task_class } else { &failure.class }
     }

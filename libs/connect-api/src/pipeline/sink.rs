@@ -185,7 +185,9 @@ impl SinkPipeline {
         Ok(())
     }
 
-    /// Adds the batch's location to the error of a put that did not name the bad record.
+    /// Prefixes a record error from the task's `put` with the batch's size and its first record's
+    /// topic, partition and offset. Such an error does not say which record was bad. Other errors
+    /// are unchanged.
     fn in_batch(&self, error: Error) -> Error {
         let records = &self.delivery.records;
         let (Some(first), ErrorKind::Record) = (records.first(), error.kind) else { return error };

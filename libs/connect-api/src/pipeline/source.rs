@@ -71,6 +71,8 @@ enum RecordOutcome {
 }
 
 impl SourcePipeline {
+    /// Creates the pipeline for a source task. `json` is the converter that serialises failed
+    /// records for the dead letter queue.
     pub(crate) fn new(task: Box<dyn SourceTask>, parts: Parts<'_>, json: Box<dyn Converter>) -> Result<Self> {
         let Parts { steps, common, task_class, context } = parts;
         Ok(Self {

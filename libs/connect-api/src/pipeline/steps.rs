@@ -29,8 +29,8 @@ impl Steps {
         self.set_default("ignore.default.for.nullables", "true");
     }
 
-    /// Makes schemaless JSON numbers decimals if a double would round them. Does nothing if there
-    /// are transforms, which expect doubles.
+    /// Tells the JSON converter to read a schemaless number as a decimal if a double would round
+    /// it. Does nothing if there are transforms, since they expect doubles.
     pub fn keep_digits(&mut self) {
         if self.transforms.is_empty() {
             self.set_default(crate::converters::KEEP_DIGITS, "true");
@@ -46,22 +46,24 @@ impl Steps {
         }
     }
 
-    /// Lets the event of a TRUNCATE reach the task, which `ExtractNewRecordState` would drop.
+    /// Tells the `ExtractNewRecordState` transform to pass `TRUNCATE` change events on to the task,
+    /// instead of dropping them.
     pub fn keep_truncates(&mut self) {
         self.set_default(crate::transforms::KEEP_TRUNCATES, "true");
     }
 
-    /// Gives the task the bytes of headers, unless the connector names a converter. The default one
-    /// would read `007` as 7.
+    /// Removes the header converter inherited from the worker, so that the task gets header values
+    /// as raw bytes. The default converter would read `007` as 7. One that the connector names
+    /// itself is kept.
     pub fn keep_header_bytes(&mut self) {
         self.converters[2].take_if(|step| step.is_inherited);
     }
 }
 
 impl Catalogue {
-    /// Returns the topic to which the transforms of `config` route an ordinary record of each of
-    /// `topics`, or `None` if they drop it. A transform that is unknown, or fails on a value of
-    /// bytes, is assumed to keep the topic.
+    /// Predicts the topic to which the transforms of `config` route each of `topics`, by running a
+    /// dummy record with a bytes value through them. An entry is `None` if that record is dropped.
+    /// A transform that is unknown or fails is assumed to keep the topic.
     pub fn destinations(
         &self,
         config: &Properties,
@@ -160,7 +162,8 @@ struct Conditional {
     negate: bool,
 }
 
-/// The converter instance for keys, values or headers. Without one, bytes pass through.
+/// The optional converter for one part of a record: its key, its value or its headers. If there is
+/// no converter, that part's bytes pass through unchanged.
 struct Conversion {
     role: Role,
     converter: Option<(Step<ConverterPlugin>, Box<dyn Converter>)>,
@@ -285,6 +288,8 @@ impl Conversion {
         self
     }
 
+    /// Serialises a key, value or header value with the converter, which may add to `headers`.
+    /// Without a converter, bytes pass through unchanged.
     fn encode(
         &mut self,
         topic: &str,
@@ -297,6 +302,8 @@ impl Conversion {
             .map_err(|error| step.failure(self.role.into(), error))
     }
 
+    /// Deserialises a key, value or header value with the converter. Without a converter, returns
+    /// the bytes as a schemaless value.
     fn decode(
         &mut self,
         topic: &str,

@@ -48,6 +48,7 @@ impl From<TryGetError> for Error {
     }
 }
 
+/// Builds the error for records from the other process that cannot be decoded.
 fn malformed(reason: impl std::fmt::Display) -> Error {
     Error::failed(format!("The records from the other process are malformed: {reason}."))
 }
@@ -83,8 +84,8 @@ impl Encoder {
         }
     }
 
-    /// Encodes the timestamp, key, value and headers for a dead letter. The plugin process only
-    /// passes them back.
+    /// Encodes a sink record's original timestamp, key, value and headers. The plugin process does
+    /// not read them: it sends them back if the record fails, for the dead letter queue.
     pub(super) fn consumed(record: &ConsumedRecord) -> Vec<u8> {
         let mut own = Self::default();
         own.body.put_i64(record.timestamp.unwrap_or(ABSENT));
@@ -367,6 +368,7 @@ impl Decoder {
         })
     }
 
+    /// Decodes a 32-bit count and then that many items, each with `item`.
     fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let count = self.body.try_get_u32()? as usize;
         let mut items = Vec::with_capacity(count.min(self.body.len()).min(1024));

@@ -32,8 +32,9 @@ const SOURCES: [&str; 11] = [
     include_str!("../../java/Decoder.java"),
 ];
 
-/// Builds the JVM's command line. For error messages, `jar` is a file that needs the JVM, and
-/// `list` is where it was found.
+/// Builds the command line of the JVM that hosts Java plugins. Fails if a JDK or Kafka's JARs are
+/// missing. The error names `jar`, a file that needs the JVM, and `list`, the search path in which
+/// it was found.
 pub(super) fn program(jar: &Path, list: &str, worker: &Properties) -> Result<Program> {
     let needs =
         |what: String| Error::setting("plugin.path", format!("{} in {list} needs {what}.", jar.display()));

@@ -31,8 +31,8 @@ pub(super) fn search(plugin_path: &str) -> Found {
     found
 }
 
-/// Returns a file of the `CLASSPATH` that needs a JVM. Many shells have the working directory
-/// there, which does not count.
+/// Searches `CLASSPATH` for a file that needs a JVM, such as a JAR. The working directory is
+/// skipped, since many shells put it there.
 pub(super) fn on_class_path() -> Option<PathBuf> {
     let (mut found, class_path) = (Found::default(), std::env::var("CLASSPATH").ok()?);
     for entry in class_path.split(':').filter(|entry| !["", "."].contains(entry)) {
@@ -80,9 +80,9 @@ impl Found {
     }
 }
 
-/// Returns whether an executable is a plugin, by searching it for the usage text of `serve`. Other
-/// programs in the directory must not be run. The text is assembled at run time, so that the
-/// worker's own binary does not match.
+/// Returns whether an executable is a Connect plugin, which means that its bytes contain the usage
+/// text of `serve`. The file is not run, since it may be any other program. The text is assembled
+/// at run time, so that the worker's own binary does not match.
 fn calls_serve(path: &Path) -> io::Result<bool> {
     let mark = ["This program is", "a plugin of Ottla's Connect"].join(std::hint::black_box(" "));
     let (mut file, mut window) = (File::open(path)?, Vec::new());

@@ -62,7 +62,8 @@ fn exit_with_worker(socket: &Path) {
     process::exit(0);
 }
 
-/// Serves one connection. A second thread reads it, so that a blocked call can notice its closing.
+/// Answers the worker's calls on one connection. A second thread reads the socket, so that a
+/// blocked call can notice when the worker closes it.
 fn run_session(connectors: &[&dyn Connector], socket: &UnixStream) -> io::Result<()> {
     // Close the socket even on a panic, which the worker then sees as this one task's failure.
     let _closer = Closer(socket);
@@ -115,6 +116,8 @@ impl Drop for Closer<'_> {
     }
 }
 
+/// Lists each connector's kind, class, version and configuration keys, to be reported to the
+/// worker.
 fn describe(connectors: &[&dyn Connector]) -> Vec<Described> {
     let describe = |connector: &&dyn Connector| {
         let keys = connector.definition().keys().to_vec();

@@ -146,7 +146,8 @@ impl Drop for Session {
     }
 }
 
-/// A socket reader that times out only once the task is stopping.
+/// A reader of a plugin process's socket. It waits for a reply without limit while the task runs,
+/// and with a timeout once the task is stopping.
 struct Waiting<'a> {
     session: &'a Session,
     stopping_since: Option<Instant>,

@@ -22,6 +22,7 @@ const TARGETS: [Type; 8] = [
     Type::String,
 ];
 
+/// Defines the configuration keys of the `Cast` transform.
 pub(super) fn definition() -> ConfigDef {
     let spec = ConfigKey::list("spec").non_empty().check(|item| parse(item).map(drop)).high().doc(
         "FIELD:TYPE for each field to cast, or one TYPE for the whole value. The types are int8, \
@@ -41,6 +42,8 @@ fn parse(item: &str) -> Result<(Option<&str>, Type), String> {
     Ok((field, target.ok_or_else(|| format!("Invalid type found in casting spec: {name}"))?))
 }
 
+/// Kafka's `Cast` transform, which converts fields, or a whole key or value, to another primitive
+/// type.
 pub(super) struct Cast {
     whole: Option<Type>,
     fields: Vec<(String, Type)>,
@@ -118,7 +121,8 @@ fn with_retyped_fields(schema: &Schema, casts: &[(String, Type)]) -> Result<Sche
     Ok(structure(schema, fields)?.with_optional(schema.is_optional()))
 }
 
-/// Returns a schema of the target type with the same optionality and a cast default.
+/// Returns a schema of the `target` type that is optional if `schema` is. Any default value is cast
+/// to that type too.
 fn retyped(schema: &Schema, target: Type) -> Result<Schema> {
     let default = cast(schema.default_value().unwrap_or(&Value::Null), target)?;
     Ok(Schema::of(target).with_optional(schema.is_optional()).with_default(default))
@@ -175,7 +179,8 @@ pub(super) fn from_integer(number: i64, target: Type) -> Value {
     }
 }
 
-/// Casts a float. For an integer type, it first saturates to an int or a long.
+/// Casts a float to the `target` type. For an integer type, it saturates to an `i32`, or to an
+/// `i64` for `Int64`. A narrower type then keeps the low bits.
 fn from_float(number: f64, target: Type) -> Value {
     match target {
         Type::Float32 => Value::Float32(number as f32),

@@ -11,6 +11,7 @@ use crate::{ConfigDef, Record, Result, Schema, SchemaAndValue, Transform, Transf
 /// The Debezium release whose keys and records these transforms follow.
 const VERSION: &str = "3.7.1.Final";
 
+/// Returns the plugins of the built-in Debezium transforms.
 pub(super) fn plugins() -> [TransformPlugin; 5] {
     [
         plugin(
@@ -47,8 +48,8 @@ pub(super) fn plugins() -> [TransformPlugin; 5] {
     .map(|plugin| plugin.with_version(VERSION))
 }
 
-/// Returns whether a value is a change event's envelope. Heartbeats, schema changes and other
-/// values pass these transforms unchanged.
+/// Returns whether a value is a Debezium change event, whose schema name ends in `.Envelope`.
+/// Debezium's transforms leave other values unchanged, such as heartbeats and schema changes.
 fn is_envelope(value: &SchemaAndValue) -> bool {
     value.schema.as_ref().and_then(Schema::name).is_some_and(|name| name.ends_with(".Envelope"))
 }

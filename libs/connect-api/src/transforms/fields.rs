@@ -53,8 +53,8 @@ impl Defaults {
         Self(config.boolean(Self::KEY))
     }
 
-    /// Returns a struct's field values, with defaults for nulls if enabled. `purpose` names the
-    /// transform in errors, as Java does.
+    /// Returns a struct's field values. With `replace.null.with.default`, each null becomes its
+    /// field's default. `purpose` names the transform in errors, as Java does.
     pub(super) fn fields(self, schema: &Schema, value: Value, purpose: &str) -> Result<Vec<Value>> {
         let mut values = match value {
             Value::Struct(values) if values.len() == schema.fields().len() => values,
@@ -104,7 +104,8 @@ pub(super) fn named(field: &Field) -> (Arc<str>, Schema) {
     (field.name().into(), field.schema().clone())
 }
 
-/// Looks up the field `name`. An error blames the configuration key `key`.
+/// Looks up the field `name` in a struct schema. If it is missing, the error names `key` as the
+/// setting to change.
 pub(super) fn field<'a>(schema: &'a Schema, name: &str, key: &str) -> Result<&'a Field> {
     schema.field(name).ok_or_else(|| {
         let names: Vec<_> = schema.fields().iter().map(Field::name).collect();
@@ -130,7 +131,8 @@ pub(super) struct Object {
 }
 
 impl Object {
-    /// Copies a map, like Java's `new HashMap<>(value)`.
+    /// Copies a schemaless map for editing, like Java's `new HashMap<>(value)`. Any other value is
+    /// an error, in which `purpose` names the transform.
     pub(super) fn copy(value: Value, purpose: &str) -> Result<Self> {
         let entries = entries(value, purpose)?;
         let capacity = if entries.is_empty() { 16 } else { entries.len() * 4 / 3 + 1 };
@@ -142,6 +144,7 @@ impl Object {
         Self { entries: java::linked_hash_map(entries), capacity }
     }
 
+    /// Returns the value of the entry `name`, or `Value::Null` if there is none.
     pub(super) fn get(&self, name: &str) -> &Value {
         self.position(name).map_or(&Value::Null, |index| &self.entries[index].1)
     }

@@ -49,6 +49,8 @@ impl Transform for DropHeaders {
     }
 }
 
+/// Kafka's `HeaderFrom` transform, which copies or moves fields of a record's key or value into its
+/// headers.
 pub(super) struct HeaderFrom {
     fields: Vec<String>,
     headers: Vec<String>,

@@ -31,6 +31,8 @@ impl MaskField {
         Ok(Self { fields, replacement, defaults: Defaults::of(config) })
     }
 
+    /// Replaces the value of the field `name` with the configured replacement, or else with its
+    /// type's zero or empty value. A null stays null. Fails if the type cannot be masked that way.
     fn mask(&self, name: &str, value: &mut Value) -> Result<()> {
         let (masked, key, how) = match &self.replacement {
             _ if value.is_null() => return Ok(()),

@@ -15,6 +15,7 @@ pub(super) struct TopicPattern {
 }
 
 impl TopicPattern {
+    /// Compiles a Java regular expression for topic names. `key` is the setting that errors name.
     pub(super) fn new(text: &str, key: &'static str) -> Result<Self> {
         let pattern =
             JavaPattern::new(text).map_err(|error| Error::setting(key, format!("Invalid regex: {error}")))?;
@@ -87,8 +88,9 @@ impl Transform for RegexRouter {
     }
 }
 
-/// Returns the problem if a replacement has an invalid escape or group reference. Java fails only
-/// at the first matching record.
+/// Checks the replacement text for `regex`, which has `groups` capture groups. Returns the reason
+/// if it has an invalid escape or group reference. Java would report that only at the first
+/// matching record.
 fn bad_reference(replacement: &str, regex: &str, groups: usize) -> Option<&'static str> {
     let mut letters = replacement.chars();
     while let Some(letter) = letters.next() {

@@ -40,6 +40,7 @@ pub(super) fn format_key(name: &str) -> ConfigKey {
     ConfigKey::string(name).check(move |text| check(text).map_err(|error| error.to_string()))
 }
 
+/// Parses the `SimpleDateFormat` pattern in the setting `key`.
 pub(super) fn time_pattern(config: &Config, key: &str) -> Result<TimePattern> {
     TimePattern::new(config.string(key), Dialect::SimpleDateFormat)
         .map_err(|error| Error::setting(key, error))

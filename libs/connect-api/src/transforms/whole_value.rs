@@ -7,6 +7,8 @@ use super::PartTransform;
 use super::fields::{Defaults, Object, SchemaCache, checked, entries, field, named, names};
 use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Schema, SchemaAndValue, Transform, Value};
 
+/// Kafka's `HoistField` transform, which wraps a whole key or value as the only field of a struct
+/// or map.
 pub(super) struct HoistField {
     name: Arc<str>,
     schemas: SchemaCache,

@@ -76,8 +76,9 @@ impl Assignor {
         self.waits_until.map_or(0, |until| until.ms_since(now).max(1))
     }
 
-    /// Gives returning workers their jobs back. Removes the jobs of absent workers from `free`, and
-    /// returns each with its worker's URL.
+    /// Reserves the unassigned connectors and tasks in `free` for their previous workers, for up to
+    /// `delay_max_ms`. A worker that has rejoined gets its own back. Those of absent workers are
+    /// removed from `free` and returned, each with its worker's URL.
     fn keep_for_departed(
         &mut self,
         now: Instant,
@@ -115,7 +116,8 @@ impl Share {
         self.jobs.insert(job);
     }
 
-    /// Revokes the jobs beyond a quota, first from the connectors of which it has the most.
+    /// Revokes this worker's connectors or tasks in excess of `quota`, counting only those that
+    /// `is_meant` selects. It begins with the connector that has the most tasks on this worker.
     fn revoke_excess(&mut self, quota: usize, is_meant: &impl Fn(&Job) -> bool) {
         let mut ranks = BTreeMap::new();
         let mut ranked: Vec<(usize, Job)> = Vec::new();

@@ -115,7 +115,8 @@ impl Assignment {
     }
 }
 
-/// Writes a string with an `i16` length. It truncates, but callers already limit names and URLs.
+/// Writes a string after its length as an `i16`. A string that does not fit is truncated, though
+/// callers already limit the length of names and URLs.
 fn put_string(output: &mut Vec<u8>, text: &str) {
     let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
     output.put_i16(text.len() as i16);

@@ -31,6 +31,7 @@ impl Caller {
         Ok(Self { keys: keys.within("listeners.https"), login: Dialer::of_program(keys)?.login })
     }
 
+    /// Sends a REST request to the worker at `url`, and waits up to `TIMEOUT` for its response.
     pub(super) async fn call(&self, url: &str, request: Request) -> Result<Response, Unreachable> {
         let unsent = |why: String| Unreachable::new(why, true);
         let tls = url.starts_with("https").then(|| Connector::new(&self.keys)).transpose().map_err(unsent)?;

@@ -79,13 +79,16 @@ impl Rest {
     }
 }
 
-/// The connector's name in a request body, for the audit log: the path of a creation lacks it.
+/// The `name` field of a REST request's body. The audit log needs it, because the path of `POST
+/// /connectors` does not name the new connector.
 #[derive(serde::Deserialize)]
 struct Named {
     name: String,
 }
 
-/// Authorizes and audits an HTTP request, and converts it for the worker.
+/// Authorises an HTTP request, logs any change for auditing, and converts it to a worker's
+/// `Request`. `has_logins` says that the server authenticates its callers, which marks the request
+/// as restricted.
 async fn admit(
     caller: &Caller,
     head: &Parts,

@@ -86,6 +86,7 @@ impl Shell {
         })
     }
 
+    /// Returns a handle for reading the worker's state and sending it requests.
     pub(super) fn handle(&self) -> Handle {
         self.handle.clone()
     }
@@ -202,6 +203,7 @@ impl Handle {
         self.worker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Asks the worker to shut down, without waiting for it.
     pub(super) fn stop(&self) {
         self.tell(Input::Stop);
     }
@@ -220,7 +222,8 @@ impl Handle {
     }
 }
 
-/// Sets a logger's level from its Log4j name. Java's Connect loggers stand for this crate's.
+/// Sets a logger's level, given as a Log4j level name. The names of Kafka Connect's Java loggers
+/// are mapped to `ottla_connect`.
 fn set_level(logger: Option<&str>, level: &str) {
     let level = match level {
         "FATAL" => LevelFilter::ERROR,

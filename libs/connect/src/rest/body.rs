@@ -24,7 +24,8 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Json, Refusal> {
     Json::parse(text).map_err(|error| bad(format!("The JSON is malformed: {error}")))
 }
 
-/// Parses a configuration object. Numbers and booleans become strings, as in Java.
+/// Parses a JSON object of connector settings, in which a null becomes `None`. Numbers and booleans
+/// become strings, as in Java.
 pub(crate) fn patch(json: &Json) -> Result<Patch, Refusal> {
     let object = json
         .as_object()

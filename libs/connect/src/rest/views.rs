@@ -15,6 +15,7 @@ pub(crate) struct ServerInfo<'a> {
     pub(crate) kafka_cluster_id: Option<&'a str>,
 }
 
+/// The response body of the worker's health check: a status and a message.
 #[derive(Serialize)]
 pub(crate) struct Health<'a> {
     pub(crate) status: &'a str,

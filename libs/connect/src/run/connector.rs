@@ -31,6 +31,8 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
+    /// Creates the publisher of a connector's task configurations. `stored` is the connector's
+    /// configuration with config providers' placeholders, and `expanded` has them resolved.
     pub(super) fn new(stored: Arc<Properties>, expanded: Properties) -> Self {
         Self {
             stored,

@@ -36,13 +36,15 @@ impl Counters {
         *self.named.entry(name).or_default() += increment;
     }
 
-    /// Stores a hash of the saved offsets, so that a change in them can be noticed.
+    /// Stores a hash of a task's saved offsets. A change of the hash shows that the task has made
+    /// progress.
     pub(super) fn set_progress(&mut self, offsets: &impl Debug) {
         self.progress = string_hash(&format!("{offsets:?}")) as u64;
     }
 
-    /// Returns the counters shown in the status: the non-zero named and skipped counts, except
-    /// filtered records. The status thus matches Java's while all records are delivered.
+    /// Returns the counters to show in a task's status: `skipped` and the named counters, except
+    /// that of filtered records. Zeros are left out, so the status matches Java's as long as all
+    /// records are delivered.
     pub(crate) fn irregular(&self) -> BTreeMap<String, u64> {
         let all = self.named.iter().chain([(&"skipped", &self.skipped)]);
         all.filter(|(name, count)| **name != FILTERED && **count > 0)

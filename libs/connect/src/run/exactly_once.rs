@@ -149,9 +149,10 @@ impl ExactlyOnceSource {
         self.status() == TransactionStatus::Open
     }
 
-    /// Ends the transaction if its boundary is reached. Batches are acknowledged only after the
-    /// commit, so before the plugin reaches its limit of unacknowledged batches, this also commits
-    /// early or lets the plugin send more.
+    /// Commits the transaction if `transaction.boundary` says that it is due. Batches are
+    /// acknowledged only after a commit, so the plugin could stall at its limit of unacknowledged
+    /// batches. To prevent that, this commits early, or lets the plugin send more if the connector
+    /// defines the boundaries.
     fn end_if_due(&mut self, scope: &mut Scope<'_>, flow: Flow) {
         let sent = &mut self.outbox.sent;
         let is_short_of_credit = sent.len() >= SOURCE_CREDIT_BATCHES / 2

@@ -165,8 +165,8 @@ impl Outbox {
         boundary
     }
 
-    /// Notes the partition and offset of each delivered record. A failed record stays outstanding
-    /// unless `skips` returns `true`.
+    /// Takes the producer's delivery reports, and stores each written record's partition and
+    /// offset. A failed record counts as finished only if `skips` returns `true` for its report.
     pub(super) fn take_deliveries(&mut self, now: Instant, mut skips: impl FnMut(&BatchDelivery) -> bool) {
         for delivery in self.producer.take_batch_deliveries() {
             self.last_progress = now;
@@ -207,6 +207,7 @@ impl Unsaved {
         self.0.extend(offsets.into_iter().map(|offset| (text_of(&offset.partition), offset)));
     }
 
+    /// Removes and returns the latest uncommitted offset of each source partition.
     pub(super) fn take(&mut self) -> Vec<SourceOffset> {
         std::mem::take(&mut self.0).into_values().collect()
     }

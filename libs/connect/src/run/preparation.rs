@@ -120,8 +120,9 @@ impl Preparation {
         })
     }
 
-    /// Returns the step after the dead letter topic's creation: `Done` for a sink, fencing for an
-    /// exactly-once task, and otherwise reading the source offsets.
+    /// Returns the preparation step that follows the creation of the dead letter topic. A sink is
+    /// then done. An exactly-once source task fences earlier producers next, and any other source
+    /// reads its offsets.
     fn after_queue(&self, scope: &mut Scope<'_>) -> Result<Step> {
         match self.plan.kind {
             ConnectorKind::Sink => Ok(Step::Done(None)),
@@ -150,6 +151,8 @@ impl Preparation {
         keys.producer(scope.io, client, transactional_id).map_err(bad_setting)
     }
 
+    /// Creates the reader of the connector's source offsets, and returns the step that waits for
+    /// them.
     fn read_offsets(&self, scope: &mut Scope<'_>) -> Result<Step> {
         let connector = (&*scope.job.connector, &self.plan.config);
         SourceOffsets::new(scope.io, scope.id, scope.settings, connector).map(Step::ReadingOffsets)

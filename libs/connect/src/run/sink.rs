@@ -140,8 +140,9 @@ impl Sink {
         }
     }
 
-    /// Drives the consumer and the dead letter producer. Returns `true` if the plugin has not
-    /// started, or the consumer is closed and no dead letter is pending.
+    /// Drives the consumer and the dead letter producer, and returns whether nothing is left to
+    /// finish. That is so before the plugin starts, and once the consumer is closed with no dead
+    /// letter pending.
     pub(super) fn tick(&mut self, scope: &mut Scope<'_>, flow: Flow) -> Result<bool> {
         if !flow.has_started {
             return Ok(true);
@@ -193,8 +194,8 @@ impl Sink {
         committed
     }
 
-    /// Reports skipped offsets and recreated topics, once the plugin has processed the records
-    /// before the gap.
+    /// Warns of offsets that the consumer has skipped, and of topics that were recreated. Does
+    /// nothing while the plugin is still processing or flushing earlier records.
     fn take_gaps(&mut self, scope: &mut Scope<'_>) {
         if self.puts > 0 || self.is_flushing {
             return;

@@ -58,6 +58,8 @@ impl Source {
         Ok(is_written && self.unsaved.is_empty() && self.saving.is_none())
     }
 
+    /// Passes the queued batches to the producer, stopping at one whose topics are still being
+    /// created.
     fn produce(&mut self, scope: &mut Scope<'_>) -> Result<()> {
         while self.outbox.next(scope)?.is_some() {
             self.outbox.produce(scope);

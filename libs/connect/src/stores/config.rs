@@ -22,6 +22,7 @@ pub(crate) enum TargetState {
     Stopped,
 }
 
+/// A connector's configuration and its task configurations, as the config store holds them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredConnector {
     pub(crate) config: Arc<Properties>,
@@ -58,6 +59,8 @@ pub(crate) enum Order {
     SetLevel { logger: String, level: String },
 }
 
+/// The in-memory contents of the config topic, such as the configurations of connectors and tasks,
+/// and their target states.
 #[derive(Clone)]
 pub(crate) struct ConfigStore {
     /// The offset after the last record, or −1.
@@ -184,8 +187,8 @@ impl ConfigStore {
     }
 
     /// Applies a commit record, which makes `count` pending task configurations the connector's
-    /// current ones. If compaction has left the set incomplete, it must be regenerated; if the
-    /// connector is missing, it is dropped.
+    /// current ones. If compaction has removed some, the connector has no tasks until it generates
+    /// them again. If the connector does not exist, they are dropped.
     fn commit(&mut self, name: &str, count: i32) {
         let mut written: BTreeMap<Job, _> =
             self.uncommitted.extract_if(Job::all_of(name), |_, _| true).collect();

@@ -76,6 +76,7 @@ impl InternalTopics {
         })
     }
 
+    /// Returns whether no status entry is waiting to be sent and the writer has no write in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.unsent_status.is_empty() && self.writer.is_idle()
     }
@@ -94,6 +95,8 @@ impl InternalTopics {
         }
     }
 
+    /// Queues the entries for the internal topic of `store`, and returns a handle to poll for the
+    /// outcome.
     pub(super) fn write(&mut self, io: &mut Io, store: Store, entries: Vec<Entry>) -> Written {
         self.writer.write(io, &self.names[store as usize], entries)
     }
@@ -145,6 +148,8 @@ impl InternalTopics {
         Ok(())
     }
 
+    /// Writes the queued entries to the status topic, once the previous write has finished. A
+    /// failed write is only logged.
     fn send_status(&mut self, io: &mut Io) {
         match self.sent_status.as_ref().map(|written| self.writer.outcome(written)) {
             Some(None) => return,

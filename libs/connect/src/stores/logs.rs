@@ -80,8 +80,8 @@ impl Logs {
         log.wanted
     }
 
-    /// Returns whether the topic at `index` has finished the read to its end with the sequence
-    /// number `number`.
+    /// Returns whether a read of the topic at `index` has reached the topic's end. `number`
+    /// identifies the read, and comes from `read_to_end`.
     pub(crate) fn has_read(&self, index: usize, number: u64) -> bool {
         self.logs[index].finished >= number
     }
@@ -148,8 +148,8 @@ pub(crate) fn check(event: ConsumerEvent) -> Result<()> {
 }
 
 impl Log {
-    /// Looks up the end offsets for a requested read, and finishes it once the consumer has reached
-    /// them.
+    /// Advances a pending request to read the topic to its end. Looks up the end offsets, and
+    /// completes the request once the consumer has reached them.
     fn advance(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>, consumer: &Consumer) -> Result<()> {
         if self.finished >= self.wanted {
             return Ok(());

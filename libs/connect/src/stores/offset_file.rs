@@ -65,7 +65,8 @@ fn skip(file: &mut Bytes, expected: &[u8]) -> Option<()> {
     file.starts_with(expected).then(|| file.advance(expected.len()))
 }
 
-/// Reads the next byte array, which may be null or a reference to an `earlier` one.
+/// Reads a Java-serialised byte array, which may be null or a back-reference to one in `earlier`. A
+/// new array is added to `earlier`. Returns `Some(None)` for null, and `None` for malformed input.
 fn array(file: &mut Bytes, earlier: &mut Vec<Bytes>) -> Option<Option<Bytes>> {
     match file.try_get_u8().ok()? {
         NULL => Some(None),

@@ -13,6 +13,7 @@ use ottla_schema::json::{Json, Writer};
 
 use super::Entry;
 
+/// The stored source offsets of all connectors, held in memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OffsetStore {
     /// The number of records applied.
@@ -27,6 +28,7 @@ pub(crate) struct OffsetStore {
 pub(crate) struct ConnectorOffsets(BTreeMap<String, (Bytes, Bytes)>);
 
 impl OffsetStore {
+    /// Stores one record of the offset topic or file. A `value` of `None` removes the key's offset.
     pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.changes += 1;
         // A slice would keep its whole fetch in memory.
@@ -62,8 +64,8 @@ impl ConnectorOffsets {
         self.0.extend(own.0);
     }
 
-    /// Parses all offsets, or fails with the key of a malformed one. Skipping it would make the
-    /// source start over.
+    /// Parses all of the connector's source offsets. Fails with the record key of a malformed one,
+    /// since skipping that offset would make the source start over.
     pub(crate) fn list(&self) -> Result<Vec<SourceOffset>, String> {
         let parse = |(partition, (key, value)): (&String, &(Bytes, Bytes))| {
             let parsed = serde_json::from_str(partition).ok().zip(serde_json::from_slice(value).ok());

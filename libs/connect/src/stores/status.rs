@@ -37,6 +37,8 @@ pub(crate) struct Status {
     pub(crate) counters: BTreeMap<String, u64>,
 }
 
+/// The in-memory contents of the status topic: the statuses of connectors and tasks, and each
+/// connector's active topics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StatusStore {
     pub(crate) jobs: BTreeMap<Job, Status>,
@@ -116,6 +118,7 @@ pub(crate) fn forgotten_topic(connector: &str, topic: &str) -> Entry {
     Entry::tombstone(topic_key(connector, topic))
 }
 
+/// Builds the key of the status record that marks `topic` as one of a connector's active topics.
 fn topic_key(connector: &str, topic: &str) -> String {
     format!("status-topic-{topic}:connector-{connector}")
 }

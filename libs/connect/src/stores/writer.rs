@@ -54,8 +54,8 @@ impl Writer {
         Written { topic: topic.clone(), first, end: self.producer.flush_sent() }
     }
 
-    /// Returns a write's result, or `None` while it is in flight. A failure of a later write to the
-    /// topic counts too, which only causes a needless retry.
+    /// Returns a write's result, or `None` while it is in flight. The write is also reported as
+    /// failed if a later one to the same topic has failed. At worst, that causes a needless retry.
     pub(crate) fn outcome(&self, written: &Written) -> Option<Result<()>> {
         let failure =
             self.failures.iter().find(|(topic, id, _)| *topic == written.topic && *id >= written.first);

@@ -29,8 +29,9 @@ pub(crate) fn provider_paths(value: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Worker {
-    /// Resolves config providers' placeholders for a caller who logs in or is on another machine,
-    /// and refuses any path outside `ottla.connect.file.roots`.
+    /// Resolves the config providers' placeholders in a configuration, and refuses any path outside
+    /// `ottla.connect.file.roots`. It is used for REST callers who log in or are on another
+    /// machine.
     pub(super) fn expand_restricted(&self, config: &Properties) -> Result<Properties> {
         let has_providers = ottla_part::common::PROVIDERS.is_set(&self.settings.keys);
         for (key, value) in config {

@@ -135,7 +135,8 @@ impl Worker {
         self.sweep_statuses();
     }
 
-    /// Sets each job's wanted version and target state, if the configuration, the assignment or the
+    /// Updates which connectors and tasks this worker should run, with each one's configuration
+    /// version and target state. Does nothing unless the configuration, the assignment or the
     /// worker's state has changed.
     fn assign_slots(&mut self) {
         let (config, group, is_stopping) =
@@ -242,7 +243,8 @@ impl Slot {
         }
     }
 
-    /// Returns whether a new run should start now. Also clears a failure that a stop or pause ends.
+    /// Returns whether this connector or task should be started now. Also clears its failure if it
+    /// is a stopped connector, or if it is paused when its automatic restart is due.
     fn is_due(&mut self, io: &mut Io, job: &Job) -> bool {
         let Some((_, state)) =
             self.wanted.filter(|(version, _)| self.run.is_none() && *version == self.version)

@@ -78,6 +78,7 @@ impl Worker {
     }
 }
 
+/// Returns the Prometheus labels of a connector or task: `connector`, and for a task also `task`.
 fn labels(job: &Job) -> Labels {
     let task = job.task.map(|task| ("task", task.to_string()));
     [("connector", job.connector.to_string())].into_iter().chain(task).collect()

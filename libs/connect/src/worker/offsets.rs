@@ -166,7 +166,9 @@ impl Worker {
         Ok(Next::Wait)
     }
 
-    /// Reads the stored offsets, then returns those to show or write. Returns `None` while reading.
+    /// Reads a connector's stored offsets for a REST request, and returns `None` until that is
+    /// done. Then returns the stored offsets for a read, the caller's for an alteration, or
+    /// tombstones for a reset.
     fn read_offsets(&mut self, call: &mut OffsetsCall) -> Result<Option<Vec<SourceOffset>>, Refusal> {
         let stored = match &mut call.side {
             Side::Source(source) => match source.read(&mut self.io, &mut self.stores)? {
@@ -186,8 +188,9 @@ impl Worker {
     }
 }
 
-/// Builds the response to a completed change of offsets. Unless `is_checked`, it warns about
-/// offsets that the connector keeps elsewhere.
+/// Builds the response to a completed change of offsets. `is_checked` says that the connector
+/// itself has checked the change. If not, the message warns that offsets kept in an external system
+/// must be changed by hand.
 fn success(change: &OffsetsChange, is_checked: bool) -> Response {
     let done = if *change == OffsetsChange::Reset { "reset" } else { "altered" };
     let message = match is_checked {

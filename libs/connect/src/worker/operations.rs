@@ -105,6 +105,8 @@ impl Worker {
         }
     }
 
+    /// Starts writing a connector's task configurations to the config store. Fails with 400 if the
+    /// connector is stopped and `tasks` is not empty.
     fn put_tasks(&mut self, name: &str, tasks: &[Properties]) -> Result<Next, Refusal> {
         self.connector(name)?;
         if !tasks.is_empty() && self.stores.state.config.target_state(name) == TargetState::Stopped {
@@ -143,8 +145,8 @@ impl Worker {
             .any(|(job, _)| self.stores.state.config.version(job).is_none())
     }
 
-    /// Returns whether the connector and each of its tasks has, with its current configuration,
-    /// either reached its target state on this worker or failed.
+    /// Returns whether the connector and all its tasks have finished starting on this worker with
+    /// their current configuration. Each must have reached its target state or failed.
     fn has_started(&self, name: &str) -> bool {
         let config = &self.stores.state.config;
         let has_settled = |job: &Job| {

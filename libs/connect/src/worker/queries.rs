@@ -15,6 +15,7 @@ use crate::stores::config::StoredConnector;
 use crate::stores::status::Status;
 
 impl Worker {
+    /// Answers a read-only REST request from the worker's local state.
     pub(super) fn answer(&self, query: &Query) -> Result<Response, Refusal> {
         let connectors = &self.stores.state.config.connectors;
         Ok(match query {

@@ -221,8 +221,8 @@ impl Worker {
         }
     }
 
-    /// Delivers a response to the request's origin. A declared connector's failure stops the
-    /// worker, except that a distributed worker retries server errors.
+    /// Delivers a response to the request's sender. If the request was to create a connector given
+    /// at start-up, an error stops the worker. A distributed worker retries a 5xx error instead.
     fn respond(&mut self, pending: Pending, response: Response) {
         self.io.wake();
         match (pending.origin, response.refusal()) {

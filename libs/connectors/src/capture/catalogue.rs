@@ -96,8 +96,9 @@ fn tables(connection: &mut Connection, rest: &str) -> Result<Vec<CapturedTable>>
     connection.rows(&sql, &[])?.into_iter().map(table).collect()
 }
 
-/// Returns whether other sessions see all these committed transactions yet. The write-ahead log has
-/// a commit a moment earlier, and much earlier while it waits for a synchronous standby.
+/// Returns whether all the committed transactions in `xids` are visible to other sessions yet. A
+/// commit appears in the write-ahead log shortly before it becomes visible. The gap can be long if
+/// it waits for a synchronous standby.
 pub(super) fn are_visible(connection: &mut Connection, xids: &[u32]) -> Result<bool> {
     let running = running_transactions(connection)?;
     Ok(!xids.iter().any(|xid| running.contains(xid)))

@@ -36,23 +36,24 @@ impl Reading<'_> {
         Some((self.copies.as_deref_mut()?, parts))
     }
 
-    /// Builds the table for a relation in the stream, allowing for columns that later migrations
-    /// add.
+    /// Builds the topic and schemas of a table that the replication stream describes. Columns added
+    /// since the capture began are identified, since downstream copies may lack them.
     pub(super) fn table(&mut self, oid: u32, relation: Relation, row: &[Datum<'_>]) -> Result<Table> {
         let name = relation.full_name();
         let is_later = |column: &str| self.migrations.is_later_column(&name, column);
         Table::with_later_columns(oid, relation, row, &is_later, self.catalogue, self.settings)
     }
 
-    /// Lets a streamed change supersede the same row in the incremental snapshot, unless its
-    /// operation is skipped. Returns whether it has replaced a row.
+    /// Removes a changed row from the incremental snapshot's buffered chunk, since the change's
+    /// event is newer. Does nothing if `skipped.operations` lists `operation`. Returns whether a
+    /// row was removed.
     pub(super) fn replaces_row(&mut self, operation: &str, table: &Table, tuple: &[Datum<'_>]) -> bool {
         !self.events.skips(operation) && self.incremental.replace(table, tuple)
     }
 
-    /// Emits the events for an updated row. The log lacks the large (TOAST) values that it has not
-    /// changed, so they are taken from the old row or queried. A placeholder does for them only if
-    /// consumers have an earlier row under this key.
+    /// Emits the events for an updated row. The log omits unchanged large (TOAST) values, so they
+    /// are taken from the old row or queried. A placeholder may replace the query only if consumers
+    /// already have a row with this key.
     pub(super) fn update<'a>(
         &mut self,
         table: &Table,
@@ -101,9 +102,9 @@ impl Reading<'_> {
         table.read_unchanged(tuple, self.catalogue)
     }
 
-    /// Emits the event for a truncated table; `all` holds the OIDs of the statement's tables. Warns
-    /// instead if truncates are skipped, or if only some partitions were emptied, which no event
-    /// can express.
+    /// Emits the event for a truncated table. `all` holds the OIDs of all tables in the `TRUNCATE`.
+    /// Warns instead if `skipped.operations` lists truncates. It also only warns if just some
+    /// partitions were emptied, since no event can express that.
     pub(super) fn truncate(&mut self, table: &Table, all: &[u32]) -> Result<()> {
         self.incremental.discard();
         let root = self.captured_lineage(table.oid)?.filter(|root| root.oid != table.oid);

@@ -215,8 +215,9 @@ impl Events {
         self.records.push(record);
     }
 
-    /// Builds the field values of a change event from the schema and table `names` and the `rows`
-    /// before and after. The event has a null `transaction`, and is not counted in one.
+    /// Builds the field values of a change event. `names` holds the schema and table names, and
+    /// `rows` the row before and after the change. The event's `transaction` is null, and it is not
+    /// counted in any transaction.
     pub(super) fn envelope_fields(
         &self,
         names: &[Value; 2],
@@ -283,6 +284,7 @@ impl Events {
         Value::Struct(vec![self.transaction_id(), total.into(), of_table.into()])
     }
 
+    /// Returns the current transaction's id in Debezium's form, `XID:LSN`.
     fn transaction_id(&self) -> Value {
         format!("{}:{}", self.source.xid.unwrap_or_default(), self.source.lsn).into()
     }

@@ -210,8 +210,8 @@ impl Copies {
         Vec::from_iter(self.stored.tables.keys().cloned()).iter().for_each(|topic| self.make_due(topic));
     }
 
-    /// Records that the worker has saved an offset with the copy state `text`, so that the table
-    /// copies scheduled in that state may begin.
+    /// Records that the worker has saved a source offset, where `text` is the JSON state of the
+    /// table copies in it. The copies scheduled in that state may now begin.
     pub(super) fn note_saved(&mut self, text: &str) {
         #[derive(Deserialize)]
         struct Saved {
@@ -252,8 +252,8 @@ impl Copies {
         }
     }
 
-    /// Gives each event of a poll the next sequence number of its topic. This is not done earlier,
-    /// because until then events that a restart repeats may be taken back.
+    /// Gives each event of a poll the next sequence number of its topic. Events are not numbered
+    /// when they are built, because those that are read again after a restart may still be dropped.
     pub(super) fn number(&mut self, records: &mut [Record]) {
         for record in records {
             if let Some(entry) = self.stored.tables.get_mut(&*record.topic) {
@@ -264,8 +264,9 @@ impl Copies {
         }
     }
 
-    /// Serialises the copy state for the next source offset, forgetting the snapshots that end at
-    /// or before `lsn`. The stream must have passed all transactions before `lsn`.
+    /// Serialises the state of the table copies for the next source offset. The stream must have
+    /// passed all transactions before `lsn`. Snapshots that end at or before `lsn` are then no
+    /// longer needed, and are dropped.
     pub(super) fn prepare_offset(&mut self, lsn: u64) {
         for entry in self.stored.tables.values_mut() {
             if entry.snapshot.take_if(|snapshot| snapshot.end_lsn <= lsn).is_some() {
@@ -328,8 +329,9 @@ impl Copies {
         })
     }
 
-    /// Adopts a table's current structure if its last copy and the stream still reproduce the
-    /// table, and returns whether they do. A new empty partition needs no copy.
+    /// Returns whether a table can do without a new copy, because its last copy and the streamed
+    /// changes still reproduce it. If so, records its current structure. A new partition needs no
+    /// copy if its OID is in `empty_leaves`.
     fn follow(
         &mut self,
         topic: &str,
@@ -355,9 +357,9 @@ impl Copies {
         Ok(true)
     }
 
-    /// Begins a pending table copy or reads its next row, and returns the bytes read. Call it
-    /// between transactions, and read the replication stream only if it returns `None`. `recent`
-    /// holds the ids of the stream's last transactions.
+    /// Begins a pending table copy or reads its next row, and returns the number of bytes read.
+    /// Returns `None` if no copy is running or due; only then may the replication stream be read.
+    /// Call it between transactions. `recent` holds the ids of the stream's last transactions.
     pub(super) fn step(&mut self, recent: &VecDeque<u32>, parts: &mut Parts<'_>) -> Option<usize> {
         let (topic, outcome) = match &mut self.copy {
             Some(copy) => match copy.next(parts.events) {
@@ -446,8 +448,8 @@ impl Copies {
         Ok(())
     }
 
-    /// Ends the current copy. Unless it was a dry run, writes the `end` mark and, if the copy is
-    /// not outdated, starts streaming the table.
+    /// Ends the running table copy, and emits its `End` marker event. Then starts streaming the
+    /// table's changes, unless the copy is already outdated. A dry run is simply discarded.
     fn finish(&mut self, parts: &mut Parts<'_>) {
         let Some(Copy { table, snapshot, is_outdated, is_dry_run: false, .. }) = self.copy.take() else {
             return;
@@ -529,9 +531,9 @@ impl Copies {
         }
     }
 
-    /// Handles a logical decoding message if it is a signal to this connector: checks the tables,
-    /// and schedules the requested copies. Every topic then gets a marker event with the signal's
-    /// LSN, as soon as it has all that was committed before.
+    /// Handles a logical decoding message if it is a signal to this connector. Checks the tables,
+    /// and schedules the requested copies. Each topic gets a marker event with the signal's LSN
+    /// once it holds everything committed before the signal.
     pub(super) fn message(&mut self, prefix: &str, content: &[u8], parts: &mut Parts<'_>) -> Result<()> {
         let signal = serde_json::from_slice(content).ok().filter(|_| prefix == signal_prefix(parts.settings));
         let Some(Signal { copy }) = signal else { return Ok(()) };

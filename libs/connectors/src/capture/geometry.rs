@@ -11,6 +11,7 @@ const POLYGON: u32 = 3;
 /// PostGIS's flag in the type: an SRID follows.
 const HAS_SRID: u32 = 0x2000_0000;
 
+/// A geometric column type of PostgreSQL or PostGIS, such as `point` or `geometry`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
     Point,

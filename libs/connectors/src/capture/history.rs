@@ -34,8 +34,8 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Records the server's start time when streaming begins. The first time, it also records `lsn`
-    /// as the point before which transactions are unknown.
+    /// Records the server's start time when streaming begins. The first call also records `lsn` as
+    /// the start of the known history: earlier transactions were never streamed.
     pub(super) fn note_stream_start(&mut self, lsn: u64, connection: &mut Connection) -> Result<()> {
         if self.server_start.is_none() {
             self.first_lsn = lsn;
@@ -49,8 +49,9 @@ impl History {
         Ok(())
     }
 
-    /// Tells whether the log from the slot's LSN `confirmed` to the offset's LSN `read` differs
-    /// from the one that was streamed.
+    /// Returns whether the server's write-ahead log differs from what was streamed earlier, as
+    /// after a restore from backup. It checks the range from `confirmed`, the replication slot's
+    /// LSN, to `read`, the saved offset's LSN.
     pub(super) fn has_diverged(
         &self,
         confirmed: u64,

@@ -148,7 +148,8 @@ impl Incremental {
         );
     }
 
-    /// Remembers a streamed transaction, which the query of a later chunk has to see.
+    /// Remembers the id of a streamed transaction. It must be visible before the incremental
+    /// snapshot reads another chunk of rows.
     pub(super) fn note_transaction(&mut self, xid: u32, connection: &mut Connection) -> Result<()> {
         if self.recent.len() >= RECENT_MAX {
             let running = catalogue::running_transactions(connection)?;
@@ -158,8 +159,9 @@ impl Incremental {
         Ok(())
     }
 
-    /// Notes the commits that an earlier task may have read, and that still wait for a synchronous
-    /// standby. An ordinary user cannot tell them from other open transactions.
+    /// Makes the incremental snapshot wait for all open writing transactions, if the server has
+    /// synchronous standbys. Some may be commits that an earlier task has streamed, but that still
+    /// await a standby. An ordinary user cannot tell those from the others.
     pub(super) fn note_earlier_transactions(&mut self, connection: &mut Connection) -> Result<()> {
         if connection.command("SHOW synchronous_standby_names")? != [[""]] {
             self.recent.extend(catalogue::writers(connection)?.into_values().flatten());

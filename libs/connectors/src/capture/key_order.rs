@@ -19,7 +19,8 @@ const OF_EXTENSIONS: &str = "WITH RECURSIVE types(attname, id) AS (
     JOIN pg_operator o ON o.oid = amopopr
     WHERE opcdefault AND amname = 'btree' AND oprname = '>' AND oprnamespace <> 'pg_catalog'::regnamespace";
 
-/// Returns the condition that a row's key comes after the parameters `$1`, `$2` and so on.
+/// Builds the SQL condition that selects the rows whose `key` columns sort after the parameters
+/// `$1`, `$2` and so on. `table` is the table's OID.
 pub(super) fn after_parameters(connection: &mut Connection, table: u32, key: &[String]) -> Result<String> {
     let extended = connection.rows::<3>(OF_EXTENSIONS, &[&table.to_string()])?;
     if extended.iter().all(|[name, ..]| !key.contains(name)) {

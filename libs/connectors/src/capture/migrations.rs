@@ -79,7 +79,7 @@ impl Migrations {
         self.check(connection, settings)
     }
 
-    /// Withdraws the warning of a table whose rows are read again.
+    /// Clears a table's warning about a migration, because its rows are being read again.
     pub(super) fn forgive(&mut self, table: &str) {
         self.tables.get_mut(table).into_iter().for_each(|known| known.change = None);
         self.schedule.hurry();
@@ -186,6 +186,7 @@ fn digest_up_to(table: &Structure, Numbers(column, label, leaf): Numbers) -> Str
     digest(&(Vec::from_iter(columns), Vec::from_iter(parts), Vec::from_iter(leaves), key))
 }
 
+/// Hashes a name to `NAME_DIGITS` hexadecimal digits.
 fn name_digest(name: &str) -> String {
     digest(&name)[..NAME_DIGITS].to_owned()
 }
@@ -208,6 +209,7 @@ fn warn(table: &str, change: Option<Change>, settings: &Settings) {
     settings.context.warn(&format!("ALTER {table}"), text);
 }
 
+/// Warns if several tables map to the same topic name, and otherwise clears that warning.
 fn warn_of_shared_topics(tables: &[Structure], settings: &Settings) {
     let mut by_topic = BTreeMap::<String, Vec<String>>::new();
     for table in tables {

@@ -14,7 +14,8 @@ pub(super) struct Position {
     pub(super) time: i64,
 }
 
-/// The place of a position relative to the snapshot and to transaction boundaries.
+/// The capture's progress at a position: not started, in or just after the snapshot, between
+/// transactions, or partway through one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Stage {
     /// Nothing has been read.
@@ -27,7 +28,8 @@ pub(super) enum Stage {
     InTransaction(Event, &'static str),
 }
 
-/// The place of an event in its transaction. The rows of a `COPY` share one LSN.
+/// The position of a change event within its transaction: its LSN, and its number among the events
+/// with that LSN. The number is needed because the rows of a `COPY` share one LSN.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Event {
     pub(super) lsn: u64,
@@ -92,7 +94,8 @@ impl Position {
         (!matches!(self.stage, Stage::New | Stage::InSnapshot)).then_some(self.lsn)
     }
 
-    /// Whether an event that the server sends again has been read before.
+    /// Returns whether this position is within the transaction `xid`, at or past `event`. If so,
+    /// the server is resending an event that was already read.
     pub(super) fn covers(&self, xid: u32, event: Event) -> bool {
         matches!(self.stage, Stage::InTransaction(last, _) if self.xid == Some(xid.into()) && event <= last)
     }

@@ -14,6 +14,8 @@ pub(super) enum Frame<'a> {
     Keepalive { sent: u64, wants_reply: bool },
 }
 
+/// A `pgoutput` logical replication message, such as a transaction's begin, a table's description
+/// or a row change.
 #[derive(Debug, PartialEq)]
 pub(super) enum Message<'a> {
     /// `time` is that of the commit, in microseconds since 1970.
@@ -144,6 +146,7 @@ pub(super) fn parse_lsn(text: &str) -> Option<u64> {
     Some(u64::from(u32::from_str_radix(high, 16).ok()?) << 32 | u64::from(u32::from_str_radix(low, 16).ok()?))
 }
 
+/// A cursor over the unread bytes of a `pgoutput` message.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {

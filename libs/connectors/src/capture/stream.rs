@@ -43,7 +43,8 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// Starts streaming at the position, or at the slot's own if that is later.
+    /// Starts streaming changes from `position`, or from the replication slot's position if that is
+    /// later. `until` is the LSN at which to stop for a waiting snapshot, if there is one.
     pub(super) fn start(position: &Position, until: Option<u64>, settings: &Settings) -> Result<Self> {
         let (config, mut connection) = (&settings.config, slot::connect_for_replication(settings)?);
         let version = connection.version()?;
@@ -143,9 +144,9 @@ impl Stream {
         Ok(Some(bytes.len()))
     }
 
-    /// Records that all transactions committed before `lsn` have arrived, and moves `position`
-    /// there unless a snapshot is waiting. A partly read transaction stays in `position`, since it
-    /// commits later.
+    /// Records that all transactions committed before `lsn` have arrived. Moves `position` to
+    /// `lsn`, unless a snapshot is waiting. `position` keeps its progress in a partly read
+    /// transaction, since that commits later.
     fn advance(&mut self, lsn: u64, position: &mut Position) {
         self.received = self.received.max(lsn);
         if self.until.is_none() && lsn > position.lsn {
@@ -365,8 +366,8 @@ impl Stream {
     }
 
     /// Moves the position past the current event, whose records begin at index `length` of the
-    /// buffer. If it was already read before a restart, drops those records instead: they were only
-    /// built to keep the transaction's event counts right.
+    /// event buffer. If the event was already read before a restart, drops those records instead.
+    /// They were only built to keep the transaction's event counts right.
     fn note(&self, kind: &'static str, length: usize, reading: &mut Reading<'_>) -> Result<()> {
         let (xid, event) = self.transaction.ok_or_else(unexpected)?;
         if reading.position.covers(xid, event) {

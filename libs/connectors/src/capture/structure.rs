@@ -148,8 +148,9 @@ pub(super) struct TypePart {
     text: String,
 }
 
-/// Digests of a table's file numbers and column versions. Together they tell `ALTER COLUMN … TYPE …
-/// USING`, which may keep the type, from `VACUUM FULL` and `TRUNCATE`.
+/// Digests of a table's file numbers and column versions, for detecting that a column's values were
+/// converted. `ALTER COLUMN … TYPE … USING` changes both, even if it keeps the type. `VACUUM FULL`
+/// and `TRUNCATE` change only the files.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Rewrites(String, String);
 
@@ -268,7 +269,8 @@ impl Schedule {
         Self::after_pause(started.elapsed() * CHECK_SHARE, CHECK_INTERVAL)
     }
 
-    /// Creates a schedule that is due after `usual`, and never before `least` has passed.
+    /// Schedules the next check for migrations after `usual`, or after `least` if that is longer.
+    /// `hurry` can bring it forward only as far as `least`.
     fn after_pause(least: Duration, usual: Duration) -> Self {
         Self { earliest: Instant::now() + least, due: Instant::now() + least.max(usual) }
     }

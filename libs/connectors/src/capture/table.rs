@@ -59,8 +59,8 @@ impl Table {
         Self::with_later_columns(oid, relation, row, &|_| false, connection, settings)
     }
 
-    /// Builds a table's topic and schemas, where `is_later` selects the columns added since the
-    /// capture began, which downstream copies may lack. The schema of such a column says if a sink
+    /// Builds a captured table's topic and schemas. `is_later` selects the columns added since the
+    /// capture began, which downstream copies may lack. Such a column's schema is marked if a sink
     /// must not fill older rows with its default.
     pub(super) fn with_later_columns(
         oid: u32,
@@ -164,8 +164,9 @@ impl Table {
             .map(|index| self.relation.columns[index].name.as_str())
     }
 
-    /// Returns whether a row shows that the table's schemas must be rebuilt: it has a new enum
-    /// label, which the server does not announce, or a null from before a `NOT NULL`.
+    /// Returns whether a row does not fit the table's schemas, which must then be rebuilt. The row
+    /// may have a new enum label, which the server does not announce. Or it may have a null that
+    /// was written before its column became `NOT NULL`.
     pub(super) fn is_outdated_by(&self, tuple: &[Datum<'_>]) -> bool {
         self.value.iter().chain(&self.key).any(|column| match (&column.labels, tuple.get(column.index)) {
             (Some(labels), Some(Datum::Text(text))) => !labels.iter().any(|label| label == text),
@@ -197,8 +198,8 @@ impl Table {
     }
 
     /// Queries the table for the large (TOAST) values that an update left unchanged and the log
-    /// omits. Returns `None` if the row or a column is gone. If they have changed since, a later
-    /// event says so too.
+    /// omits. Returns `None` if the row or a column is gone. The values may be newer than the
+    /// update, in which case a later event reports them too.
     pub(super) fn read_unchanged(
         &self,
         tuple: &[Datum<'_>],
@@ -320,8 +321,10 @@ pub(super) fn generated_key(column: &str) -> Error {
     )
 }
 
-/// Finds the key in `message.key.columns`, the primary key or a unique index. If the table has been
-/// dropped or changed since, the replica identity gives the key.
+/// Returns the indexes of the columns that form a table's record key. They come from
+/// `message.key.columns`, or else from `declared`, the current primary key or unique index. The
+/// replica identity is used instead if the table was dropped or changed after `relation` was
+/// logged.
 fn key_indexes(
     relation: &Relation,
     declared: Vec<String>,
@@ -350,6 +353,8 @@ fn key_indexes(
 }
 
 impl Column {
+    /// Chooses the schema, default and conversion for the column at `index` of a replicated row.
+    /// Returns `None` if columns of its type are left out of events.
     fn new(
         index: usize,
         kind: &ColumnType,

@@ -177,8 +177,9 @@ impl CaptureTask {
         Ok(Session { sql, snapshot: None, stream: Some(Stream::start(&self.position, None, settings)?) })
     }
 
-    /// Returns the replication slot's confirmed LSN, or `None` if a slot is to be created. A slot
-    /// that lacks changes is an error, unless a snapshot may make up for them.
+    /// Returns the replication slot's confirmed LSN, or `None` if a new slot must be created. Fails
+    /// if the slot no longer has the changes after the saved offset, unless the settings allow a
+    /// new snapshot or accept the loss.
     fn usable_slot(&mut self, sql: &mut Connection) -> Result<Option<u64>> {
         let (Settings { config, context, .. }, found) = (&self.settings, slot::find(sql, &self.settings)?);
         let (name, end) = (config.string("slot.name"), catalogue::log_end(sql)?);
@@ -453,6 +454,8 @@ impl Drop for CaptureTask {
     }
 }
 
+/// Reports to the worker by how many bytes the replication slot's confirmed LSN is behind the end
+/// of the write-ahead log.
 fn measure_lag(sql: &mut Connection, settings: &Settings) -> Result<()> {
     let (slot, end) = (slot::find(sql, settings)?, catalogue::log_end(sql)?);
     settings.context.notices().slot_lag_bytes = slot.map(|slot| end.saturating_sub(slot.confirmed));
@@ -464,8 +467,8 @@ fn partition(settings: &Settings) -> serde_json::Value {
     json!({"server": settings.config.string("topic.prefix")})
 }
 
-/// Returns the LSN to confirm to the server: `saved`, or 0, which means none, if `lsn.flush.mode`
-/// or `flush.lsn.source` turns confirmation off.
+/// Returns the LSN to confirm to the server, which is normally `saved`. Returns 0, meaning none, if
+/// `lsn.flush.mode` or `flush.lsn.source` turns confirmation off.
 fn confirmable(settings: &Settings, saved: u64) -> u64 {
     let is_manual =
         settings.config.string("lsn.flush.mode") == "manual" || !settings.config.boolean("flush.lsn.source");

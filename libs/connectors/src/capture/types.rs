@@ -87,6 +87,8 @@ pub(super) fn exact_field(column: &ColumnType) -> (Schema, Form) {
     }
 }
 
+/// Builds the schema of Debezium's `VariableScaleDecimal`, a struct of a scale and an unscaled
+/// value.
 fn variable_decimal() -> Schema {
     let schema = Schema::structure([("scale", Schema::int32()), ("value", Schema::bytes())]);
     schema.with_name(VARIABLE_SCALE_DECIMAL).with_version(1).with_doc("Variable scaled decimal")

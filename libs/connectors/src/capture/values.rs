@@ -159,8 +159,8 @@ impl Form {
             .into()
     }
 
-    /// Returns PostgreSQL's text for this type's zero value, which a required field of `before`
-    /// gets where the log has no value.
+    /// Returns PostgreSQL's text for this type's zero value. It fills a required field of an
+    /// event's `before` row when the write-ahead log has no value for that column.
     pub(super) fn zero(&self) -> &'static str {
         match self {
             Self::Text | Self::Unknown(_) | Self::HstoreJson | Self::HstoreMap | Self::Vector(_) => "",

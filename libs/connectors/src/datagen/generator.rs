@@ -233,6 +233,8 @@ impl RandomWriter<'_> {
         Some(())
     }
 
+    /// Writes a number as an Avro decimal with the scale of the schema `node`, as `bytes` or as
+    /// `fixed`. Returns `None` if it does not fit or the record grows too large.
     fn decimal(&mut self, node: &Node, number: &BigDecimal) -> Option<()> {
         let bytes = decimal::to_bytes(&number.with_scale(scale(node).into()));
         let Kind::Fixed { size, .. } = node.kind else { return self.bytes(&bytes) };
@@ -299,8 +301,8 @@ fn scale(node: &Node) -> i32 {
     }
 }
 
-/// Returns the default range of an integer type. It is narrower for dates and times if `is_free`,
-/// which means that no rule constrains them.
+/// Returns the default bounds for random values of an Avro `int` or `long`. `is_free` says that no
+/// rule constrains the value. Dates and times then get a narrower range.
 fn bounds(node: &Node, is_free: bool) -> [i64; 2] {
     match (node.logical.filter(|_| is_free), &node.kind) {
         (Some(Logical::Date), _) => [0, DAYS],

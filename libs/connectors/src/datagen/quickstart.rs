@@ -14,6 +14,7 @@ static ALL: LazyLock<Object> = LazyLock::new(|| {
         .unwrap_or_default()
 });
 
+/// Returns the names of Datagen's built-in quickstart schemas.
 pub(super) fn names() -> Vec<&'static str> {
     ALL.keys().map(String::as_str).collect()
 }

@@ -27,7 +27,8 @@ pub(super) struct Rule {
     pub(super) odds: Option<f64>,
 }
 
-/// Values that count up or down, in millionths so that steps such as 0.1 stay exact.
+/// A sequence of generated values that counts up or down, from a schema's `iteration` property. Its
+/// numbers are stored in millionths, so that steps such as 0.1 stay exact.
 pub(super) struct Iteration {
     start: i128,
     step: i128,
@@ -109,6 +110,8 @@ impl Rule {
 }
 
 impl Iteration {
+    /// Parses a schema's `iteration` property: `start`, and optionally `restart`, `step` and
+    /// `initial`. Returns `None` if it is invalid.
     fn new(given: &Json) -> Option<Self> {
         if let Some(start) = given["start"].as_bool() {
             return Some(Self {

@@ -6,6 +6,7 @@ use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind};
 /// The maximum number of repetitions of `*` and `+` beyond their minimum.
 const OPEN_REPEATS: u32 = 8;
 
+/// Generates `length` random lower-case ASCII letters.
 pub(super) fn letters(random: &mut Rng, length: u64) -> impl Iterator<Item = u8> {
     (0..length).map(|_| b'a' + random.below(26) as u8)
 }

@@ -11,7 +11,8 @@ pub(super) trait Driver: Send {
     /// Runs a statement without parameters.
     fn run(&mut self, sql: &str) -> Result<()>;
 
-    /// Runs a statement that is kept prepared. The error may come only with the next `run`.
+    /// Runs a statement with parameters, and keeps it prepared for reuse. It may return before the
+    /// database has answered, so that only the next `run` reports an error.
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()>;
 
     /// Returns the number of `UPDATE` statements since the last call that matched no row.
@@ -54,6 +55,8 @@ impl Cell<'_> {
         }
     }
 
+    /// Returns the value as text, formatting a number. Returns `None` for null and for bytes that
+    /// are not UTF-8.
     pub(super) fn text(&self) -> Option<Cow<'_, str>> {
         match self {
             Self::Null => None,
@@ -113,8 +116,8 @@ pub(super) struct TableColumn {
     pub(super) kind: Kind,
 }
 
-/// The category of a column's SQL type, where values need a conversion before they are written or
-/// may be rounded. All remaining types are `Other`.
+/// A category of SQL column types whose values need converting before they are written, or may be
+/// rounded. All remaining types are `Other`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum Kind {
     /// An exact number with its number of decimals.

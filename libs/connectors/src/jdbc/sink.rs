@@ -187,8 +187,8 @@ struct Row<'a> {
     cells: Vec<Cell<'a>>,
 }
 
-/// The records of a batch that cannot be written, with its rounded values and the updates that
-/// changed no row. They are reported after the commit, so none is reported twice.
+/// The problems met in writing a batch: refused records, rounded values, and updates that changed
+/// no row. They are reported only after the commit, so that none is reported twice.
 struct Refusals<'a> {
     records: Vec<(&'a SinkRecord, Error)>,
     are_tolerated: bool,
@@ -282,8 +282,9 @@ impl Writer {
         Ok(refusals)
     }
 
-    /// Commits the transaction, but fails on PostgreSQL if one of the rows' tables has changed. The
-    /// writes may have waited for an `ALTER TABLE`, and then used the types from before it.
+    /// Commits the transaction. On PostgreSQL, fails instead if the columns of one of the rows'
+    /// tables have changed. The writes may have waited for an `ALTER TABLE`, and then used the old
+    /// column types.
     fn commit(&mut self, driver: &mut dyn Driver, rows: &[Row<'_>]) -> database::Result<()> {
         if self.tables.database().dialect == Dialect::Postgres
             && self.tables.has_changed(driver, rows.iter().map(|row| &row.layout))?

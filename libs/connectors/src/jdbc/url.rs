@@ -37,6 +37,7 @@ const NON_VALIDATING: &str = "org.postgresql.ssl.NonValidatingFactory";
 /// A worker checks the files that `connection.url` names, so no other key may name one.
 const FILES: [&str; 4] = ["sslrootcert", "serverSslCert", "sslcert", "sslkey"];
 
+/// A parsed JDBC URL, of either a database server or an SQLite file.
 #[derive(Clone)]
 pub(super) enum Url {
     Postgres(ServerUrl),

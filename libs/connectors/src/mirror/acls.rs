@@ -51,20 +51,22 @@ pub(super) fn translate(
     translated
 }
 
-/// Returns an ACL that affects nobody. It keeps a topic closed where
-/// `allow.everyone.if.no.acl.found` is set.
+/// Returns a Deny ACL on `topic` for a dummy user. It keeps the topic from having no ACL, which
+/// would open it to everyone under `allow.everyone.if.no.acl.found`.
 pub(super) fn placeholder(topic: &str) -> Acl {
     Acl::deny("User:mm2-placeholder", Operation::Read, ResourceType::Topic, topic)
 }
 
-/// Returns whether an ACL is of a kind that is not copied to the target as it is.
+/// Returns whether an ACL is not copied directly to the target cluster: its resource is not a
+/// literal topic name, or it allows Write.
 pub(super) fn stays_behind(acl: &Acl) -> bool {
     (acl.resource_type, acl.pattern_type) != (ResourceType::Topic, PatternType::Literal)
         || (acl.permission, acl.operation) == (Permission::Allow, Operation::Write)
 }
 
-/// Builds the record key under which the target cluster's internal topic of origins notes that an
-/// ACL was copied from `source_alias`. It uses the protocol's numeric codes.
+/// Builds the key of the record which says that an ACL was copied from the cluster `source_alias`.
+/// The record goes to an internal topic in the target cluster. The key uses the protocol's numeric
+/// codes.
 pub(super) fn key(source_alias: &str, acl: &Acl) -> String {
     let codes = [acl.resource_type as i8, acl.pattern_type as i8, acl.operation as i8, acl.permission as i8];
     format!(
@@ -88,7 +90,8 @@ fn covers(acl: &Acl, topic: &str) -> bool {
     }
 }
 
-/// Returns whether denying `denied` restricts `allowed`, or the kind of Describe that it implies.
+/// Returns whether a Deny ACL for `denied` overrides any part of an Allow ACL for `allowed`. That
+/// includes the Describe or DescribeConfigs permission that `allowed` implies.
 fn restricts(denied: Operation, allowed: Operation) -> bool {
     let implied =
         if allowed == Operation::AlterConfigs { Operation::DescribeConfigs } else { Operation::Describe };

@@ -271,9 +271,10 @@ impl Groups {
         Ok(records)
     }
 
-    /// Returns the log start offset of each chosen target partition where the group's source offset
-    /// is at or before the source's log start. No sync translates such an offset, since the records
-    /// before it were never copied.
+    /// Finds the partitions in which `group` has committed an offset at or before the source's log
+    /// start. Returns the log start offset of each one's target partition, if `is_chosen` accepts
+    /// it. No offset sync can translate such an offset, since the records before it were never
+    /// copied.
     fn unread_copies(
         &self,
         group: &str,

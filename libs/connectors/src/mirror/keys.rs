@@ -133,6 +133,7 @@ impl Filter {
     }
 }
 
+/// Compiles the list of Java regular expressions in the setting `key`.
 pub(super) fn patterns(config: &Config, key: &str) -> Result<Vec<JavaPattern>> {
     config
         .list(key)

@@ -142,7 +142,9 @@ impl Origins<'_> {
         refuse_circle(&self.read(self.source)?).or_else(|circle| self.write(&keys, false).and(Err(circle)))
     }
 
-    /// Fails if `circle` holds a route that forms a cycle, unless the configuration allows it.
+    /// Fails if `circle` is `Some`: a topic whose records would be replicated back to the cluster
+    /// that they came from. Succeeds anyway if the configuration allows that, or filters records by
+    /// a header.
     fn refuse(&self, circle: Option<&TopicCopy<'_>>) -> Result<()> {
         let is_allowed = self.config.boolean(ALLOWS_REVERSE) || self.filters_by_header();
         let Some(topic) = circle.filter(|_| !is_allowed).map(|copy| copy.route.topic) else { return Ok(()) };
@@ -157,8 +159,9 @@ impl Origins<'_> {
         ))
     }
 
-    /// Returns whether the flow filters records by a header. Two opposite flows can share a topic
-    /// name that way: each marks its records with `InsertHeader`, and drops those of the other.
+    /// Returns whether the replication flow filters records by a header. This lets two flows in
+    /// opposite directions share a topic name. Each marks its own records with `InsertHeader`, and
+    /// drops those that the other has marked.
     fn filters_by_header(&self) -> bool {
         let setting = |key: String| self.config.originals().get(&key).map_or("", |value| value.trim());
         super::assigned(self.config, "transforms").map(str::trim).any(|alias| {
@@ -168,8 +171,9 @@ impl Origins<'_> {
         })
     }
 
-    /// Finds a topic among `copies` that was replicated from the target to the source without a
-    /// record of its origin: by Java's MirrorMaker, an earlier release or `ottla migrate`.
+    /// Finds a topic among `copies` that was earlier replicated the opposite way, from the target
+    /// to the source, without its origin being recorded. Java's MirrorMaker, earlier releases and
+    /// `ottla migrate` leave such topics. `of_source` yields the source's topic names.
     fn undeclared_copy<'a, 'b>(
         &self,
         copies: &[&'a TopicCopy<'a>],
@@ -198,9 +202,10 @@ impl Origins<'_> {
         Ok(None)
     }
 
-    /// Fails if the target's `_schemas` conflicts with the source's. Before the first replication
-    /// the target may have no schema of its own, since the source could assign the same id. Later
-    /// it may still have one that the source has just deleted.
+    /// Fails if a schema id means different schemas in the two clusters' `_schemas` topics. Before
+    /// the first replication (`is_first`), an id that only the target has fails too, since the
+    /// source could assign it. Later such an id is allowed, since the source may just have deleted
+    /// it.
     fn refuse_other_schemas(&self, is_first: bool) -> Result<()> {
         let schemas = |cluster: &Cluster| {
             let values = cluster.read_table(SCHEMAS, self.config)?.into_values().map(|value| parsed(&value));

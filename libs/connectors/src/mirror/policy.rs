@@ -64,6 +64,8 @@ impl Policy {
             && aliases.is_none_or(|(aliases, _)| aliases.split(&self.separator).all(|it| it != self.target))
     }
 
+    /// Returns whether `topic` is the heartbeats topic, with or without cluster aliases as a
+    /// prefix.
     pub(super) fn is_heartbeats(&self, topic: &str) -> bool {
         topic.rsplit(&self.separator).next() == Some(HEARTBEATS)
     }

@@ -34,7 +34,8 @@ const EXCLUDED_SETTINGS: &str = "follower.replication.throttled.replicas, leader
     message.timestamp.difference.max.ms, message.timestamp.before.max.ms, message.timestamp.after.max.ms, \
     message.timestamp.type, unclean.leader.election.enable, min.insync.replicas";
 
-/// The connector that replicates topics. Only a started, enabled instance holds `Topics`.
+/// MirrorMaker 2's connector that replicates topics. It holds the jobs that keep remote topics in
+/// sync, but only once it is started and if it is enabled.
 #[derive(Default)]
 pub(crate) struct MirrorSourceConnector(Option<Mutex<Topics>>);
 

@@ -26,9 +26,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Records that the source offset `upstream` was written at the target offset `downstream`. If
-    /// that breaks the range of consecutive offsets, returns the previous range if its offset sync
-    /// is due.
+    /// Records that the source offset `upstream` was written at the target offset `downstream`. A
+    /// gap on either side starts a new range of consecutive offsets. The previous range is then
+    /// returned for an offset sync, unless the last sync is within `lag_max` records.
     pub(super) fn copied(&mut self, upstream: i64, downstream: i64, lag_max: i64) -> Option<Run> {
         let first = self.run.filter(|run| (run.last + 1, run.last_downstream + 1) == (upstream, downstream));
         let ended = if first.is_none() { self.due(lag_max) } else { None };
@@ -40,8 +40,8 @@ impl Progress {
         ended
     }
 
-    /// Returns the sync to write, unless the last one is within `lag_max` records, and marks it as
-    /// sent.
+    /// Returns the latest range of replicated offsets if it needs an offset sync, and marks it as
+    /// sent. Returns `None` if the last sync is within `lag_max` records.
     pub(super) fn due(&mut self, lag_max: i64) -> Option<Run> {
         let run = self.run.filter(|_| self.run != self.told)?;
         let is_near = |told: Run| {
@@ -57,7 +57,8 @@ impl Progress {
 pub(super) struct Runs(Vec<Run>);
 
 impl Runs {
-    /// Adds a run. Records that were replicated again map to their newest target offsets.
+    /// Adds a range of replicated offsets from an offset sync. Source offsets that were replicated
+    /// more than once map to their newest target offsets.
     pub(super) fn add(&mut self, run: Run) {
         self.0.truncate(self.0.partition_point(|known| known.first < run.first));
         // Target offsets only grow, so the known runs belong to an earlier remote topic.

@@ -138,8 +138,8 @@ impl Flow {
         Ok(copies)
     }
 
-    /// Lists the source topics, each with its destination, whose name in the target does not
-    /// identify the source cluster, because it is unchanged or chosen by a transform.
+    /// Lists the source topics whose names in the target do not show which cluster they came from,
+    /// each with its destination. Such a name is either unchanged or chosen by a transform.
     fn unmarked_copies<'a>(&self, topics: impl Iterator<Item = &'a String>) -> Vec<Route<'a>> {
         let (topics, remotes): (Vec<_>, Vec<_>) =
             topics.map(|topic| (topic, self.policy.remote(topic))).unzip();
@@ -162,8 +162,8 @@ impl Flow {
         Origins { source: &self.source, target: &self.target, config: &self.config }
     }
 
-    /// Creates the remote topic with the source topic's configuration, which is set afterwards if
-    /// the target rejects it as invalid.
+    /// Creates the remote topic `bare` with the settings of the source topic `topic`. If the target
+    /// rejects them as invalid, creates it without them and then sets them separately.
     fn create(&self, topic: &str, bare: NewTopic) -> Result<Result<(), Refusal>> {
         // Without its retention, a copy could lose the old records that it is about to get.
         let settings = match self.entries_of(topic)? {
@@ -195,8 +195,9 @@ impl Flow {
         }))
     }
 
-    /// Returns the settings that a remote topic should have. It keeps an override that equals the
-    /// source's default, since the target's default may differ.
+    /// Returns the settings that a remote topic should have, given the source topic's (`original`)
+    /// and its own (`copy`). `None` unsets a key. An override on the remote topic is kept if it
+    /// equals the source's default, since the target's default may differ.
     fn wanted_settings(&self, original: &Entries, copy: &Entries) -> Settings {
         let copies_defaults = self.config.string("use.defaults.from") == "source";
         let wanted = |(key, entry): (&String, &ConfigEntry)| {
@@ -221,6 +222,7 @@ impl Flow {
         self.target.context.warn(&format!("the defaults of {topic}"), text);
     }
 
+    /// Updates a remote topic's configuration to match that of the source topic `topic`.
     fn copy_settings(&self, topic: &str) -> Result<()> {
         let remote = self.policy.remote(topic);
         let there = self.target.ask(self.target.admin.describe_configs(ConfigResource::Topic(&remote)))?;
@@ -288,8 +290,9 @@ impl Flow {
         Ok(())
     }
 
-    /// Deletes the Allows that this flow has copied and the source has revoked. Then it records the
-    /// `wanted` ones, before they are created. A Deny stays, since other Allows may rely on it.
+    /// Deletes from the target the Allow ACLs that this flow has copied and the source has since
+    /// revoked. Deny ACLs stay, since other Allow ACLs may rely on them. Then records the Allow
+    /// ACLs in `wanted` as copied, before the caller creates them.
     fn revoke(&self, originals: &[Acl], wanted: &BTreeSet<Acl>) -> Result<()> {
         let Some(copies) = list_acls(&self.target)? else { return Ok(()) };
         let (origins, key) = (self.origins(), |acl: &Acl| acls::key(&self.policy.source, acl));

@@ -17,7 +17,8 @@ impl KeyOperators {
         AND c.oid = class AND (amopfamily, amoplefttype, amoprighttype) = (opcfamily, opcintype, opcintype)
         AND amopstrategy = 3 AND o.oid = amopopr AND oprnamespace <> 'pg_catalog'::regnamespace";
 
-    /// Returns the condition that a column of the table with the alias `t` equals a value.
+    /// Builds the SQL condition `t.column = value`, with an extension's equality operator if the
+    /// column's type has one.
     pub(crate) fn condition(&self, column: &str, value: &str) -> String {
         let quoted = escape_identifier(column);
         match self.0.iter().find(|[name, ..]| name == column) {

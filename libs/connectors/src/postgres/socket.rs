@@ -56,7 +56,7 @@ impl Socket {
         })
     }
 
-    /// Asks for TLS: false if the server has none.
+    /// Asks the PostgreSQL server to switch to TLS, and returns whether it agrees.
     pub(super) fn offers_tls(&mut self) -> Result<bool> {
         frontend::ssl_request(&mut self.output);
         self.send()?;
@@ -147,6 +147,7 @@ impl Socket {
         }
     }
 
+    /// Fails with a transient error if a deadline for the login is set and has passed.
     pub(super) fn check_deadline(&self) -> Result<()> {
         if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
             return Err(DatabaseError::new(Cause::Transient, "the server has not answered in time"));

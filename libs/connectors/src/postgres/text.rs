@@ -24,14 +24,16 @@ pub(crate) mod oid {
     pub(crate) const NUMERIC: u32 = 1700;
 }
 
-/// The precision and the scale in the modifier of a `numeric`, if it has them.
+/// Extracts the precision and scale from the type modifier of a PostgreSQL `numeric`. Returns
+/// `None` if it declares none.
 pub(crate) fn numeric_size(modifier: i32) -> Option<(i32, i32)> {
     let packed = modifier.checked_sub(4).filter(|packed| *packed >= 0)?;
     // The scale is a signed number of 11 bits.
     Some((packed >> 16, ((packed & 0x7ff) ^ 0x400) - 0x400))
 }
 
-/// The milliseconds that PostgreSQL's Java driver has for an infinite timestamp.
+/// Maps `infinity` and `-infinity` to the epoch milliseconds that PostgreSQL's Java driver uses for
+/// them. Returns `None` for any other text.
 pub(crate) fn infinite_millis(text: &str) -> Option<i64> {
     match text {
         "infinity" => Some(9_223_372_036_825_200_000),

@@ -187,8 +187,8 @@ impl Format {
         Ok(())
     }
 
-    /// Begins an object for records of the schema that was last encoded. Its bytes depend only on
-    /// its name and its records.
+    /// Starts the contents of a new S3 object, for records of the schema last passed to `encode`.
+    /// The bytes are reproducible: they depend only on `name` and the records.
     pub(super) fn begin(&self, name: &str, schema: Option<&Schema>) -> Result<Content> {
         Ok(match (&self.kind, self.gzip) {
             (Kind::Parquet(codec), _) => Content::Parquet(parquet::File::new(schema, *codec)?),
@@ -276,6 +276,8 @@ pub(super) struct Container {
 }
 
 impl Container {
+    /// Writes the buffered records, if any, as one Avro block, compressed as configured and
+    /// followed by the sync marker.
     fn end_block(&mut self) -> io::Result<()> {
         if self.count == 0 {
             return Ok(());

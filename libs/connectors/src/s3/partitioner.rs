@@ -73,8 +73,9 @@ enum Folders {
     Time { duration_ms: i64, pattern: Vec<Piece> },
 }
 
-/// A part of `path.format`. Week fields, each with its width, are separate because Joda uses ISO
-/// 8601 weeks, while Java's begin on Sunday.
+/// A part of the time pattern `path.format`: a Java date pattern, or a week or week-year field with
+/// its width. Week fields are formatted separately, because Joda uses ISO 8601 weeks while Java's
+/// begin on Sunday.
 enum Piece {
     Java(TimePattern),
     WeekYear(usize),

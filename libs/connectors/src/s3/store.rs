@@ -189,8 +189,9 @@ impl Store {
         Ok(store)
     }
 
-    /// Checks for an object with the upload's name. Objects from earlier releases and from
-    /// Confluent's sink have no topic id, so their first bytes are compared with `start`.
+    /// Checks whether an object with the upload's name exists, and whether its topic id is this
+    /// topic's. Objects from earlier releases and from Confluent's sink have no topic id. Their
+    /// first bytes are compared with `start`, the first bytes of the upload.
     fn existing(&self, upload: &Upload, start: &[u8]) -> Result<Existing> {
         if upload.path == upload.own_path {
             return Ok(Existing::Own);

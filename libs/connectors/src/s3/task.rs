@@ -191,8 +191,9 @@ impl Writer {
         }
     }
 
-    /// Encodes a record and decides whether it starts a new batch. It rotates nothing itself: a
-    /// refused record must not cause a rotation, since a replay may begin after it.
+    /// Encodes a record, and decides whether its partition's open S3 objects must be closed first.
+    /// It does not close them itself. A refused record must not close any, since a replay may begin
+    /// after that record.
     fn prepare<'a>(&mut self, record: &'a SinkRecord, now_ms: i64) -> Result<Prepared<'a>> {
         let (Settings { config, formats, partitioner, interval_ms, .. }, has_value) =
             (&self.settings, !record.value.value.is_null());
@@ -325,8 +326,9 @@ impl Writer {
         elapsed.zip(self.settings.interval_ms).is_some_and(|(elapsed, interval)| elapsed >= interval)
     }
 
-    /// Finishes a partition's open objects and requests a commit. The batch is removed only after
-    /// all are written, so that no commit passes a failed one.
+    /// Completes a partition's open S3 objects, and requests an offset commit. The partition's
+    /// batch is removed only after all are written, so that no offset is committed past a failed
+    /// upload.
     fn rotate(&mut self, partition: &TopicPartition) -> Result<()> {
         let Some(batch) = self.batches.get_mut(partition) else { return Ok(()) };
         while let Some((_, objects)) = batch.objects.pop_first() {

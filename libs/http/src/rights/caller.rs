@@ -40,6 +40,8 @@ struct Audit {
 }
 
 impl Caller {
+    /// Creates a caller that has no credentials yet. `addresses` are the IP addresses of its
+    /// request, with `None` for an unknown one.
     pub(super) fn new(cluster: &Arc<Cluster>, addresses: Vec<Option<IpAddr>>) -> Self {
         let (cluster, audit) = (Arc::clone(cluster), Arc::default());
         Self {
@@ -92,8 +94,9 @@ impl Caller {
         self.allowing(Operation::Describe, Kind::Group, groups.collect()).await
     }
 
-    /// Whether the caller's Kafka requests may be passed straight to brokers. Brokers see the
-    /// part's address, so this holds only if no ACL with a host restricts the caller.
+    /// Returns whether the caller's Kafka requests may be passed straight to brokers. Brokers would
+    /// see this service's address instead of the caller's, so it is false if a host-specific ACL
+    /// restricts the caller.
     #[doc(hidden)]
     pub async fn may_tunnel(&self) -> Result<bool, Refusal> {
         if self.credentials.is_none() {
@@ -121,13 +124,15 @@ impl Caller {
         self.is_on_this_machine
     }
 
-    /// Builds the `Forwarded` header with which another part sees this caller's addresses.
+    /// Builds the `Forwarded` header that passes this caller's addresses on to another Ottla
+    /// service.
     #[doc(hidden)]
     pub fn forwarded(&self) -> String {
         crate::hosts::forwarded(&self.addresses)
     }
 
-    /// Returns a dialer that logs in as the caller, or the part's own if the cluster has no logins.
+    /// Returns a dialer that logs in to brokers as the caller. If the cluster has no logins,
+    /// returns this service's own dialer.
     pub fn dialer(&self) -> Dialer {
         self.credentials
             .clone()

@@ -58,7 +58,8 @@ impl Acls {
         Ok(Self(response.resources))
     }
 
-    /// Keeps those of a resource's `operations` that the caller has at each of its addresses.
+    /// Applies the host-specific ACLs of the resource `name` to the bit set `operations`. Returns
+    /// the operations that the caller may do from every one of its addresses.
     pub(super) fn narrow(&self, caller: &Caller, name: &str, operations: i32) -> i32 {
         let covering = self.0.iter().filter(|resource| match resource.pattern_type {
             PREFIXED => name.starts_with(&*resource.resource_name),
@@ -80,8 +81,9 @@ impl Acls {
     }
 }
 
-/// Returns, as a bit set, the operations that host-specific ACLs take from a user at `address`. If
-/// the user's name is unknown, any ACL may apply to it. If the address is unknown, any Deny may.
+/// Returns, as a bit set, the operations that host-specific ACLs take from a user at `address`;
+/// `verdict` has those that the broker has authorised. If the user's name is unknown, any ACL may
+/// apply to it. If the address is unknown, any Deny may.
 fn lost(acls: &[&AclDescription], user: Option<&str>, address: Option<IpAddr>, verdict: i32) -> i32 {
     let (mut denied, mut allowed_here, mut allowed_elsewhere, mut allowed) = (0, 0, 0, 0);
     for acl in acls {

@@ -186,7 +186,7 @@ impl Acl {
     }
 }
 
-/// Selects the ACLs that have all of its values. The default selects every ACL.
+/// A filter that matches an ACL if every field that is set matches. The default matches every ACL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AclFilter {

@@ -14,7 +14,7 @@ use super::groups::check_partition;
 use super::{Admin, Route, is_transient};
 use crate::{Error, TopicPartition};
 
-/// The offset that is asked for.
+/// The offset to look up in a partition, such as the earliest or the latest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OffsetSpec {
@@ -26,7 +26,7 @@ pub enum OffsetSpec {
     Timestamp(i64),
 }
 
-/// An offset that a leader has found.
+/// The result of a `ListOffsets` lookup for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListedOffset {

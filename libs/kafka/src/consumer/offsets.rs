@@ -99,9 +99,9 @@ impl Consumer {
         self.worker.access(|reading, _| reading.consumer.lag(&place(partition))).ok()?
     }
 
-    /// Returns the recreated topics and deleted offsets found since the last call. The first call
-    /// turns this reporting on. All records polled so far precede these gaps, and after a gap no
-    /// more are fetched until the next call.
+    /// Returns the gaps found since the last call: recreated topics and deleted offsets. The first
+    /// call turns this reporting on. All records polled so far precede the gaps. After a gap,
+    /// fetching waits for the next call.
     #[doc(hidden)]
     pub fn take_gaps(&mut self) -> Vec<crate::Gap> {
         let gaps = self.worker.access(|reading, clock| {

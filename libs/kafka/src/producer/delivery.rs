@@ -80,8 +80,9 @@ impl std::fmt::Debug for Delivery {
     }
 }
 
-/// The outcomes that the futures of sent records wait for. Consecutive records share a page, which
-/// is kept by its number, with its count of pending records, until none is left.
+/// The delivery results that the futures of sent records wait for, in pages of consecutive records.
+/// Each page number maps to the page and its count of pending records. A page is removed when that
+/// count reaches zero.
 #[derive(Debug, Default)]
 pub(super) struct Deliveries(BTreeMap<u64, (Arc<Page>, u64)>);
 

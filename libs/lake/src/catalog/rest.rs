@@ -189,6 +189,7 @@ impl std::fmt::Debug for Rest {
     }
 }
 
+/// Returns the table's URL path in the REST catalog, `/namespaces/{namespace}/tables/{table}`.
 fn path(name: &TableName) -> String {
     // A path has no `+` for a space.
     let table = String::from_iter(form_urlencoded::byte_serialize(name.name.as_bytes())).replace('+', "%20");

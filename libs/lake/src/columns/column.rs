@@ -89,7 +89,8 @@ impl Column {
         NestedField { field_type: Box::new(kind), ..self.field.clone() }
     }
 
-    /// Changes a primitive column's type, with its values so far.
+    /// Changes a primitive column's type to `kind`. `data` replaces its buffered values, and must
+    /// hold them in the new type.
     pub(super) fn retype(&mut self, kind: PrimitiveType, data: Data) {
         (*self.field.field_type, self.data) = (kind.into(), data);
     }
@@ -125,7 +126,8 @@ impl Column {
         }
     }
 
-    /// Appends to a column of bytes, or of strings if the bytes are UTF-8.
+    /// Appends a value to a binary or string column, or a null for `None`. For a string column the
+    /// bytes must be UTF-8.
     #[inline]
     pub(super) fn push_bytes(&mut self, value: Option<&[u8]>) {
         match (&mut self.data, value) {

@@ -100,7 +100,8 @@ impl Fields {
         Some(&mut self.columns[index])
     }
 
-    /// Adds a column, unless the table is full or a reader could take its name for another's.
+    /// Adds a column and returns its index. Returns `None` if the table has too many fields, or the
+    /// name is invalid, reserved or could be confused with another column's.
     pub(super) fn add(&mut self, name: &str, kind: Type, depth: usize, growth: &mut Growth) -> Option<usize> {
         let field = NestedField::optional(0, name, kind);
         let total = growth.count + count(&field);
@@ -216,8 +217,8 @@ impl Growth {
         column.field.id > self.written_id
     }
 
-    /// Reserves room in the batch for another element of a list or a map, and returns whether there
-    /// was any. Only structs are limited.
+    /// Reserves room in the batch for one more element of a list or map; false if there is no room.
+    /// Only elements that are structs count towards the limit.
     #[inline]
     pub(super) fn admits(&mut self, element: &Column) -> bool {
         if !element.field.field_type.is_struct() {

@@ -24,7 +24,8 @@ const NESTED_FIELDS_MAX: usize = FIELDS_MAX - 100;
 
 type Rest = Result<Option<String>, JsonError>;
 
-/// The text of one well-formed object. It is checked first, so a bad record changes no column.
+/// The text of a JSON object that is known to be well-formed. Validating it first means that a bad
+/// record changes no column.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Object<'a>(&'a str);
 
@@ -106,9 +107,9 @@ impl Fields {
         self.columns.len() >= MEMBERS_MAX || growth.count >= NESTED_FIELDS_MAX
     }
 
-    /// Stores JSON that column `index` could not hold in an extra column of a fitting type, and
-    /// returns the JSON for the overflow column `_rest`. A value of another kind goes there too,
-    /// since it is likely a producer's mistake.
+    /// Stores a JSON value that does not fit column `index` in an extra column of a suitable type.
+    /// Returns any JSON for the overflow column `_rest`. A value of a different kind than the
+    /// column's also goes to `_rest`, since it is likely a producer's mistake.
     #[cold]
     fn read_further(
         &mut self,
@@ -160,7 +161,8 @@ impl Column {
             .unwrap_or_else(|_| Some(json.to_owned()))
     }
 
-    /// Reads a value into a declared column of a type that JSON lacks.
+    /// Converts the next JSON string or number to the column's declared type, such as a date, and
+    /// appends it. Returns its JSON for the overflow column `_rest` if it does not fit exactly.
     fn read_declared(&mut self, token: Token, reader: &mut Reader<'_>) -> Rest {
         let mut start = reader.clone();
         let value = match token {
@@ -295,8 +297,8 @@ fn double(text: &str) -> Option<f64> {
     is_exact.then_some(value)
 }
 
-/// Consumes a JSON value and infers a column type, the smallest that holds a part of it. Null, `[]`
-/// and `{}` have none.
+/// Infers a column type from the next JSON value; `None` for null, `[]` and `{}`. For an array or
+/// object, only the first element or member that has a type is used.
 #[cold]
 fn infer(reader: &mut Reader<'_>, depth: usize) -> Result<Option<Type>, JsonError> {
     let mut kind = None;

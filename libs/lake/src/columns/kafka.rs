@@ -79,7 +79,7 @@ pub(super) fn push(column: &mut Column, id: &str, record: &ConsumerRecord) -> us
     bytes
 }
 
-/// The partitions and the timestamps of a batch's records.
+/// Returns the columns with each row's Kafka partition and record timestamp.
 pub(crate) fn places(batch: &RecordBatch) -> Result<(&Int32Array, &TimestampMicrosecondArray)> {
     let member = |name| batch.column_by_name(KAFKA)?.as_struct_opt()?.column_by_name(name);
     let both = || Some((member("partition")?.as_primitive_opt()?, member("timestamp")?.as_primitive_opt()?));

@@ -13,8 +13,8 @@ const DAY_NS: i128 = 86_400_000_000_000;
 const DAYS: Range<i128> = -719_162..2_932_897;
 
 impl Column {
-    /// Appends a value. `None` means that it does not fit, and `Some(false)` that nanoseconds were
-    /// cut.
+    /// Appends a value of a logical type, such as a date or timestamp. Returns `None` if it does
+    /// not fit the column, `Some(false)` if nanoseconds were cut, and else `Some(true)`.
     pub(super) fn push_exact(&mut self, exact: Exact) -> Option<bool> {
         let ns = match exact {
             Exact::Date { days } => i128::from(days) * DAY_NS,

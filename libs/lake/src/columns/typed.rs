@@ -28,6 +28,7 @@ struct Level {
 }
 
 impl Level {
+    /// Creates the context for mapping a schema to columns at this nesting depth.
     fn at(depth: usize, growth: &Growth) -> Self {
         Self { depth, is_json: false, has_logical_types: growth.has_logical_types }
     }
@@ -210,7 +211,8 @@ impl Column {
         true
     }
 
-    /// Gives a column of decimals the nearest number that it holds, if it has enough digits.
+    /// Writes a decimal into `row`, rounded half up to the column's scale. Does nothing if this is
+    /// no decimal column or its precision is too small.
     #[cold]
     fn set_rounded(&mut self, row: usize, schema: &Schema, value: &Value) {
         let exact =
@@ -223,9 +225,9 @@ impl Column {
         }
     }
 
-    /// Writes a typed value into `row`. Returns `None` if it does not fit, or else the JSON of any
-    /// part left for the overflow column `_rest`. A list or a map of structs that fits only in part
-    /// goes there as a whole, too.
+    /// Writes a typed value into `row`; `None` if it does not fit. Otherwise returns the JSON of
+    /// any part left for the overflow column `_rest`. If a list or map of structs fits only in
+    /// part, all of it is also returned for `_rest`.
     fn set(
         &mut self,
         row: usize,
@@ -361,7 +363,8 @@ pub(super) fn decimal_for(number: &ottla_schema::BigDecimal) -> Option<Type> {
     fits.then(|| PrimitiveType::Decimal { precision: PRECISION_MAX, scale: scale.max(0) as u32 }.into())
 }
 
-/// Whether a column has the declared type, or one that this is widened to.
+/// Returns whether a column of the type `own` can hold values of the type `declared`: the types are
+/// equal, or `declared` widens to `own`.
 pub(super) fn holds(own: &Type, declared: &Type) -> bool {
     match (own, declared) {
         (Type::List(own), Type::List(declared)) => {

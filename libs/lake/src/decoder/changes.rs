@@ -20,8 +20,9 @@ pub(super) enum Change {
     Truncate,
 }
 
-/// Classifies a value as a Debezium upsert, delete or truncate; a plain row is an upsert. An upsert
-/// event in `row` is replaced by its new row, with null for the values that it lacks.
+/// Classifies a value as a Debezium upsert, delete or truncate; a plain row is an upsert. For an
+/// upsert event, replaces `row` with the event's `after` row. Values that the event omits become
+/// null.
 pub(super) fn open(row: &mut Row<'_>) -> Result<Change, Refusal> {
     let json = match row {
         Row::Decoded(decoded) if decoded.schema.is_some() && !decoded.has_unread => {
@@ -101,7 +102,8 @@ fn open_typed(decoded: &mut Decoded<'_>) -> Result<Change, Refusal> {
     Ok(Change::Upsert { unchanged })
 }
 
-/// Recognises a change event. An ordinary row gives `None`, even if it has a column `op`.
+/// Classifies a Debezium change event by its field `names` and the value of `op`. An ordinary row
+/// gives `None`, even if it has a column `op`.
 fn operation<'a>(mut names: impl Iterator<Item = &'a str> + Clone, op: Option<&str>) -> Option<Change> {
     let change = match op? {
         "c" | "r" | "u" => Change::Upsert { unchanged: Vec::new() },
@@ -115,6 +117,7 @@ fn operation<'a>(mut names: impl Iterator<Item = &'a str> + Clone, op: Option<&s
         .then_some(change)
 }
 
+/// Wraps JSON text as a decoded value without a schema.
 fn of_json(json: String) -> Decoded<'static> {
     Decoded {
         origin: Origin::JsonSchema,
@@ -125,6 +128,7 @@ fn of_json(json: String) -> Decoded<'static> {
     }
 }
 
+/// Builds the error for a change event that has no row in `after`.
 fn no_row() -> Refusal {
     bad("the change event has no row in `after`")
 }

@@ -44,8 +44,8 @@ impl Keys {
         }
     }
 
-    /// Decodes a key without matching its field names to earlier schemas, for a table whose rows
-    /// are replaced when those names change.
+    /// Decodes a key, keeping the field names of its own schema instead of matching them to earlier
+    /// schemas. It is for tables whose rows are all replaced when those names change.
     pub(super) fn read_as_named<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Result<Key<'a>, Refusal> {
         Ok(match self.readers[0].read(bytes, headers).transpose()? {
             Some(Decoded { schema: Some(schema), value, origin, .. }) => Key::Typed(schema, value, origin),
@@ -166,8 +166,9 @@ fn canonical(json: Json, has_zeros: bool) -> Json {
     }
 }
 
-/// Builds a key's id from the tag `kind`, which is also its version, and `bytes`. Above
-/// `ID_BYTES_MAX` they are replaced by their SHA-256, with the tag in upper case.
+/// Builds a key's id of bounded length: the tag `kind`, which also versions the format, followed by
+/// `bytes`. If `bytes` exceeds `ID_BYTES_MAX`, its SHA-256 is used instead and the tag is put in
+/// upper case.
 fn bounded(kind: u8, bytes: &[u8]) -> Vec<u8> {
     match bytes.len() > ID_BYTES_MAX {
         true => [&[kind.to_ascii_uppercase()], digest(&SHA256, bytes).as_ref()].concat(),

@@ -7,9 +7,9 @@ use crate::catalog::{RECORDS, TableName};
 const SPARK_PACKAGES: &str =
     "org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0,org.apache.iceberg:iceberg-aws-bundle:1.12.0";
 
-/// Builds, for each query engine, a line of code that attaches the catalog and reads the table.
-/// Only the table's name is escaped: a captured table's may have any character, unlike a checked
-/// URL or a namespace.
+/// Builds, for each query engine, a line of code that attaches the catalog and reads the table. The
+/// table's name is escaped, since a captured table's name may have any character. The URL and
+/// namespace are already validated.
 pub(super) fn lines(catalog: &str, has_logins: bool, table: &TableName) -> Json {
     let TableName { namespace, name, .. } = table;
     let in_sql = format!("\"{}\"", name.replace('"', "\"\""));

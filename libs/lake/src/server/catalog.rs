@@ -36,7 +36,8 @@ const ENDPOINTS: [&str; 6] = [
 
 type Answer = Result<Response<Body>, Failure>;
 
-/// A caller who has logged in by a password, a token of the brokers' or one of the lake's.
+/// An authenticated client of the Iceberg catalog. It has presented a password, a token that the
+/// brokers accept, or a token issued by the lake.
 struct Reader(Caller);
 
 pub(super) fn routes() -> Router<Arc<Service>> {

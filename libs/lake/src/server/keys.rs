@@ -55,8 +55,9 @@ impl ReaderKeys {
         (now_s < expiry.parse().ok()?).then(|| authorization.to_owned())
     }
 
-    /// Returns an access key and its secret. The key names its table and its expiry, and the secret
-    /// is derived from the key, so neither can be altered.
+    /// Issues a temporary S3 access key id and secret for reading the table's files. The id holds
+    /// the table's name and the expiry. The secret is derived from the id, so those cannot be
+    /// altered.
     pub(super) fn file_key(&self, table: &TableName, now_s: i64) -> (String, String) {
         let key = format!("{}.{}.{}", now_s + LIFETIME_S, table.namespace, table.folder());
         let secret = self.secret(&key);

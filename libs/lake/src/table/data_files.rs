@@ -46,7 +46,8 @@ pub(crate) struct DataFiles {
     statistics: usize,
 }
 
-/// The rows of a batch that went to one file, where they begin at `start`.
+/// The indexes of a batch's rows that were written to one data file, with the file's URL and the
+/// position of the first of them in it.
 pub(crate) struct Written {
     pub(super) url: String,
     pub(super) start: usize,
@@ -181,8 +182,8 @@ pub(super) fn properties(schema: &Schema) -> WriterProperties {
     properties.build()
 }
 
-/// Returns Parquet writer settings with small pages for columns of large values, which are read
-/// back singly when an update omits them.
+/// Returns Parquet writer settings that use small pages for the columns with large values in
+/// `first_rows`. Such a value is read back on its own when a later update of its row omits it.
 fn for_lookups(schema: &Schema, first_rows: &RecordBatch) -> WriterProperties {
     let (mut properties, mut widest) = (properties(schema).into_builder(), 0);
     for (field, column) in first_rows.schema_ref().fields().iter().zip(first_rows.columns()) {

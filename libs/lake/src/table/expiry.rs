@@ -14,9 +14,9 @@ const SNAPSHOTS_MAX: usize = 1_000;
 const SWEEP_INTERVAL_MS_MAX: i64 = 3_600_000;
 
 impl Table {
-    /// Returns the ids of the snapshots to expire, by Iceberg's "Snapshot Retention Policy" where
-    /// the table's owner has set one. Otherwise a snapshot is kept for the retention after the next
-    /// one has replaced it, since a reader may have begun with it just before.
+    /// Returns the ids of the snapshots to expire. Iceberg's "Snapshot Retention Policy" applies if
+    /// the table's owner has set one, and otherwise the lake's retention. Age counts from when a
+    /// snapshot was replaced, since a reader may have started on it just before.
     pub(super) fn expired_snapshots(&self) -> Vec<i64> {
         let mut snapshots: Vec<_> = self.metadata().snapshots().filter(|_| self.may_collect()).collect();
         snapshots.sort_by_key(|snapshot| snapshot.sequence_number());
@@ -122,7 +122,7 @@ impl Table {
     }
 }
 
-/// Deletes all that the lake has written for a table which the catalog has dropped.
+/// Deletes all files that the lake has written for a dropped table, and returns their number.
 pub(crate) async fn delete_files(warehouse: &Warehouse, table: &TableMetadata) -> Result<usize> {
     warehouse
         .remove_below(table.location(), |name, _| name == HINT || FileName::of(name, table).is_some())

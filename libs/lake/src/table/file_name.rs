@@ -14,7 +14,8 @@ pub(crate) const HINT: &str = "version-hint.text";
 pub(crate) const METADATA: &str = ".metadata.json";
 const RANDOM_BITS: u32 = 96;
 
-/// The name of one of the lake's files, which tells whether the file can still be committed.
+/// The name of a file that the lake writes: a sequence number and a unique id. The number shows
+/// which commit the file is for, and so whether it can still be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileName {
     sequence: i64,

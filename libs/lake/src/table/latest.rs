@@ -51,7 +51,7 @@ pub(crate) struct Latest {
     pub(crate) rows: u64,
 }
 
-/// A record's effect on its key.
+/// An upsert or deletion of one key, queued for a table that keeps one row per key.
 #[derive(Debug, Default)]
 pub(crate) struct Update {
     pub(crate) id: Vec<u8>,
@@ -124,7 +124,8 @@ impl Latest {
         Index::new(&home.state_dir, &table.uuid().to_string()).delete();
     }
 
-    /// Learns the data files, and which of their rows are deleted.
+    /// Loads the list of data files from the table's manifests, and marks their deleted rows. Fails
+    /// if the table has equality deletes.
     async fn read_files(&mut self, table: &Table) -> Result {
         let mut deletes = Vec::new();
         for manifest in &table.manifests {
@@ -221,10 +222,12 @@ impl Latest {
             .is_some_and(|file| file.deleted * 2 >= file.is_live.len())
     }
 
+    /// Selects the rows of the data file at `url` that are not deleted; `None` for an unknown file.
     pub(super) fn live_rows(&self, url: &str) -> Option<RowSelection> {
         Some(self.files[self.numbers.get(url)?].live_rows())
     }
 
+    /// Queues an upsert or deletion, to be applied when the current batch is written.
     pub(crate) fn push(&mut self, update: Update) {
         self.partial_updates += usize::from(!update.unchanged.is_empty());
         self.updates.push(update);
@@ -235,7 +238,7 @@ impl Latest {
         self.updates.len() >= UPDATES_MAX || self.partial_updates >= self.partial_updates_max
     }
 
-    /// Deletes all rows, also those of the batch.
+    /// Marks all of the table's rows as deleted, and discards the queued updates.
     pub(crate) fn truncate(&mut self) {
         self.updates.clear();
         self.equal_rows.clear();

@@ -18,6 +18,7 @@ const SMALL_MANIFESTS_MAX: usize = 100;
 /// Files times columns in one manifest, which is in memory as a whole.
 const STATISTICS_MAX: usize = 20_000;
 
+/// Reads a snapshot's manifest list from the warehouse.
 pub(super) async fn of_snapshot(warehouse: &Warehouse, snapshot: &Snapshot) -> Result<Vec<ManifestFile>> {
     let list =
         ManifestList::parse_with_version(&warehouse.get(snapshot.manifest_list()).await?, FormatVersion::V2)?;

@@ -87,7 +87,8 @@ impl Table {
         self.commit_files(change, &mut merged, latest).await.map(|()| true)
     }
 
-    /// Lists the files to merge, by partition. Files that have expired as a whole go into `change`.
+    /// Lists the data files that may be compacted, grouped by partition. A file whose rows are all
+    /// older than `cutoff_us` is instead marked for removal in `change`.
     async fn candidates(
         &mut self,
         latest: Option<&Latest>,
@@ -159,8 +160,9 @@ impl Table {
     }
 }
 
-/// How many of the files with these rising sizes are merged. A file joins only others that add at
-/// least half to it, so a row is rewritten only a few times on its way into a full file.
+/// Returns how many of the smallest files to merge, given their `sizes` in ascending order. The
+/// largest one merged may be at most twice the size of the others together. This way a row is
+/// rewritten only a few times before it is in a full-sized file.
 fn count_to_merge(sizes: &[u64], files_min: usize, bytes_max: u64) -> usize {
     let (mut total, mut count) = (0, 0);
     for (index, size) in sizes.iter().enumerate() {

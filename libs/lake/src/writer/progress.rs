@@ -57,8 +57,9 @@ pub(crate) struct Progress {
     pub(super) lsn: u64,
 }
 
-/// The offset ranges of records already in the errors table. That commits before the main table, so
-/// a restarted writer may read them again and must skip them.
+/// The offset ranges of the bad records that are already in the errors table. The errors table
+/// commits before the main table, so a restarted writer may read these records again and must skip
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rejected {
     /// The offset after each run, by its partition and first offset.
@@ -185,6 +186,7 @@ impl Rejected {
     }
 }
 
+/// Builds the error for a table property `key` whose value cannot be parsed.
 fn malformed(key: &str) -> Error {
     Error::Table(format!("the table's property {key} is not as the lake has written it"))
 }

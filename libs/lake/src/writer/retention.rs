@@ -15,7 +15,7 @@ pub(crate) struct Retention {
     pub(crate) tombstone_ms: Option<i64>,
 }
 
-/// The reason why a table of current rows may differ from its source.
+/// The reason why a table that keeps each key's latest row may differ from its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Doubt {
     Records,

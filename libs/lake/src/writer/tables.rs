@@ -116,7 +116,8 @@ impl TopicTables {
     }
 
     /// Adjusts the stored progress to the topic's current id and log start offsets, noting lost
-    /// records or a recreated topic. Fails if the id is that of the deleted topic of this name.
+    /// records or a recreated topic. Fails if `topic_id` belongs to the topic's deleted
+    /// predecessor, since reading that again would duplicate rows.
     pub(crate) fn resume(&mut self, topic_id: &str, starts: &[i64], retention: Retention) -> Result {
         // Reading it again would double its rows.
         if topic_id == self.progress.former_topic_id {
@@ -148,13 +149,13 @@ impl TopicTables {
         Ok(())
     }
 
-    /// Returns whether compaction may remove tombstones that the table needs, so that the time when
-    /// it last caught up has to be tracked.
+    /// Returns whether log compaction may remove tombstones before the table has read them. If so,
+    /// the writer has to track when it last caught up.
     pub(crate) fn needs_tombstones(&self) -> bool {
         self.retention.tombstone_ms.is_some()
     }
 
-    /// Notes that all records have been read that the topic had at this time.
+    /// Records that the writer has read everything that was in the topic at `time_ms`.
     pub(crate) fn note_caught_up(&mut self, time_ms: i64) {
         (self.caught_up_ms, self.slack_ms) = (time_ms, SLACK_MS);
     }
@@ -273,13 +274,14 @@ impl TopicTables {
         self.progress != self.committed
     }
 
-    /// Returns whether to put off the commit because a captured table is being copied anew, and
-    /// readers would see a part of it in place of the whole old one.
+    /// Returns whether to put off the commit because a captured table is being copied anew.
+    /// Committing now would show readers a partial copy in place of the complete old one.
     pub(crate) fn must_wait(&self) -> bool {
         self.is_replacing && !self.is_full()
     }
 
-    /// Whether `ottla capture` waits for the next commit.
+    /// Returns whether `ottla capture` is waiting for the next commit: a new source position (LSN)
+    /// has been read and can be committed.
     pub(crate) fn is_awaited(&self) -> bool {
         self.progress.lsn != self.committed.lsn && !self.must_wait()
     }
@@ -431,8 +433,8 @@ impl Pending {
     }
 }
 
-/// Adds all field names nested in `kind` to `names`, since a schema's alias may refer to a column
-/// that no known schema has made.
+/// Adds all field names nested in the Iceberg type `kind` to `names`. A schema's alias can then
+/// refer to an existing column even if no known schema has that field.
 fn add_names(names: &mut Names, kind: &Type) {
     match kind {
         Type::Struct(members) => {

@@ -51,7 +51,7 @@ pub struct Certificate {
     extensions: Vec<Extension>,
 }
 
-/// The side of a connection that a certificate stands for.
+/// The use of a certificate in TLS: to authenticate a client or a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Client,
@@ -238,7 +238,8 @@ impl Certificate {
         self.extension(oid)?.take(SEQUENCE)
     }
 
-    /// Whether an extension of flags is absent, or has this bit in its first byte.
+    /// Returns whether the bit string extension `oid`, such as key usage, has the flag `bit` set in
+    /// its first byte. An absent extension allows everything.
     fn allows(&self, oid: &str, bit: u8) -> bool {
         self.extension(oid).is_none_or(|mut value| {
             value.take(BIT_STRING).and_then(|flags| flags.0.get(1)).is_some_and(|byte| byte & bit != 0)

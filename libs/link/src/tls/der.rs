@@ -39,7 +39,7 @@ impl<'a> Der<'a> {
         self.any().map(|(_, contents)| contents)
     }
 
-    /// Reads the next value with its tag and length.
+    /// Reads the next value, and returns its whole encoding, including the tag and length.
     pub fn whole(&mut self) -> Option<&'a [u8]> {
         let all = self.0;
         self.any()?;

@@ -3,6 +3,7 @@
 use hmac::{KeyInit as _, Mac as _, SimpleHmac};
 use sha2::Digest as _;
 
+/// A hash algorithm used in certificates and key stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hash {
     Md5,

@@ -30,6 +30,7 @@ pub fn check(certificate: &Certificate, host: &ServerName<'_>) -> Result<(), Str
     Err(format!("{certificate} is not valid for name \"{host}\": it names {names}"))
 }
 
+/// Converts 4 bytes to an IPv4 address or 16 to an IPv6 address; `None` for any other length.
 pub fn address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 4]>::try_from(bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }

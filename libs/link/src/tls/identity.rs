@@ -75,8 +75,9 @@ impl Identity {
         own.into_iter().chain(faults).filter_map(Result::err)
     }
 
-    /// Whether a server that names these issuers would accept this identity. The server may trust
-    /// the certificate itself, so subjects count too.
+    /// Returns whether a certificate in this identity's chain has one of `issuers`, the names that
+    /// a server accepts, as its issuer or subject. Subjects count since the server may trust that
+    /// certificate itself.
     fn is_by_one_of(&self, issuers: &[Name]) -> bool {
         let mut names = self.chain.iter().flat_map(|certificate| [&certificate.issuer, &certificate.subject]);
         names.any(|name| issuers.contains(name))
@@ -102,8 +103,9 @@ impl Identities {
         Self(identities)
     }
 
-    /// Chooses the key for a handshake. Java takes the first key that fits the peer's first scheme.
-    /// This does too, but ranks keys last that a peer would refuse, or that have another purpose.
+    /// Chooses the private key and certificate chain for a handshake. As in Java, it prefers the
+    /// first key that fits the peer's earliest signature scheme. Unlike in Java, keys rank last if
+    /// a peer would refuse them or they are not meant for `role`.
     fn choose(
         &self,
         role: Role,
@@ -149,8 +151,8 @@ impl ResolvesClientCert for Identities {
     }
 }
 
-/// Extends a chain with the store's certificates whose keys have signed it. A cross-signed issuer
-/// has several: one path comes first and the others follow, so that the peer can choose.
+/// Appends a chain's missing issuer certificates from `all`. If an issuer is cross-signed, one full
+/// path comes first. The alternatives follow, so that the peer can choose.
 fn complete(chain: &mut Vec<Certificate>, all: &[Certificate]) {
     let given = chain.len();
     while let Some(issuer) = next_issuer(chain, chain.len() - 1, all) {

@@ -185,6 +185,8 @@ fn provider(keys: &Keys) -> Result<Arc<CryptoProvider>, String> {
     }
 }
 
+/// Returns the TLS versions that the settings enable, by default 1.3 and 1.2. Fails if they enable
+/// neither.
 fn versions(keys: &Keys) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
     let wanted = keys.list(VERSIONS);
     let all = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)].into_iter();

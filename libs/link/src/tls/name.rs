@@ -21,7 +21,7 @@ const EMAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
 /// The most characters of a name that a message quotes, since an untrusted peer chooses the name.
 const QUOTED_LETTERS_MAX: usize = 256;
 
-/// A distinguished name. Case, spacing and the types of its strings do not make two differ.
+/// An X.509 distinguished name. Comparisons ignore case, spacing and ASN.1 string types.
 #[derive(Clone, Debug)]
 pub struct Name {
     /// The contents of the name's DER sequence.
@@ -55,7 +55,7 @@ impl Name {
         self.parts.is_empty()
     }
 
-    /// Whether it is `base`, or a name below that.
+    /// Returns whether this distinguished name equals `base` or lies in its subtree.
     pub fn is_within(&self, base: &Self) -> bool {
         self.parts.starts_with(&base.parts)
     }

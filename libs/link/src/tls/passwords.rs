@@ -65,7 +65,8 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// Calls `open` with each password until one is not wrong.
+    /// Calls `open` with each password in turn, and returns the first result other than a
+    /// wrong-password error. All attempts share this budget of key derivation iterations.
     pub fn try_each<T>(
         &self,
         passwords: &[&str],
@@ -271,6 +272,7 @@ impl Password<'_> {
         self.text.unwrap_or_default().as_bytes()
     }
 
+    /// Encodes the password as big-endian UTF-16, without a terminator.
     fn utf16(self) -> Vec<u8> {
         self.text.unwrap_or_default().encode_utf16().flat_map(u16::to_be_bytes).collect()
     }
@@ -325,6 +327,7 @@ fn rc4(_key: &[u8], _bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
     Err(Failure::Unsupported(format!("RC4 {}", super::NEEDS_RARE_CIPHERS)))
 }
 
+/// Looks up the hash algorithm with this OID, or fails as unsupported.
 fn hash_of(oid: &str) -> Result<Hash, Failure> {
     Hash::of_oid(oid).ok_or_else(|| unsupported(oid))
 }

@@ -67,6 +67,8 @@ impl Anchors {
         }
     }
 
+    /// Builds the error for a chain that leads to no trusted certificate. `sent` is the rest of the
+    /// peer's chain after `leaf`.
     fn unknown_issuer(&self, leaf: &Certificate, sent: &[Certificate]) -> Refusal {
         let above = |below: &&Certificate| sent.iter().find(|other| other.subject == below.issuer);
         let top = std::iter::successors(Some(leaf), above).take(LENGTH_MAX).last().unwrap_or(leaf);
@@ -103,8 +105,8 @@ impl<'a> Search<'a> {
         false
     }
 
-    /// Records why a candidate chain failed. The first error is kept, unless it only says that an
-    /// issuer had the right name but another key.
+    /// Records why a candidate chain failed, keeping the first error. `UnknownIssuer` is replaced
+    /// by any other error, since it only means that an issuer had the right name but the wrong key.
     fn note(&mut self, refusal: Refusal) {
         let is_namesake = |refusal: &Refusal| refusal.error == CertificateError::UnknownIssuer;
         if self.refusal.as_ref().is_none_or(|first| is_namesake(first) && !is_namesake(&refusal)) {

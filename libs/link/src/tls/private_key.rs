@@ -42,6 +42,7 @@ enum Secret {
 #[derive(Debug)]
 pub struct KeyPair(pub Arc<PrivateKey>, pub PublicKey);
 
+/// A private key set up to sign a TLS handshake with one signature scheme.
 #[derive(Debug)]
 struct SchemeSigner(Arc<PrivateKey>, SignatureScheme, Algorithm);
 
@@ -141,6 +142,7 @@ impl PrivateKey {
         }
     }
 
+    /// Returns whether this private key and the public `key` are a pair.
     pub fn belongs_to(&self, key: &PublicKey) -> bool {
         match key.key_type {
             KeyType::Rsa | KeyType::RsaPss => rsa_numbers(&key.bytes).is_some_and(|(n, _)| n == self.public),

@@ -28,8 +28,9 @@ struct Found {
     budget: Budget,
 }
 
-/// Loads the key store's private keys, or returns `None` if no key store is configured. Warns of
-/// keys that cannot be used.
+/// Loads the key store's private keys with their certificates; `None` if no key store is
+/// configured. Warns of keys that cannot be used. With `is_needed`, a store without a private key
+/// is always an error.
 pub fn identities(keys: &Keys, is_needed: bool) -> Result<Option<Identities>, String> {
     let inline = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
     let Some(Found { store, place, budget }) = find(keys, &inline, KEY_STORE)? else { return Ok(None) };
@@ -61,7 +62,8 @@ pub fn identities(keys: &Keys, is_needed: bool) -> Result<Option<Identities>, St
 }
 
 /// Loads the trusted certificates from `ssl.truststore.*`, or else Java's trust store, or else the
-/// system's.
+/// system's. If they are to authenticate clients (`vouches_for_clients`), using the system's logs a
+/// warning.
 pub fn anchors(keys: &Keys, vouches_for_clients: bool) -> Result<Anchors, String> {
     let found = match find(keys, &["ssl.truststore.certificates"], TRUST_STORE)? {
         None => java_trust_store()?,

@@ -167,6 +167,7 @@ impl PublicKey {
         }
     }
 
+    /// Converts the key to the `rsa` crate's type; `None` if it is not a valid RSA key.
     fn rsa(&self) -> Option<rsa::PublicKey> {
         let (modulus, exponent) = rsa_numbers(&self.bytes)?;
         let [modulus, exponent] = [modulus, exponent].map(BoxedUint::from_be_slice_vartime);

@@ -38,6 +38,7 @@ pub struct KeyEntry {
     pub chain: Vec<Certificate>,
 }
 
+/// A private key's bytes as found in a key store, either plain or still encrypted.
 pub enum StoredKey {
     Plain(Vec<u8>),
     /// An `EncryptedPrivateKeyInfo`.
@@ -72,7 +73,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Builds the message that the store lacks `wanted`, with what it holds instead.
+    /// Builds an error message saying that the store has no `wanted` item, such as a private key,
+    /// and listing what it does hold.
     pub fn lacks(&self, wanted: &str) -> String {
         let mut found: Vec<&str> = self.others.iter().map(String::as_str).collect();
         found.extend((!self.certificates.is_empty()).then_some("certificates"));

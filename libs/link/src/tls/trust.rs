@@ -38,8 +38,8 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// Creates a verifier for a trust store. With `is_strict`, a server's certificate has to name
-    /// its host, or a client has to present a certificate.
+    /// Creates a certificate verifier for a trust store. When verifying servers, `is_strict` turns
+    /// on the host name check. When verifying clients, it makes a certificate mandatory.
     pub fn new(anchors: Anchors, is_strict: bool) -> Self {
         let names = anchors.certificates.iter().map(|trusted| match trusted.is_authority() {
             true => &trusted.subject.der,
@@ -69,8 +69,8 @@ impl Trust {
     }
 }
 
-/// Runs a handshake. If the peer's certificate is refused, `worded` turns the reason into the
-/// error.
+/// Awaits a TLS handshake. If it fails because the peer's certificate was refused, replaces its
+/// error with one that `worded` builds from the detailed reason.
 pub async fn with_cause<T>(
     handshake: impl Future<Output = io::Result<T>>,
     worded: fn(String) -> io::Error,

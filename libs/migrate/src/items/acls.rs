@@ -23,6 +23,7 @@ fn key(acl: &Acl) -> String {
     )
 }
 
+/// Returns whether the ACL encoded in `key` has the permission Deny.
 pub(super) fn is_deny(key: &str) -> bool {
     key.starts_with("Deny")
 }
@@ -109,8 +110,8 @@ pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     Ok(inventory)
 }
 
-/// Applies the changes to the target. Denies are created first and deleted last. No resource is
-/// without ACLs in between, which could open it to everyone.
+/// Creates and deletes ACLs in the target cluster. Deny ACLs are created first and deleted last. No
+/// resource is left without ACLs midway, since that could open it to everyone.
 pub(super) async fn write(migration: &Migration, changes: &Changes) -> Result<()> {
     let Migration { source, target, .. } = migration;
     let (originals, copies) = tokio::try_join!(list(source), list(target))?;

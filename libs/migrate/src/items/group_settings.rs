@@ -14,6 +14,7 @@ use crate::migration::Migration;
 
 const GROUP: i8 = 32;
 
+/// Reads the per-group settings from both the source and the target cluster.
 pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     let list = async |cluster: &Cluster| {
         let listed = cluster.retry(async || list(migration, cluster).await).await;
@@ -23,6 +24,8 @@ pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     Ok(Inventory { source, target, ..Default::default() })
 }
 
+/// Lists the settings that the groups to migrate override in `cluster`. The result is empty before
+/// Kafka 4.1.
 async fn list(migration: &Migration, cluster: &Cluster) -> Reply<Items> {
     // Kafka lists the groups that have settings since 4.1.
     if !cluster.speaks(ApiKey::ListConfigResources, 1) {

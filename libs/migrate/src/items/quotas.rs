@@ -13,6 +13,7 @@ use crate::cluster::{Cluster, concurrently};
 use crate::error::{Result, check};
 use crate::migration::Migration;
 
+/// Reads the client quotas of both the source and the target cluster.
 pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     let (source, target) = tokio::try_join!(list(&migration.source), list(&migration.target))?;
     Ok(Inventory { source, target, ..Default::default() })
@@ -38,6 +39,7 @@ async fn list(cluster: &Cluster) -> Result<Items> {
     Ok(items)
 }
 
+/// Sets or removes the changed client quotas in the target cluster.
 pub(super) async fn write(target: &Cluster, changes: &Changes) -> Result<()> {
     let writes = changes.iter().map(async |(key, value)| {
         let (entity, name): (BTreeMap<Str, Option<Str>>, Str) = decode(key)?;

@@ -43,6 +43,7 @@ impl Version {
     }
 }
 
+/// Loads the registered schemas of both the source and the target cluster.
 pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     let Migration { source, target, .. } = migration;
     let mut inventory = Inventory::default();
@@ -159,6 +160,8 @@ fn apply(store: &mut Store, offset: i64, key: Option<Bytes>, value: Option<Bytes
     });
 }
 
+/// Writes the schema changes to the target in the order of their ids, through its registry's REST
+/// API or to its schemas topic.
 pub(super) async fn write(target: &Cluster, changes: &Changes) -> Result<()> {
     let mut records = Vec::from_iter(changes.clone());
     // Write in the order of ids, so that a schema follows those that it refers to.

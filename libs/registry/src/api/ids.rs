@@ -47,8 +47,8 @@ pub(super) fn is_known(store: &Store, request: &Request) -> bool {
     }
 }
 
-/// Chooses the context in which an id is looked up. If the request names none, it is the first
-/// context that has the id in the request's subject.
+/// Chooses the schema context in which to look up `id`. A context named in `subject` wins.
+/// Otherwise it is the first context in which that subject has the id, or else the default one.
 fn context_of_id<'a>(store: &'a Store, id: i32, subject: &'a str) -> &'a str {
     let (named, name) = subject::split(subject);
     let has_it = |context: &&str| {

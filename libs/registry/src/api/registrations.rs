@@ -53,6 +53,7 @@ struct Candidate {
 }
 
 impl Submitted {
+    /// Returns the schema id that the request asks for; `None` if it is absent or negative.
     pub(super) fn id(&self) -> Option<i32> {
         self.id.filter(|id| *id >= 0)
     }
@@ -223,7 +224,8 @@ impl<'a> Call<'a> {
         Ok(Candidate { content, parsed, is_normalized })
     }
 
-    /// Finds the existing version that a registration would only repeat.
+    /// Finds the subject's existing version that matches the submitted schema, in which case no new
+    /// version is needed.
     fn registered(self, subject: &str, submitted: &Submitted, candidate: &Candidate) -> Option<&'a Version> {
         let latest = self.store.latest(subject)?.number;
         let versions = self.store.versions(subject).iter().filter(|version| {
@@ -306,10 +308,14 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Returns whether schemas are checked against reserved field names, by `config` or else the
+    /// registry's default.
     fn validates_fields(self, config: &Config) -> bool {
         config.validate_fields.unwrap_or(self.store.defaults.validates_fields)
     }
 
+    /// Checks a submitted schema against the subject's `earlier` versions at the configured
+    /// compatibility level, and returns the error messages.
     fn incompatibilities(
         self,
         subject: &str,
@@ -418,8 +424,9 @@ impl<'a> Call<'a> {
     }
 }
 
-/// Fills in metadata and rules. A version without its own inherits those of `previous`. They are
-/// merged over the configuration's defaults, and under its overrides.
+/// Fills in a new version's metadata and rules, taking those of `previous` if it has none. They
+/// take precedence over the configuration's defaults, and the configuration's overrides take
+/// precedence over them.
 fn inherit(content: &mut Content, config: &Config, previous: Option<&Version>) {
     let previous = previous.map(|version| &*version.content);
     let own = content.metadata.take().or_else(|| previous?.metadata.clone());

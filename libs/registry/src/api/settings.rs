@@ -13,7 +13,8 @@ use crate::request::Verb;
 use crate::subject::{self, GLOBAL_SCOPE};
 
 impl Call<'_> {
-    /// Handles a request to get, update or delete the configuration of a scope.
+    /// Handles a request to get, update or delete the configuration of a subject, a context or the
+    /// whole registry.
     pub(super) fn config(self, scope: &str, verb: Verb) -> Result<Answer, Error> {
         let inherited = self.store.members_in_scope(scope);
         let own = self.store.configs.get(scope).cloned().or_else(|| has_default(scope).then(Members::new));
@@ -58,7 +59,8 @@ impl Call<'_> {
         answer_after(vec![Record::new(Key::Config(scope.to_owned()).encode(), encode(&stored))], &members)
     }
 
-    /// Handles a request to get, update or delete the mode of a scope.
+    /// Handles a request to get, update or delete the mode of a subject, a context or the whole
+    /// registry.
     pub(super) fn mode(self, scope: &str, verb: Verb) -> Result<Answer, Error> {
         let inherited = self.store.mode_in_scope(scope);
         let own = self.store.modes.get(scope).copied().or(has_default(scope).then_some(inherited));

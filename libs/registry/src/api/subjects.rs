@@ -128,8 +128,8 @@ impl<'a> Call<'a> {
         subjects.filter(move |(name, _)| subject::has_prefix(name, prefix) && self.may_read(name))
     }
 
-    /// Returns a filter that says, given whether an item is deleted, whether the listing includes
-    /// it.
+    /// Returns a listing's filter for the query parameters `deleted` and `deletedOnly`. Its
+    /// argument says whether an item is soft-deleted.
     fn wanted(self) -> impl Fn(bool) -> bool {
         let (with_deleted, only_deleted) = (self.request.flag("deleted"), self.request.flag("deletedOnly"));
         move |is_deleted| if is_deleted { with_deleted || only_deleted } else { !only_deleted }

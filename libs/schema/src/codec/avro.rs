@@ -42,12 +42,13 @@ const FIXED_SIZE: &str = "connect.fixed.size";
 /// The precision of a decimal that states none.
 const DEFAULT_PRECISION: u32 = 64;
 
-/// Whether a payload is the bytes themselves, without their length, as Confluent's serializers
-/// write a schema that is only `bytes`.
+/// Returns whether the whole schema is just `bytes`. Confluent's serialisers write such a payload
+/// without Avro's length prefix.
 pub(super) fn is_raw(avro: &AvroSchema) -> bool {
     matches!(avro[avro.root()].kind, Kind::Bytes)
 }
 
+/// Returns the Avro type's custom attribute `key`, if it is a string.
 fn property<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
     node.properties.get(key).and_then(Json::as_str)
 }

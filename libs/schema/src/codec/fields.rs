@@ -35,6 +35,8 @@ pub(super) fn member<'a>(schema: &'a Schema, values: &'a [Value]) -> Option<(&'a
     Some((field.name(), (Some(field.schema()), value)))
 }
 
+/// Converts an integer, a whole decimal, or the number behind a date, time or timestamp to an
+/// `i64`.
 pub(super) fn integer(value: &Value) -> Option<i64> {
     match value {
         Value::Date(value) | Value::Time(value) => Some((*value).into()),
@@ -93,20 +95,23 @@ pub(super) fn inner(schema: Option<&Schema>) -> Result<&Schema, DataError> {
     schema.ok_or_else(|| DataError::new("an array or a map does not say what it holds"))
 }
 
-/// Whether a map is written with its keys as names, and not as a list of entries.
+/// Returns whether a Connect map is written as a map with string keys, rather than as a list of
+/// key-value entries.
 pub(super) fn has_named_keys(map: &Schema, may_be_optional: bool) -> bool {
     map.key_schema().is_some_and(|key| key.kind() == Type::String && (may_be_optional || !key.is_optional()))
 }
 
-/// Lists the symbols of an enum with their values, which are the parameters below `prefix`.
+/// Yields an enum's symbols with their values. Connect stores each as a schema parameter named
+/// `{prefix}.{symbol}`.
 pub(super) fn symbols<'a>(schema: &'a Schema, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
     let parameters = schema.parameters().iter();
     parameters
         .filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?.strip_prefix('.')?, value.as_str())))
 }
 
-/// Applies `scrub.invalid.names`: URL-encodes the name, and writes `_` for all but letters and
-/// digits. It puts an `x` in front if `first` refuses the first character.
+/// Makes a name valid if `scrub.invalid.names` is on: URL-encodes it, then replaces all but letters
+/// and digits with `_`. `first` tells which characters may begin a name; an `x` is prepended if
+/// needed.
 pub(super) fn scrubbed(name: &str, options: Options, first: fn(char) -> bool) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     if !options.scrub_invalid_names || name.bytes().all(is_plain) && name.starts_with(first) {

@@ -82,7 +82,8 @@ pub(super) fn indexes(message: &MessageDescriptor) -> Vec<u32> {
     indexes
 }
 
-/// Lists the nested messages that indexes count: those written in the text, and so no map entries.
+/// Lists a message's nested messages without the generated map entries, which Confluent's message
+/// indexes do not count.
 fn nested(message: &MessageDescriptor) -> impl Iterator<Item = MessageDescriptor> {
     message.child_messages().filter(|child| !child.is_map_entry())
 }
@@ -100,8 +101,9 @@ fn parse(message: &MessageDescriptor, payload: &[u8]) -> Result<DynamicMessage, 
     DynamicMessage::decode(message.clone(), payload).map_err(invalid)
 }
 
-/// Adds the number of values in a payload to `values` before `prost_reflect` decodes it, since that
-/// takes no limit. Returns `None` at malformed bytes, where decoding would stop too.
+/// Counts the values in the encoded message `rest`, adding to `values`. This lets a limit be
+/// checked before decoding, since `prost_reflect` has none. Returns `None` at malformed bytes,
+/// where decoding would stop too.
 fn count_values(
     message: &MessageDescriptor,
     mut rest: &[u8],
@@ -145,8 +147,8 @@ fn wrapped_type(message: &MessageDescriptor) -> Option<Type> {
     WRAPPERS.iter().find(|(name, ..)| *name == message.full_name()).map(|(.., kind)| *kind)
 }
 
-/// Returns the fields `key` and `value`, if this field is a map or repeats a message like its
-/// entry.
+/// Returns the `key` and `value` fields of a map field's entries. A repeated message counts as a
+/// map too, if its name ends in `Entry` and it has only those two fields.
 fn map_entry(field: &FieldDescriptor) -> Option<(FieldDescriptor, FieldDescriptor)> {
     let Kind::Message(entry) = field.kind() else { return None };
     let is_entry =

@@ -61,14 +61,15 @@ impl Decoder {
         self
     }
 
-    /// Gives null for a value that does not fit, and for an integer that has a fraction.
+    /// Makes the decoder yield null for a value that does not fit its type, instead of failing.
+    /// That includes a number with a fraction in an integer field.
     pub fn lenient(self) -> Self {
         Self { lenient: true, ..self }
     }
 
-    /// Marks the schema as inferred from other records, so that [`Decoder::decode_doubting`]
-    /// reports data that it does not cover. With `needs_all`, unknown members of the outermost
-    /// object count too.
+    /// Marks the schema as inferred from sample records, so that [`Decoder::decode_doubting`]
+    /// reports data that the schema does not cover. Unknown top-level fields are reported only with
+    /// `needs_all`.
     #[doc(hidden)]
     pub fn guessed(mut self, needs_all: bool) -> Self {
         self.root.guess();
@@ -81,13 +82,14 @@ impl Decoder {
         self.decode_counting(bytes, &mut 0)
     }
 
-    /// Reads a record, and adds to `misfits` the values that [`Decoder::lenient`] made null.
+    /// Decodes a record, and increments `misfits` for each value that did not fit its type and
+    /// became null under [`Decoder::lenient`].
     pub fn decode_counting(&self, bytes: &[u8], misfits: &mut u64) -> Result<Value, DataError> {
         self.decode_doubting(bytes, misfits, &mut false)
     }
 
-    /// Reads a record like [`Decoder::decode_counting`], and sets `has_doubt` if a wider schema
-    /// might keep more of it.
+    /// Decodes a record like [`Decoder::decode_counting`]. Also sets `has_doubt` if the inferred
+    /// schema may have lost some of its data, such as an unknown field.
     #[doc(hidden)]
     pub fn decode_doubting(
         &self,
@@ -119,8 +121,8 @@ impl Node {
         node
     }
 
-    /// Marks this type and all types inside it as inferred from data, so that decoding reports
-    /// unknown members and cuts off no fraction.
+    /// Marks this type and its nested types as inferred from sample records. Decoding then reports
+    /// unknown fields, and never truncates a fraction to fit an integer.
     fn guess(&mut self) {
         let twin = |field: &crate::Field| {
             self.schema.field(&Some(field.name().to_uppercase()).filter(|it| it != field.name())?)
@@ -137,8 +139,9 @@ impl Node {
         self.by_name = self.wanted.iter().cloned().collect();
     }
 
-    /// Finds the field named `key`, and the field named `key` in upper case if that is another
-    /// name.
+    /// Looks up a JSON key among the fields to read. Returns the position of the exact match, and
+    /// that of the match for the upper-cased key. The second is `None` if the key is already in
+    /// upper case.
     #[inline]
     fn find(&self, key: &[u8]) -> (Option<usize>, Option<usize>) {
         if self.wanted.len() > MAX_SCANNED_FIELDS || !key.is_ascii() {
@@ -210,6 +213,8 @@ impl Reading<'_, '_> {
         Ok(Value::Array(values))
     }
 
+    /// Reads a JSON object as a map with values of the type `values`, ordered as in ksqlDB's
+    /// `HashMap`.
     fn map(&mut self, values: &Node) -> Result<Value, DataError> {
         let mut entries = Vec::new();
         self.json.begin_object()?;
@@ -225,6 +230,7 @@ impl Reading<'_, '_> {
         Ok(Value::Map(entries))
     }
 
+    /// Reads a JSON object as the struct `node`, leaving missing fields null.
     fn structure(&mut self, node: &Node) -> Result<Value, DataError> {
         self.budget.spend(node.children.len())?;
         let mut values = Vec::new();
@@ -251,6 +257,7 @@ impl Reading<'_, '_> {
         Ok(Value::Struct(values))
     }
 
+    /// Reads the value of the struct's field at `position`, adding the field's name to any error.
     #[inline]
     fn field(&mut self, node: &Node, position: usize) -> Result<Value, DataError> {
         self.value(&node.children[position])
@@ -285,7 +292,8 @@ fn number(schema: &Schema, text: &str, cut_fraction: bool) -> Result<Value, Data
     value.ok_or_else(|| misfit(schema.type_name(), format_args!("the number {text}")))
 }
 
-/// Whether a number has more digits than a program would write for a double.
+/// Returns whether a number's text is unlikely to be a printed double: it has too many digits, or
+/// no decimal point.
 fn is_long(text: &str) -> bool {
     let digits = text.trim_start_matches(['-', '0', '.']).split(['e', 'E']).next().unwrap_or_default();
     digits.len() > DOUBLE_DIGITS + 3 || !text.contains('.')

@@ -47,7 +47,7 @@ impl Mapping {
         Self { replace_null_with_default, ..self }
     }
 
-    /// Without a schema, reads a number that a double would round as a decimal.
+    /// Sets whether schemaless decoding reads a number as a decimal when a double would round it.
     #[doc(hidden)]
     pub fn keep_digits(self, keep_digits: bool) -> Self {
         Self { keep_digits, ..self }
@@ -198,6 +198,7 @@ fn check(schema: Option<&Schema>, value: &Value) -> Result<(), DataError> {
     }
 }
 
+/// Returns a decimal schema's scale, or fails if that parameter is missing.
 fn scale(schema: &Schema) -> Result<i64, DataError> {
     schema
         .scale()

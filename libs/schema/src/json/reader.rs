@@ -407,6 +407,7 @@ impl<'a> Reader<'a> {
         length.is_some()
     }
 
+    /// Builds an error saying that `what` was expected at the cursor, and what was found instead.
     #[cold]
     fn expected(&self, what: &str) -> JsonError {
         let rest = &self.bytes[self.position..];

@@ -28,8 +28,8 @@ impl Writer {
         Self { out, comma: false, after_key: false, escape_surrogates: false, indented: false, depth: 0 }
     }
 
-    /// Creates a writer that writes as Jackson does to a record's bytes: an emoji becomes two `\u`
-    /// escapes.
+    /// Creates a writer for JSON in Kafka records. Like Jackson when it writes bytes, it escapes a
+    /// character such as an emoji as a `\u` surrogate pair.
     pub fn record() -> Self {
         Self { escape_surrogates: true, ..Self::text() }
     }
@@ -156,6 +156,7 @@ impl Writer {
         }
     }
 
+    /// Writes the JSON escape sequence for a character.
     fn escape(&mut self, character: char) {
         match character {
             '"' => self.out.push_str("\\\""),
@@ -173,6 +174,7 @@ impl Writer {
         }
     }
 
+    /// Starts an array or object by writing its opening bracket.
     fn begin(&mut self, open: char) {
         self.raw("");
         self.out.push(open);
@@ -180,6 +182,7 @@ impl Writer {
         self.comma = false;
     }
 
+    /// Ends an array or object by writing its closing bracket.
     fn end(&mut self, close: char) {
         self.depth = self.depth.saturating_sub(1);
         if self.comma {

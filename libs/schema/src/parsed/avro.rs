@@ -92,7 +92,8 @@ pub struct Field {
     pub properties: Object,
 }
 
-/// How a field counts when records are sorted.
+/// The `order` attribute of an Avro field: ascending, descending or ignored when records are
+/// sorted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Order {

@@ -50,8 +50,9 @@ impl JsonSchema {
         self.documents.root()
     }
 
-    /// Returns the target of the `$ref` in `node`. `node` has to be a part of [`Self::tree`] or of
-    /// an earlier target, and not a copy of one. A chain of targets is never circular.
+    /// Returns the schema that the `$ref` in `node` points to. Nodes are identified by address, so
+    /// `node` must be borrowed from [`Self::tree`] or from an earlier result, not cloned. Following
+    /// references never loops.
     pub fn resolve(&self, node: &Json) -> Option<&Json> {
         Some(self.documents.target(node)?.ok()?.1)
     }

@@ -42,8 +42,8 @@ struct Known {
 }
 
 impl Deserializer {
-    /// Creates a deserializer. It reads each record with its own schema, or with `use_latest` with
-    /// the latest of its subject.
+    /// Creates a deserialiser that reads each record with the schema that it was written with. If
+    /// `settings.use_latest` is set, it uses the subject's latest schema instead.
     pub fn new(registry: Arc<dyn Registry>, settings: Settings) -> Self {
         let known = Mutex::new(Cache::new(settings.cached_schemas));
         Self { registry, settings, reader: None, is_restricted: false, known }
@@ -56,8 +56,9 @@ impl Deserializer {
         Self { reader: Some(Arc::new(reader)), ..self }
     }
 
-    /// Sets whether a record is refused unless its topic's subject has its schema. A producer could
-    /// otherwise reveal the fields of any schema to the users who see the result.
+    /// Sets whether to refuse records whose schema is not registered under their topic's subject.
+    /// Otherwise a producer could name any schema id, and so reveal that schema's fields to the
+    /// topic's readers.
     #[doc(hidden)]
     #[must_use]
     pub fn only_of_topics(self, is_restricted: bool) -> Self {
@@ -93,8 +94,8 @@ impl Deserializer {
         locked(&self.known).get(&(topic.to_owned(), id, Vec::new())).is_some()
     }
 
-    /// Returns the codecs of a schema, from the cache or the registry. Without indexes, they are
-    /// those of the first message.
+    /// Returns the writer's and any reader's codec for a schema id, from the cache or the registry.
+    /// `indexes` selects the Protobuf message; an empty list means the first.
     fn known(&self, topic: &str, id: SchemaId, indexes: Vec<u32>) -> Result<Known> {
         let key = (topic.to_owned(), id, indexes);
         if let Some(known) = locked(&self.known).get(&key) {
@@ -105,6 +106,8 @@ impl Deserializer {
         Ok(known)
     }
 
+    /// Fetches the schema `id` from the registry, and builds its codecs. `indexes` selects the
+    /// Protobuf message.
     fn fetch(&self, topic: &str, id: SchemaId, indexes: &[u32]) -> Result<Known> {
         let (registry, settings) = (&self.registry, &self.settings);
         let definition = registry.schema(id, settings.subject(topic, None).ok().as_deref());

@@ -61,8 +61,8 @@ impl Error {
         Self { code: Some(code), ..self }
     }
 
-    /// Turns `NotFound` into an error of the setting `key`, which chose the missing schema. No
-    /// record is at fault.
+    /// Turns a `NotFound` error into a configuration error for `key`, the setting that selected the
+    /// missing schema, since no record is at fault. Other errors are unchanged.
     pub(super) fn blaming(self, key: &str) -> Self {
         if self.kind == ErrorKind::NotFound { Self::setting(key, self) } else { self }
     }

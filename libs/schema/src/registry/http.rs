@@ -215,6 +215,8 @@ impl Registry for HttpRegistry {
 }
 
 impl Answer {
+    /// Extracts the schema's format, text and references from a registry response. Fails if it has
+    /// no schema.
     fn definition(self) -> Result<Definition> {
         let text = self.schema.ok_or_else(|| strange("it has no schema"))?;
         Ok(Definition::new(self.schema_type.unwrap_or_default(), text)

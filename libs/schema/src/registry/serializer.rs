@@ -68,8 +68,8 @@ impl Writer {
         Self::for_codec(registry, topic, definition, codec, settings)
     }
 
-    /// Creates a writer for the translation of a value's schema to `format`. A value without a
-    /// schema can be written in one that `use_latest` or `use_id` finds.
+    /// Creates a writer by translating a Connect schema to `format`. If `schema` is `None`, the
+    /// settings `use_latest` or `use_id` can select a registered schema instead.
     pub fn for_schema(
         registry: &dyn Registry,
         topic: &str,
@@ -84,7 +84,7 @@ impl Writer {
         Self::for_codec(registry, topic, &codec.parsed().into(), codec.clone(), settings)
     }
 
-    /// Creates a writer that encodes with `codec`, registering or looking up `definition`, unless
+    /// Creates a writer that encodes with `codec`. It registers or looks up `definition`, unless
     /// `settings` select an existing schema. In Protobuf the codec may be for any message of
     /// `definition`.
     pub fn for_codec(
@@ -124,8 +124,8 @@ impl Writer {
         Self { id, codec, frame, header: None }
     }
 
-    /// Creates the writer of the schema that `use_id` or `use_latest` selects, for data with the
-    /// schema `own`.
+    /// Creates a writer for the registered schema that the setting `use_id` or `use_latest`
+    /// selects. `own` is the codec of the data's own schema, if it has one.
     fn chosen(
         registry: &dyn Registry,
         subject: &str,

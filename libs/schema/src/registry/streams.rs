@@ -13,7 +13,8 @@ use serde::de::DeserializeOwned;
 use super::{Error, ErrorKind, SchemaSerde, typed};
 use crate::wire;
 
-/// Reads a topic, for `StreamsBuilder::stream` or `table`.
+/// Builds the `Consumed` that makes `StreamsBuilder::stream` or `table` read a topic with these key
+/// and value encodings.
 pub fn consumed<K: Serde, V: Serde>(
     topic: &str,
     key: impl Encoding<K>,
@@ -22,8 +23,8 @@ pub fn consumed<K: Serde, V: Serde>(
     Consumed::topics(&[topic]).decoder(Decoding(key, value))
 }
 
-/// Writes a topic, for `KStream::to`. The schemas are registered now, so that one which the
-/// registry refuses keeps the application from starting.
+/// Builds the `Produced` that makes `KStream::to` write a topic with these key and value encodings.
+/// The schemas are registered now, so that a refused schema keeps the application from starting.
 pub fn produced<K: Serde, V: Serde>(
     topic: &str,
     key: impl Encoding<K>,
@@ -32,8 +33,8 @@ pub fn produced<K: Serde, V: Serde>(
     Ok(Produced::from(topic).encoder(Writing(key.writer(topic, true)?, value.writer(topic, false)?)))
 }
 
-/// The format of a topic's keys or values: [`Plain`], or a [`SchemaSerde<T>`] for a `Json<T>`,
-/// and for an `Option` of that where there are tombstones.
+/// The format of a topic's keys or values. [`Plain`] needs no registry. A [`SchemaSerde<T>`]
+/// encodes a `Json<T>`, or an `Option<Json<T>>` for a topic with tombstones.
 pub trait Encoding<T>: Shared {
     /// Decodes a record's key or value. `bytes` is `None` for a null, and `header` is the value of
     /// its schema id header, if any.

@@ -158,6 +158,7 @@ impl<T> Clone for SchemaSerde<T> {
     }
 }
 
+/// Returns the default serde settings for keys or values, with JSON validation turned on.
 fn defaults(is_key: bool) -> Settings {
     Settings { is_key, options: Options { validate_json: true, ..Options::default() }, ..Settings::default() }
 }

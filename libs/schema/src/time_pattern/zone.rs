@@ -60,6 +60,8 @@ impl Zone {
         zone.ok_or_else(|| TimeError(format!("'{id}' is no time zone such as Asia/Seoul or +09:00")))
     }
 
+    /// Creates a zone with a fixed offset of `seconds` ahead of UTC; `None` if that is out of
+    /// range.
     pub(super) fn fixed(id: String, seconds: i32) -> Option<Zone> {
         Some(Zone { id: id.into(), rules: TimeZone::fixed(Offset::from_seconds(seconds).ok()?) })
     }
@@ -69,6 +71,8 @@ impl Zone {
         Ok(i64::from(self.rules.to_offset(instant(epoch_ms)?).seconds()) * 1000)
     }
 
+    /// Returns the zone's abbreviation at the instant `at`, or its full name if `is_full`. Falls
+    /// back to its id or a `GMT` offset.
     pub(super) fn name(&self, at: Timestamp, is_full: bool) -> String {
         let info = self.rules.to_offset_info(at);
         let seconds = info.offset().seconds();

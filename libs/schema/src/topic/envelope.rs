@@ -15,8 +15,8 @@ const SCHEMAS_MAX: usize = 32;
 pub struct Envelopes(Mutex<Vec<(Vec<u8>, Schema)>>);
 
 impl Envelopes {
-    /// Decodes an envelope, or returns `None` if the bytes are not one. A payload that does not fit
-    /// its schema is plain JSON.
+    /// Decodes a `JsonConverter` record with `schema` and `payload`; `None` for any other bytes. A
+    /// payload that does not fit its schema is returned as JSON without a schema.
     #[inline]
     pub fn read<'a>(&self, bytes: &'a [u8]) -> Option<Decoded<'a>> {
         let first = bytes.trim_ascii_start().strip_prefix(b"{")?.trim_ascii_start();
@@ -27,6 +27,8 @@ impl Envelopes {
         }
     }
 
+    /// Decodes a JSON object that has exactly the members `schema` and `payload`; `None` for
+    /// anything else, or if the schema is invalid.
     fn decode<'a>(&self, bytes: &'a [u8]) -> Option<Decoded<'a>> {
         let (mut reader, mut text, mut payload) = (Reader::of_record(bytes), None, None);
         reader.begin_object().ok()?;
@@ -69,8 +71,8 @@ impl Envelopes {
     }
 }
 
-/// Returns whether a SQL row's last two columns, given by name and value, are the `SCHEMA` and
-/// `PAYLOAD` of a `JsonConverter` envelope around a struct.
+/// Returns whether a SQL row is really a `JsonConverter` envelope around a struct. It takes the
+/// names and values of the row's last two columns, which must be `SCHEMA` and `PAYLOAD`.
 pub fn is_envelope_row(names: [&str; 2], [schema, payload]: [&Json; 2]) -> bool {
     names == ["SCHEMA", "PAYLOAD"]
         && schema["TYPE"].as_str() == Some("struct")

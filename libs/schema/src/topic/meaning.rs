@@ -22,7 +22,8 @@ const US: i64 = 1_000;
 /// Debezium writes an infinite timestamp as a number near the greatest.
 const INFINITE: u64 = 9_223_372_036_825_200_000;
 
-/// The logical type of a schema. A `unit` is the length of one step of the number, in nanoseconds.
+/// The logical type of a schema, such as a date or timestamp. A variant's `unit` is the stored
+/// number's time unit in nanoseconds, such as 1,000 for microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Meaning {
     Date,
@@ -101,7 +102,8 @@ impl Meaning {
         })
     }
 
-    /// Converts a value to its logical type. `value` is of `schema`, which has this meaning.
+    /// Interprets `value` as this logical type. `schema` is the value's schema, which must have
+    /// this logical type.
     pub fn read(self, schema: &Schema, value: &Value) -> Exact {
         self.try_read(schema, value).unwrap_or_else(|| Exact::Other(value.clone()))
     }

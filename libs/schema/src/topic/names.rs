@@ -29,6 +29,7 @@ struct Known {
 /// A name, and in Protobuf the message and the field's number.
 type Spelling = (String, Option<(String, u32)>);
 
+/// Yields a field's Avro aliases, which its Connect schema keeps in a parameter.
 pub fn aliases(field: &Field) -> impl Iterator<Item = &str> {
     field.schema().parameter(ALIASES).into_iter().flat_map(|names| names.split(','))
 }
@@ -52,8 +53,8 @@ impl Names {
         &mut self.0[index].inside
     }
 
-    /// Replaces each field's stable name, at any depth, with the name that it had most recently,
-    /// numbered if that clashes.
+    /// Makes every known field, at any depth, go by its most recent name instead of its first. A
+    /// name that would clash gets a numeric suffix.
     pub fn take_latest(&mut self) {
         for mut known in std::mem::take(&mut self.0).into_iter().rev() {
             known.name = self.unused(known.spellings.last().map_or(&known.name, |(name, _)| name));
@@ -63,14 +64,14 @@ impl Names {
         self.0.reverse();
     }
 
-    /// Returns whether `aligned`, a schema whose fields already have their stable names, has every
-    /// top-level field seen in any version.
+    /// Returns whether `aligned` still has every top-level field seen in any schema version. It
+    /// must be a result of `align`.
     pub fn are_in(&self, aligned: &Schema) -> bool {
         self.0.iter().all(|known| aligned.field(&known.name).is_some())
     }
 
-    /// Counts the pairs of name and Protobuf number remembered for all fields across schema
-    /// versions, including nested fields.
+    /// Counts the field names remembered across all schema versions, including those of nested
+    /// fields. A name counts once for each Protobuf number that it has had.
     fn size(&self) -> usize {
         self.0.iter().map(|known| known.spellings.len() + known.inside.size()).sum()
     }
@@ -122,8 +123,8 @@ impl Names {
         })
     }
 
-    /// Returns, for each field of a schema version, the index of the same field among those seen
-    /// before, matched by name, Protobuf number or Avro alias.
+    /// Matches a schema version's fields to those of earlier versions, by name, Protobuf number or
+    /// Avro alias. Returns each field's index among the known ones, or `None` if it is new.
     fn places(&self, fields: &[Field], spellings: &[Spelling]) -> Vec<Option<usize>> {
         // Connect and ksqlDB number fields by position, so the fields after a dropped one move up.
         let has_moved = |spelling: &Spelling| {
@@ -160,8 +161,9 @@ impl Known {
         self.spellings.iter().any(|(own, _)| own == name)
     }
 
-    /// Whether `name` is this oneof at another position. A oneof has no number, and its name ends
-    /// with its index among the oneofs, which may change.
+    /// Returns whether `name` refers to this Protobuf `oneof`, ignoring a numeric suffix such as
+    /// `_0`. A `oneof` has no field number to match by. The suffix is its index, which may change
+    /// between versions.
     fn is_oneof_like<'a>(&'a self, name: &'a str) -> bool {
         let stem =
             |name: &'a str| name.rsplit_once('_').filter(|(_, place)| place.parse::<u32>().is_ok()).unzip().0;

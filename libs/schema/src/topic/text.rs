@@ -7,7 +7,8 @@ use crate::json::mapping::ONE_OF;
 use crate::json::{Json, Writer};
 use crate::{Schema, Value, java};
 
-/// Formats a value as JSON with its logical types. A union is its member, and bytes are in base64.
+/// Formats a value as JSON, with logical types such as dates in readable form. A union is written
+/// as the member that is set, and bytes in base64.
 pub fn to_json(schema: Option<&Schema>, value: &Value) -> String {
     let mut out = Writer::text();
     write(&mut out, schema, value);
@@ -19,6 +20,7 @@ pub fn to_text(schema: &Schema, value: &Value) -> String {
     unquoted(to_json(Some(schema), value))
 }
 
+/// Returns the contents of a JSON string, or any other JSON text unchanged.
 fn unquoted(json: String) -> String {
     match json.starts_with('"').then(|| Json::parse(&json)) {
         Some(Ok(Json::String(text))) => text,

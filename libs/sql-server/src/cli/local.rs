@@ -51,8 +51,8 @@ pub(super) struct Local {
 }
 
 impl Brokers {
-    /// Creates the clients. Fails at once if no broker listens, where a client would retry for a
-    /// minute.
+    /// Creates the Kafka clients, and returns them with their settings. Fails at once if no broker
+    /// is listening, instead of letting a client retry for a minute.
     pub(super) async fn connect(&self) -> Result<(Keys, Arc<Clients>), String> {
         let mut keys = self.command_config.as_deref().map(read_keys).transpose()?.unwrap_or_default();
         self.bootstrap_server.iter().for_each(|servers| keys.set(BOOTSTRAP, servers, "--bootstrap-server"));

@@ -41,7 +41,7 @@ pub(super) struct Remote {
     headers: HeaderMap,
 }
 
-/// A line of a query's response that is not a row.
+/// A control line in a query's streamed response, such as new column names, a notice or progress.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Aside<'a> {
@@ -106,6 +106,8 @@ impl Remote {
         }
     }
 
+    /// Posts a query to the server's `/query-stream`, and returns its stream of results once the
+    /// header has arrived. `is_print` marks a `PRINT` statement.
     async fn query(&self, mut headers: HeaderMap, body: &Json, is_print: bool) -> Result<Answer> {
         headers.insert(header::ACCEPT, HeaderValue::from_static(DELIMITED));
         headers.insert(NOTICES, HeaderValue::from_static(WITH_COLUMNS));

@@ -285,6 +285,7 @@ impl Drop for Bar {
     }
 }
 
+/// Returns whether the input is `exit`, `quit` or `\q`, ignoring case and a trailing semicolon.
 pub(super) fn is_exit(text: &str) -> bool {
     ["exit", "quit", "\\q"].iter().any(|word| text.trim().trim_end_matches(';').eq_ignore_ascii_case(word))
 }

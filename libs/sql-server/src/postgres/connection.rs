@@ -133,8 +133,8 @@ impl Connection {
         }
     }
 
-    /// Sends `ReadyForQuery`, after reporting a changed time zone. Outside a transaction it first
-    /// drops local variables and the portals that are not held.
+    /// Sends `ReadyForQuery`, after reporting any change of time zone. Outside a transaction it
+    /// first drops `SET LOCAL` values, and all portals except `WITH HOLD` cursors.
     fn ready(&mut self) {
         let mut status = TransactionStatus::Transaction;
         if self.variables.transaction.is_none() {

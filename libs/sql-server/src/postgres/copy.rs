@@ -60,6 +60,8 @@ impl CopyFormat {
             + "\n"
     }
 
+    /// Escapes a field for `COPY` output: with backslashes in text format, or with quotes where
+    /// needed in CSV.
     fn escaped(&self, text: String) -> String {
         if !self.is_csv {
             let escapes =

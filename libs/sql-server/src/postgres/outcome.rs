@@ -71,8 +71,9 @@ impl Outcome {
         }
     }
 
-    /// Builds a result from the entities' first table, and appends the rows of later tables with
-    /// the same columns. Text blocks are sent as notices.
+    /// Converts ksqlDB's JSON response entities to a result set. It has the rows of their first
+    /// table, and of later tables with the same columns. Text blocks are sent to the client as
+    /// notices.
     pub(super) fn of_entities(entities: &[Json], wire: &mut Wire) -> Self {
         let (mut names, mut all) = (Vec::new(), Vec::new());
         for block in entities.iter().flat_map(entity::blocks) {

@@ -51,7 +51,8 @@ pub(super) async fn types(
     Ok(inferred.into_iter().enumerate().map(chosen).collect())
 }
 
-/// Returns the parameters that are cast to `uuid`, which is a text to the type checker.
+/// Returns the numbers of the parameters that the statement casts to `uuid`. The type checker
+/// cannot find them, since it treats a UUID as text.
 fn uuids(statement: &mut Body) -> BTreeSet<usize> {
     let uuid = |expr: &Expr| match &expr.kind {
         ExprKind::Call { name, arguments, .. } if name.text == "UUID_TEXT" => {
@@ -96,8 +97,9 @@ pub(super) fn bind(statement: &mut Body, values: &[(ExprKind, usize)]) -> Result
     Ok(())
 }
 
-/// Gives a whole number the type of its parameter. As a bare literal, a `numeric` 2 would divide as
-/// an integer does, and a small `bigint` would change the type of a result that has been described.
+/// Wraps a number bound to a `bigint` or `numeric` parameter in a cast to that type. Without it, a
+/// `numeric` 2 would use integer division. A small `bigint` would change a result type already
+/// described to the client.
 pub(super) fn typed(value: ExprKind, ty: &Pg) -> ExprKind {
     let to = match (&value, ty) {
         (ExprKind::Literal(Literal::Integer(_)), &Pg::INT8) => Type::BigInt,

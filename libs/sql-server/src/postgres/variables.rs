@@ -42,6 +42,8 @@ const OTHERS: &[(&str, &str)] = &[
 
 type Values = BTreeMap<String, String>;
 
+/// A PostgreSQL session's configuration variables, as changed by `SET` and `SET LOCAL`, with its
+/// open transaction.
 #[derive(Debug)]
 pub(super) struct Variables {
     dialect: Dialect,
@@ -126,6 +128,7 @@ impl Variables {
         Ok(())
     }
 
+    /// Restores all session variables to their values at login.
     pub(super) fn reset(&mut self) {
         self.session.clone_from(&self.first);
     }
@@ -149,8 +152,8 @@ impl Variables {
     }
 }
 
-/// Validates a variable's value, and returns the value to store. Returns `None` if the variable
-/// always has this value, or only tunes PostgreSQL.
+/// Validates a session variable's new value, and returns the form to store. Returns `None` if there
+/// is nothing to store: the value is the only one supported, or the variable only tunes PostgreSQL.
 fn checked(name: &str, value: &str, dialect: Dialect) -> Result<Option<String>, Failure> {
     let refusal = match (name, &*value.to_lowercase()) {
         (READ_ONLY | READ_ONLY_DEFAULT, "on" | "true" | "yes" | "t" | "1") => return Ok(Some("on".into())),
@@ -196,8 +199,8 @@ fn is_utc(zone: &str) -> bool {
     )
 }
 
-/// Returns a zone as PostgreSQL shows it. A number or an interval counts hours to the east, and is
-/// shown as POSIX writes it, which counts them to the west.
+/// Formats a time zone setting as PostgreSQL shows it. A number or an interval means hours east of
+/// UTC. It is shown in POSIX notation, which has the opposite sign.
 fn zone_name(value: &str) -> Option<String> {
     let interval =
         value.strip_prefix("interval").map(|rest| rest.trim_end_matches(char::is_alphabetic).trim());

@@ -35,7 +35,8 @@ const SERIAL_BYTES: usize = 2 << 20;
 /// The bytes that a record counts towards `SERIAL_BYTES` besides its value.
 const RECORD_BYTES: usize = 64;
 
-/// The state of a bounded query that outlives its restarts with wider columns.
+/// The state of a bounded query that is kept across restarts. The query restarts if the columns
+/// inferred from sample records do not fit later records.
 struct Task {
     context: Context,
     output: Output,
@@ -43,8 +44,8 @@ struct Task {
     began: Instant,
 }
 
-/// One attempt of a bounded query to read its inputs, which may end in a restart with wider
-/// columns.
+/// One attempt to run a bounded query. It ends in a restart if records do not fit the columns
+/// inferred from a sample.
 struct Run<'a> {
     task: &'a Task,
     inputs: &'a Inputs,
@@ -112,8 +113,8 @@ impl Task {
         Ok(())
     }
 
-    /// Runs the query and sends its rows and warnings, restarting it if guessed columns prove too
-    /// narrow.
+    /// Runs the query, and sends its rows and warnings. It restarts the query if records do not fit
+    /// the columns inferred from a sample.
     async fn answer(self, mut inputs: Inputs, id: &str) -> Result {
         let mut restarts = 0;
         let (plan, ended) = loop {
@@ -143,7 +144,8 @@ impl Task {
         ended
     }
 
-    /// Sends an item to the client, and fails if the query loses its slot while the client stalls.
+    /// Sends one item of the result to the client. Fails if the client stalls for so long that the
+    /// query loses its slot among the server's concurrent queries.
     async fn send(&self, item: Item) -> Result {
         let Some(place) = &self.place else { return self.output.send(item).await };
         tokio::select! {
@@ -192,8 +194,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Returns whether the current scan needs no more records, or the query must restart with wider
-    /// columns.
+    /// Returns whether to stop reading: the current scan needs no more records, or the query must
+    /// restart because its inferred columns do not fit the data.
     fn has_scan_ended(&self) -> bool {
         self.plan.is_scan_satisfied() || self.wider.is_some()
     }
@@ -246,6 +248,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// Scans the offset ranges `spans` in parallel, and feeds the batches to the query's plan.
+    /// `end` is the progress count to report once all are read.
     async fn read_in_parallel(&mut self, spans: Spans, worker: &Worker, end: u64) -> Result {
         let mut scan = ParallelScan::start(&self.task.context.clients.config, spans, worker)?;
         while !self.has_scan_ended()
@@ -290,8 +294,9 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Prepares a restart if the records need wider columns, or else sends the columns and held
-    /// rows.
+    /// Sends the result's columns and the rows held back while they could still change. If the
+    /// records read so far need more or wider columns than were inferred, prepares a restart
+    /// instead.
     async fn settle(&mut self) -> Result {
         let Some(held) = self.held.take() else { return Ok(()) };
         let (mut wider, context) = (self.inputs.clone(), &self.task.context);

@@ -119,7 +119,8 @@ impl Inputs {
         Ok(feeds)
     }
 
-    /// Returns a query that looks at every field of one relation, and gives no rows.
+    /// Builds a query that decodes every field of the input at `position`, but returns no rows.
+    /// Running it reveals the columns that schema inference from a sample has missed.
     pub(super) fn survey(&self, position: usize) -> Self {
         let parsed =
             Select::parse("SELECT * FROM t WHERE ROWOFFSET IS NULL", &Default::default(), Dialect::Ksql);
@@ -161,9 +162,9 @@ impl Inputs {
     }
 }
 
-/// Tells whether to read a table from the state stores of `keeper`, the query that maintains it.
-/// Windows that the stores may have dropped come from the table's topic, unless retention has
-/// emptied that, as it does soon for old timestamps.
+/// Returns whether to read a table from the state stores of `keeper`, the query that maintains it,
+/// rather than from its topic. The topic is used for windows that the stores may have dropped. The
+/// exception is an empty topic, since retention soon deletes records with old timestamps.
 async fn prefers_stores(context: &Context, keeper: &PersistentQuery, lookup: &Query) -> Result<bool> {
     if keeper.has_rows_for(lookup, now_ms()) {
         return Ok(true);

@@ -20,6 +20,7 @@ use crate::scan::{self, Merge, Placed};
 /// The time without a first record after which the statement prints a hint.
 const QUIET: Duration = Duration::from_millis(1_500);
 
+/// The options of a `PRINT` statement: `FROM BEGINNING`, `INTERVAL` and `LIMIT`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Options {
     pub(super) from_beginning: bool,
@@ -45,8 +46,9 @@ pub(super) async fn start(context: &Context, topic: String, options: Options, te
     spawn_endless(context, (new_id("print"), text, vec![topic]), Kind::Print, Vec::new(), work)
 }
 
-/// Decodes the merged records and sends them to `output` as the lines of `PRINT`, until its limit
-/// is reached. `passed_over` counts the offsets before the start, for a hint while no record comes.
+/// Decodes a topic's records and sends them to `output` as the lines of `PRINT`, up to its limit.
+/// `passed_over` is the number of offsets before the starting position. If the topic is idle, a
+/// notice tells the user about them.
 async fn run(
     mut merge: Merge,
     mut readers: [Reader; 2],

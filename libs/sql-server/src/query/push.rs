@@ -174,8 +174,8 @@ impl Push {
         output.send(Item::Rows(rows)).await
     }
 
-    /// Sends pending output, and tells the client of an idle query that it waits for new records or
-    /// for a window to close.
+    /// Sends pending output while the query is idle, with notices that explain the wait. They say
+    /// that it is waiting for new records, or when the newest window will close.
     async fn hint(&mut self, output: &Output) -> Result {
         self.send_news(output).await?;
         self.report_count(output).await?;
@@ -200,8 +200,8 @@ impl Push {
         }
     }
 
-    /// Sends the total of record errors if it has grown and exceeds the number that are shown
-    /// singly.
+    /// Sends a notice with the total number of record errors, if it has grown. Nothing is sent
+    /// until it exceeds `INCIDENTS_SHOWN`, since those first errors are reported one by one.
     async fn report_count(&mut self, output: &Output) -> Result {
         let (count, reported) = {
             let incidents = &mut *lock(&self.incidents);
@@ -215,6 +215,8 @@ impl Push {
 }
 
 impl Incidents {
+    /// Counts a record error, and queues a notice for it if it is among the first
+    /// `INCIDENTS_SHOWN`.
     fn add(&mut self, incident: &Incident) {
         self.count += 1;
         let verb = if matches!(incident, Incident::Unreadable { .. }) { "Skipped" } else { "Error:" };

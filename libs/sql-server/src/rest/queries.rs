@@ -48,12 +48,16 @@ struct Writer {
     left: Option<u64>,
 }
 
+/// Handles `/query`, which runs a query and streams its rows, by default as a JSON array of
+/// objects.
 pub(super) async fn query(context: Context, headers: HeaderMap, body: Bytes) -> Result<Response> {
     let media_type = accepted(&headers, &[KSQL_JSON, JSON, DELIMITED])?;
     let framing = if media_type == DELIMITED { Framing::Delimited } else { Framing::Objects };
     answer(context, &headers, &body, media_type, framing).await
 }
 
+/// Handles `/query-stream`, which runs a query and streams its rows, by default as
+/// newline-delimited JSON.
 pub(super) async fn query_stream(context: Context, headers: HeaderMap, body: Bytes) -> Result<Response> {
     let media_type = accepted(&headers, &[DELIMITED, JSON, KSQL_JSON])?;
     let framing = match media_type {
@@ -252,8 +256,8 @@ pub(super) async fn close(context: Context, body: Bytes) -> Result<Response> {
     }
 }
 
-/// Streams the part of a table that this server's state stores hold to the server that received the
-/// client's query.
+/// Handles another server's request for a table's rows. It streams those that this server's state
+/// stores hold.
 pub(super) async fn share(context: Context, body: Bytes) -> Result<Response> {
     let Asked { id, revision, select } = parse(&body)?;
     let keeper = context.catalog.query(&id).filter(|keeper| keeper.revision == revision);

@@ -23,6 +23,8 @@ const VERSION: &str = "8.1.0";
 /// The timeout for a health check of the brokers or of another server.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Handles `/info`, which reports the server's version and status, the Kafka cluster id and the
+/// service id.
 pub(super) async fn info(State(server): State<Arc<Server>>) -> Response {
     ok(&json!({"KsqlServerInfo": {
         "version": VERSION,
@@ -47,6 +49,7 @@ pub(super) async fn health(State(server): State<Arc<Server>>) -> Response {
     )
 }
 
+/// Responds with the server's version and the ids of the Kafka cluster and the ksqlDB service.
 pub(super) async fn metadata(State(server): State<Arc<Server>>) -> Response {
     ok(&json!({"version": VERSION, "clusterId": scope(&server)}))
 }

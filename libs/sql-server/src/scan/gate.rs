@@ -39,8 +39,8 @@ pub(crate) struct Gate {
     _task: JoinSet<()>,
 }
 
-/// The offsets of a join's streams, and those up to which its tables must be read before these
-/// stream records may be joined.
+/// A snapshot of the offset ranges of a join's streams and tables. Its stream records wait until
+/// the tables have been read to the ends of their ranges.
 #[derive(Debug)]
 struct Round {
     streams: Spans,
@@ -137,6 +137,7 @@ async fn until_committed(clients: &Clients, stage: &Stage) -> Result {
     }
 }
 
+/// Returns the current offset range of each partition of the topics.
 async fn spans_of_all(clients: &Clients, topics: &[String]) -> Result<Spans> {
     let mut spans = Spans::new();
     for topic in topics {

@@ -47,8 +47,8 @@ pub(crate) struct Merge {
     notices: BTreeSet<String>,
 }
 
-/// A record with its own time, and the time by which it is ordered among other partitions' records.
-/// The latter is earlier if the record's clock ran ahead.
+/// A record with two times: its own, and the one by which it is merged with other partitions'
+/// records. The merge time is earlier if the record's own time is too far ahead.
 #[derive(Debug)]
 pub(crate) struct Placed {
     pub record: ConsumerRecord,
@@ -269,8 +269,8 @@ impl Queue {
         }
     }
 
-    /// Returns the time at which to merge the first record, or `None` without one or while the
-    /// records after it are awaited.
+    /// Returns the time by which the first queued record is ordered in the merge. Returns `None` if
+    /// the queue is empty, or if that time depends on records that are still being fetched.
     fn next_place(&mut self, consumer: &Consumer, lookahead: Option<Lookahead>) -> Option<i64> {
         let mut place = self.records.front()?.place;
         if self.records[0].is_future && lookahead.is_some() {
@@ -306,7 +306,8 @@ impl Queue {
         is_behind && self.awaited_since.get_or_insert_with(Instant::now).elapsed() < WAIT_MAX
     }
 
-    /// Returns the latest time that other partitions may go on to while this one has no record.
+    /// Returns the time up to which other partitions' records may be merged while this partition's
+    /// queue is empty.
     fn limit(&mut self, consumer: &Consumer, lead_ms: Option<i64>) -> i64 {
         if self.is_awaited(consumer) {
             return i64::MIN;

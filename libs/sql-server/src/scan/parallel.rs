@@ -68,7 +68,8 @@ impl ParallelScan {
         self.left
     }
 
-    /// Returns the next batch, in the order of each partition; `None` at the end.
+    /// Returns the next batch, or `None` at the end of the scan. Each partition's batches come in
+    /// offset order.
     pub(crate) async fn next(&mut self) -> Result<Option<Batch>> {
         let Some((batch, offsets)) = self.batches.recv().await.transpose()? else { return Ok(None) };
         self.left = self.left.saturating_sub(offsets);
@@ -89,8 +90,8 @@ impl Task {
         Ok(())
     }
 
-    /// Decodes records on several threads. This thread drops them, since they share a reference
-    /// count.
+    /// Decodes records on several threads. All records are dropped on the calling thread, since
+    /// their buffers share a reference count.
     async fn decode(&mut self, records: Vec<ConsumerRecord>) -> Result<Vec<Batch>> {
         let threads = self.cores / self.running.load(Ordering::Relaxed).max(1);
         let threads = threads.min(value_bytes(&records) / THREAD_BYTES_MIN).max(1);
@@ -114,7 +115,8 @@ pub(crate) fn value_bytes(records: &[ConsumerRecord]) -> usize {
     records.iter().map(|record| record.value.as_ref().map_or(0, |value| value.len())).sum()
 }
 
-/// Divides the partitions into at most so many shares of about the same number of offsets.
+/// Divides the partitions into at most `shares_max` groups, each with about the same number of
+/// offsets to read.
 fn divide(spans: Spans, shares_max: usize) -> Vec<Spans> {
     let mut spans = Vec::from_iter(spans);
     spans.sort_by_key(|(_, span)| span.start - span.end);

@@ -35,6 +35,7 @@ pub(crate) struct ServerConfig {
     pub(crate) log: LogConfig,
 }
 
+/// The settings of the processing log, the topic to which queries' record errors are written.
 #[derive(Clone, Debug)]
 pub(crate) struct LogConfig {
     pub(crate) topic: String,

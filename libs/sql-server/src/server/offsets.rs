@@ -60,8 +60,8 @@ async fn save(server: &Server, query: &PersistentQuery, saved: &mut Offsets) -> 
     Ok(())
 }
 
-/// Fails if a query's committed offsets have expired and its offsets topic has no copy, since the
-/// query would repeat its rows.
+/// Checks that a query can resume without repeating rows. Fails if its committed offsets have
+/// expired and its offsets topic has no copy of them.
 pub(super) async fn check(server: &Server, query: &PersistentQuery) -> Result {
     let group = query.application_id(&server.config.service_id);
     let mut missing = missing_in_group(server, query, &group).await?;

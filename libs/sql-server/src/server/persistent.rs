@@ -152,7 +152,8 @@ impl Persistent {
         self.with_instance(id, |instance| instance.streams.metrics()).unwrap_or_default()
     }
 
-    /// Returns a query's line of `errorStats` in `DESCRIBE`, unless all records went well.
+    /// Formats a query's counts of errors and late records for `errorStats` in `DESCRIBE`. Returns
+    /// `None` if both are zero.
     pub(crate) fn error_stats(&self, log: &ProcessingLog, id: &str) -> Option<String> {
         match (log.count_of(id), self.metrics_of(id).values().map(|it| it.late_records).sum::<u64>()) {
             (0, 0) => None,
@@ -197,7 +198,8 @@ impl Persistent {
         lock(&self.slots).get(id).cloned()
     }
 
-    /// Waits until the commands change, the server stops or `patience` has passed.
+    /// Waits until a new command is read from the command topic, the server stops or `patience` has
+    /// passed.
     async fn until_news(&self, versions: &mut watch::Receiver<i64>, patience: Duration) {
         let mut is_stopping = self.is_stopping.subscribe();
         tokio::select! {
@@ -340,8 +342,7 @@ async fn watch_over(server: Arc<Server>, query: PersistentQuery, slot: Arc<Slot>
     tokio::spawn(clean_up(Arc::clone(&server), query.application_id(&server.config.service_id)));
 }
 
-/// Returns whether the query must bypass its caches and emit every update, by the current
-/// catalogue.
+/// Asks the current catalogue whether the query must bypass its caches and emit every update.
 fn needs_every_change(server: &Server, query: &PersistentQuery) -> bool {
     let catalog = Arc::clone(&server.commands.read().catalog);
     catalog.needs_every_change(query)
@@ -353,8 +354,8 @@ fn upstream_of(server: &Server, query: &PersistentQuery) -> Vec<Stage> {
     catalog.upstream_of(query, &server.config.service_id)
 }
 
-/// Formats a Streams error, adding advice to recreate the query if its topics' partitions no longer
-/// fit, since only a new query is planned for them.
+/// Formats a Streams error. If it is about mismatched partitions, adds advice to recreate the
+/// query, since only a new query is planned for the current partition counts.
 fn with_advice(error: &ottla_streams::Error) -> String {
     match error.to_string() {
         sentence if error.kind() == ErrorKind::Topology && sentence.contains("partition") => format!(
@@ -366,6 +367,7 @@ fn with_advice(error: &ottla_streams::Error) -> String {
 }
 
 impl Slot {
+    /// Sets or clears the query's running instance, and returns the previous one.
     fn replace(&self, instance: Option<Instance>) -> Option<Instance> {
         std::mem::replace(&mut self.instance.write().unwrap_or_else(PoisonError::into_inner), instance)
     }
@@ -383,8 +385,8 @@ impl Slot {
     }
 }
 
-/// Deletes the group, the internal topics and the stores of a query that is gone. The directory
-/// goes last, since it makes the next start try again.
+/// Deletes the consumer group, internal topics and state directory of a terminated query. The
+/// directory is deleted last: while it exists, the server retries the clean-up at its next start.
 async fn clean_up(server: Arc<Server>, application_id: String) {
     match delete_from_cluster(&server, &application_id).await {
         Ok(()) => {

@@ -79,8 +79,8 @@ impl ProcessingLog {
         self.write(query, &json!({"type": 2, "productionError": {"errorMessage": self.shared(sentence)}}));
     }
 
-    /// Prepares an error message for the processing log, whose readers may lack Read on the
-    /// record's topic: hides its values unless the log includes rows, and truncates it.
+    /// Truncates an error message for the processing log, and redacts its values unless the log is
+    /// set to include rows. The log's readers may lack Read permission on the record's topic.
     fn shared(&self, sentence: &str) -> String {
         format!(
             "{:.QUOTED_BYTES_MAX$}",
@@ -185,6 +185,7 @@ pub(super) async fn start(server: &Arc<Server>, mut entries: mpsc::Receiver<Stri
     Ok(())
 }
 
+/// Writes the entries to the processing log's topic, and waits for their delivery.
 async fn produce(server: &Server, entries: &[String]) -> Result {
     ensure_topic(server).await?;
     let (producer, topic) = (server.clients.producer()?, server.config.log.topic.as_str());

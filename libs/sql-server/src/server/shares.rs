@@ -96,7 +96,8 @@ async fn begin(mut parts: Receiver<Result<Part>>) -> Option<(Share, Receiver<Res
     Some((share, parts))
 }
 
-/// Returns whether the shares cover every partition of the table exactly once.
+/// Returns whether the servers' parts of a table together cover each of its partitions exactly
+/// once.
 fn is_whole<T>(all: &[(Share, T)]) -> bool {
     let mut partitions: Vec<_> = all.iter().flat_map(|(share, _)| share.partitions.iter().copied()).collect();
     partitions.sort_unstable();

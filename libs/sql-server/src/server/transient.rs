@@ -82,8 +82,8 @@ impl Transient {
         Ok(Place { bounded: self.bounded.clone(), user })
     }
 
-    /// Admits a push query. It keeps its slot until it drops the receiver, which completes when the
-    /// query is closed.
+    /// Registers a push query, or fails if too many are running. The returned receiver completes
+    /// when the query is closed, and dropping it frees the query's slot.
     pub(crate) fn admit_push(
         &self,
         id: &str,
@@ -140,8 +140,8 @@ fn has_room<'a>(places: usize, mut holders: impl ExactSizeIterator<Item = &'a Us
 }
 
 impl Place {
-    /// Completes when the query loses its slot because its caller does not read. Await it beside
-    /// each write.
+    /// Returns an error once at least `STALL_MAX` has passed and other queries are waiting for a
+    /// slot. Race it against each write, so that a client that stops reading loses its slot.
     pub(crate) async fn lost_by_stalling(&self) -> Error {
         loop {
             sleep(STALL_MAX).await;

@@ -45,6 +45,7 @@ struct Table {
     is_too_large: bool,
 }
 
+/// The cached latest record of one key and window, with its memory reservation.
 struct Row {
     offset: i64,
     timestamp: i64,

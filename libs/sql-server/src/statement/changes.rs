@@ -35,8 +35,9 @@ pub(super) async fn on_server(context: &Context, session: &Session, parsed: &Par
     write(server, context, &Session { user: caller.user(), ..session.clone() }, parsed).await
 }
 
-/// Runs a statement that changes the catalogue. For an administrator the server's own user changes
-/// the topics and subjects; any other caller needs the permissions for that.
+/// Runs a statement that changes the catalogue. If the caller is an administrator, topics and
+/// subjects are changed as the server's own user. Any other caller needs the permissions to change
+/// them.
 pub(crate) async fn write(
     server: &Arc<Server>,
     asking: &Context,

@@ -43,8 +43,9 @@ pub(super) async fn check(context: &Context, after: &Catalog, effects: &[Effect]
     Ok(())
 }
 
-/// Returns the permissions that a change of the catalogue needs. Changing or removing an entry also
-/// needs Write, since every reader of a topic could otherwise terminate its owners' queries.
+/// Returns the topic permissions needed to change the catalogue from `before` to `after`. Changing
+/// or removing an entry needs Write as well as Read. Otherwise any reader of a topic could
+/// terminate its owners' queries.
 fn needs<'a>(before: &'a Catalog, after: &'a Catalog) -> Vec<(Operation, &'a str)> {
     let mut needs = Vec::new();
     for (own, other, is_removal) in [(before, after, true), (after, before, false)] {

@@ -44,8 +44,9 @@ impl Decoder {
         Ok(Self { rows, objects: Objects::default(), topic: source.topic.clone(), meaning, early_filters })
     }
 
-    /// Checks whether the filters that need no decoded value reject a record. `context` must be a
-    /// scratch context: an error in it is cleared, and the record is then read normally.
+    /// Checks whether the filters reject a record without its value being decoded. If a filter
+    /// fails, returns false so that the record is read normally. The error is cleared from
+    /// `context`, which must therefore be a scratch context.
     pub(super) fn skips(&self, record: &RawRecord<'_>, context: &mut Context) -> bool {
         if self.early_filters.is_empty() {
             return false;
@@ -59,6 +60,7 @@ impl Decoder {
         !context.take_failure() && !passes
     }
 
+    /// Decodes a record's columns into `row`, and returns its metadata.
     pub(super) fn read(&self, record: &RawRecord<'_>, row: &mut Vec<Value>) -> Result<Reading, ReadError> {
         let reading = self.rows.read(record, row)?;
         self.objects.add_json(record.value, row);

@@ -65,7 +65,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Writes a step's line, then its inputs and the stage that fills its table.
+    /// Writes an operator's line of `EXPLAIN`, followed by those of its inputs. If it reads a
+    /// materialised table, the stage that builds that table follows.
     fn step(&mut self, Step { text, inputs, table }: Step<'_>, depth: usize) {
         text.iter().for_each(|text| self.line(text, depth));
         let depth = depth + usize::from(text.is_some());

@@ -63,8 +63,8 @@ impl Input {
         Input { records: Some(records), ..self }
     }
 
-    /// Prepares the input for one `SELECT` block by adding those of the columns `ROWVAL`,
-    /// `ROWBYTES` and `ROWHEADERS` for which `names` is true.
+    /// Prepares the input for one `SELECT` block by adding the columns `ROWVAL`, `ROWBYTES` and
+    /// `ROWHEADERS`. Each is added only if `names` returns true for it.
     pub(super) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Input {
         if let Origin::Records(source, ..) = &mut self.origin {
             *source = source.clone().for_block(query, names);

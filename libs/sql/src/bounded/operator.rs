@@ -35,8 +35,9 @@ pub(super) type Next = Result<bool, Stop>;
 
 /// A node of a plan, which pulls rows from its inputs one at a time.
 pub(super) trait Operator: Debug + Send + Sync + Fork {
-    /// Puts the next row into `row`. Joins and table functions write only their own columns, so the
-    /// operators up to the next [`Project`] have to pass them the same row again.
+    /// Puts the next row into `row`. Joins and table functions overwrite only their own columns and
+    /// leave the rest in place. The operators above them, up to the next [`Project`], must
+    /// therefore pass the same `row` on each call.
     fn next(&mut self, row: &mut Vec<Value>, run: &mut Run<'_>) -> Next;
 
     /// Describes the operator for `EXPLAIN`. Must be called before its first row.
@@ -76,8 +77,9 @@ impl Run<'_> {
         }
     }
 
-    /// Counts one iteration of a loop that the input's size does not bound. Fails past
-    /// `MAX_PAIRS_PER_ROW`, or if the query has failed or was cancelled.
+    /// Counts one iteration of a loop that the input's size does not bound, such as a join's
+    /// pairing of rows. Fails past `MAX_PAIRS_PER_ROW`, or if the query has failed or was
+    /// cancelled.
     pub(super) fn count_pair(&mut self) -> Result<()> {
         self.context.pairs += 1;
         let message =

@@ -298,6 +298,8 @@ impl<'a> Planner<'a> {
         })
     }
 
+    /// Returns the common type of each pair of columns in two rows. Fails if the rows differ in
+    /// width, or if a pair has no common type.
     fn common_types(&self, left: &[Option<Type>], right: &[Option<Type>]) -> Result<Vec<Option<Type>>> {
         if left.len() != right.len() {
             return Err(Error::invalid(format!(
@@ -329,7 +331,8 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Adds a stage that materializes `flow` into a table before anything planned later runs.
+    /// Adds a stage that materialises the columns `kept` of `flow` into a hash table on `keys`. It
+    /// runs before anything planned later. `holder` names it in memory limit errors.
     fn stage(
         &mut self,
         flow: Flow,
@@ -350,7 +353,7 @@ impl<'a> Planner<'a> {
         planned.flow = Flow::new(Box::new(Replay(table, 0)));
     }
 
-    /// Returns a built-in name in the dialect's case.
+    /// Returns a built-in name in lower case for PostgreSQL's dialect, and unchanged for ksqlDB's.
     fn label(&self, name: &str) -> String {
         if self.is_postgres() { name.to_lowercase() } else { name.to_owned() }
     }

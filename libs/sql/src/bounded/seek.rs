@@ -7,8 +7,9 @@ use crate::expression::Scope;
 use crate::syntax::extension::OVER;
 use crate::syntax::{Comparison, Expr, ExprKind, SourceKind};
 
-/// The part of an input that is to be read. Feeding more does no harm. A table has no upper
-/// bound on its offsets, since its last records decide.
+/// The partitions, offsets and start time from which a query needs an input's records. Feeding it
+/// other records too does no harm. A table has no upper offset bound, since its latest records
+/// determine its rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Scan {

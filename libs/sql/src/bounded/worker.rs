@@ -122,8 +122,9 @@ impl Worker {
         batch
     }
 
-    /// Returns the query's limit to its newest rows, if it has one. Once that many are found at the
-    /// ends of the partitions, records older than all of them need not be read.
+    /// Returns how many of the newest rows the query needs, or `None` if it has no such limit. Once
+    /// that many are found at the ends of the partitions, records older than all of them need not
+    /// be read.
     pub fn newest(&self) -> Option<Newest> {
         self.newest
     }
@@ -150,8 +151,8 @@ impl Worker {
         Some(())
     }
 
-    /// Decodes a record's metadata, and its row if that passes the filters. Returns `None` if the
-    /// plan must read it instead.
+    /// Decodes a record and returns its metadata, with its row if that passes the filters. Returns
+    /// `None` if the record needs the plan's own reader, as after a decoding or filter error.
     fn decode(&mut self, record: &RawRecord<'_>) -> Option<(Reading, Option<Vec<Value>>)> {
         let mut row = Vec::new();
         let reading = self.decoder.read(record, &mut row).ok()?;

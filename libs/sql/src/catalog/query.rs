@@ -149,7 +149,8 @@ impl PersistentQuery {
         self.window().is_some_and(|(_, is_final)| is_final)
     }
 
-    /// Returns the window of its aggregation, and whether it emits only final results.
+    /// Returns the window of the query's aggregation, and whether the query uses `EMIT FINAL`.
+    /// Returns `None` without a windowed aggregation.
     fn window(&self) -> Option<(Window, bool)> {
         let aggregation = self.sink.window.and_then(|_| self.plan().ok())?.aggregation?;
         Some((aggregation.window?, aggregation.is_final))

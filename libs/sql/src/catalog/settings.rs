@@ -18,7 +18,7 @@ const GUARANTEE: &str = "processing.guarantee";
 const COMMIT_INTERVAL: &str = "commit.interval.ms";
 const AT_LEAST_ONCE_INTERVAL_MS: usize = 2_000;
 
-/// The values that a property takes.
+/// The set of values that a configuration property accepts.
 #[derive(Clone, Copy)]
 enum Values {
     Boolean,
@@ -177,8 +177,9 @@ impl Settings {
         self.get(GUARANTEE).is_some_and(|guarantee| guarantee != "at_least_once")
     }
 
-    /// Returns these settings with exactly-once. A commit interval that was chosen without
-    /// transactions is shortened, since they would time out and delay all results by it.
+    /// Returns a copy of these settings with exactly-once processing turned on. If it was off, the
+    /// commit interval is capped, since a long one would time out transactions and delay all
+    /// results.
     pub(crate) fn with_transactions(&self) -> Self {
         let mut settings = self.clone();
         if !self.is_exactly_once() {

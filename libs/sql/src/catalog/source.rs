@@ -146,8 +146,8 @@ impl Source {
         self.for_block(query, |name| query.names(name))
     }
 
-    /// Adds those of the columns `ROWVAL`, `ROWBYTES` and `ROWHEADERS` for which `names` is true.
-    /// This is for a query block, whose subqueries may refer to them too.
+    /// Adds the columns `ROWVAL`, `ROWBYTES` and `ROWHEADERS`, each only if `names` returns true
+    /// for it. This lets a query block include those that only its subqueries refer to.
     pub(crate) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Self {
         self.is_starred = query.select.iter().any(|item| matches!(item, SelectItem::All { .. }));
         let header = Type::Struct(vec![("KEY".into(), Type::String), ("VALUE".into(), Type::Bytes)]);
@@ -202,8 +202,8 @@ impl Source {
         self.columns.iter().map(column).collect()
     }
 
-    /// Converts the inferred source of an undeclared topic for saving with a persistent query:
-    /// renames it to `name`, and replaces the inference state with its result.
+    /// Prepares the inferred source of an undeclared topic for saving with a persistent query.
+    /// Renames it to `name`, and keeps only the result of schema inference, not its state.
     pub(crate) fn into_stored(self, name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -214,7 +214,8 @@ impl Source {
         }
     }
 
-    /// Lists the columns of an undeclared topic that are new or wider since an earlier guess.
+    /// Lists the inferred columns of an undeclared topic that are new, have a wider type or have
+    /// new map keys compared with `earlier`.
     #[doc(hidden)]
     pub fn columns_wider_than<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Column> {
         let guesses = self.observed.as_ref().zip(earlier.observed.as_ref());

@@ -9,9 +9,9 @@ use crate::run::Environment;
 use crate::syntax::SourceKind;
 
 impl Catalog {
-    /// Returns the stages of the queries that write a query's sources, directly or not, each after
-    /// those upstream of it. A query that reads the result of this one is left out, since the two
-    /// would wait for each other.
+    /// Returns the stages of all queries that feed `query`, directly or indirectly, in
+    /// upstream-first order. Queries that form a cycle with it are left out, since they would wait
+    /// for each other.
     #[doc(hidden)]
     pub fn upstream_of(&self, query: &PersistentQuery, service_id: &str) -> Vec<Stage> {
         let is_in_cycle =
@@ -48,7 +48,8 @@ impl Catalog {
         })
     }
 
-    /// Tells whether queries may have written a topic out of the order of its times.
+    /// Tells whether persistent queries may have written the topic's records out of timestamp
+    /// order.
     #[doc(hidden)]
     pub fn is_out_of_order(&self, topic: &str) -> bool {
         let is_mixed =
@@ -65,9 +66,9 @@ impl Catalog {
                 .any(|writer| disorders(writer) || self.writers_before(writer).into_iter().any(disorders))
     }
 
-    /// Tells whether a query must emit every update of its table uncached, because a downstream
-    /// query joins each event with the table's row as of the event's time. Returns false if the
-    /// user has set a cache size.
+    /// Tells whether a query must bypass its cache and emit every update of its table. It must if a
+    /// downstream query joins events with the table's rows as of each event's time. Returns false
+    /// if the user has set a cache size.
     #[doc(hidden)]
     pub fn needs_every_change(&self, query: &PersistentQuery) -> bool {
         let cache_keys = ["cache.max.bytes.buffering", "statestore.cache.max.bytes"];
@@ -88,8 +89,8 @@ impl Catalog {
         self.queries().filter(move |query| query.writes_sink() && query.sink.topic == topic)
     }
 
-    /// Returns all queries whose rows reach a query, each after its own writers. Sources are
-    /// compared by their topics, since a topic may be declared under several names.
+    /// Returns all queries that feed `query`, directly or indirectly, in upstream-first order.
+    /// Sources are compared by their topics, since a topic may be declared under several names.
     fn writers_before<'a>(&'a self, query: &'a PersistentQuery) -> Vec<&'a PersistentQuery> {
         let (mut seen, mut ordered, mut path) = (BTreeSet::new(), Vec::new(), vec![query]);
         while let Some(&reader) = path.last() {

@@ -121,7 +121,8 @@ impl Decider<'_> {
         Ok(Decision { query_id: Some(query_id), registrations, ..decision })
     }
 
-    /// Validates a query id chosen by the user. The error completes a sentence about the id.
+    /// Validates a query id chosen by the user, and returns it. The error is a phrase such as
+    /// "cannot begin with …", for the caller to put into a sentence.
     fn checked_query_id(&self, id: String) -> Result<String, String> {
         match RESERVED_QUERY_IDS.iter().find(|prefix| id.starts_with(*prefix)) {
             Some(prefix) => Err(format!("cannot begin with {prefix}")),
@@ -456,8 +457,8 @@ impl Decider<'_> {
     }
 }
 
-/// Checks whether the key format `KAFKA` can encode these key columns. A sink inherits that format
-/// from an undeclared topic only then, since no statement chose it.
+/// Checks whether the key format `KAFKA` can encode these key columns. If it cannot, a sink does
+/// not inherit that format from an undeclared topic, for which no statement chose it.
 fn kafka_holds(keys: &[Column]) -> bool {
     keys.len() <= 1
         && keys.iter().all(|it| {

@@ -211,7 +211,9 @@ impl Decider<'_> {
         }
     }
 
-    /// Pauses or resumes one query or all, or without `is_paused` terminates them.
+    /// Validates `PAUSE`, `RESUME` or `TERMINATE`, for an `is_paused` of `Some(true)`,
+    /// `Some(false)` or `None` respectively, and returns its command. Without `name` it applies to
+    /// all queries.
     fn control(&self, name: Option<&Name>, is_paused: Option<bool>) -> Result<Decision> {
         let is_chosen = |id: &str| name.is_none_or(|name| name.text == id);
         // The query of a source table ends with its table.

@@ -219,6 +219,7 @@ fn delimiter(text: &str) -> Option<char> {
     }
 }
 
+/// Parses a positive duration such as `5 MINUTES` into milliseconds.
 fn duration_ms(text: &str) -> Option<i64> {
     let (count, unit) = text.trim().split_once(char::is_whitespace)?;
     let unit_ms = match unit.trim().to_uppercase().trim_end_matches('S') {

@@ -60,7 +60,7 @@ const KEY_FORMAT: (&str, &str) = ("Key Format", "/keyFormat");
 const VALUE_FORMAT: (&str, &str) = ("Value Format", "/valueFormat");
 const WINDOWED: (&str, &str) = ("Windowed", "/isWindowed");
 
-/// Prints an entity, without its warnings.
+/// Prints a statement's JSON response entity as tables and text, leaving out its warnings.
 pub fn print(out: &mut impl Write, format: Format, medium: Medium, entity: &Json) -> io::Result<()> {
     for block in blocks(entity) {
         match block {
@@ -255,7 +255,8 @@ fn type_of(schema: &Json) -> String {
     }
 }
 
-/// Formats a `name : value` line for each of `columns` that is not empty.
+/// Formats fields of the JSON object `owner` as `name : value` lines, skipping empty ones.
+/// `columns` gives each field's name and JSON pointer.
 fn facts(owner: &Json, columns: Columns) -> Block {
     let facts = columns.iter().filter_map(|(name, pointer)| Some((name, text(owner.pointer(pointer)?))));
     let facts = facts.filter(|(_, fact)| !matches!(fact.as_str(), "" | "[]" | "{}"));
@@ -285,6 +286,7 @@ fn table(names: &[&str], rows: impl Iterator<Item = Vec<Cell>>) -> Block {
     Block::Table(names.iter().map(ToString::to_string).collect(), rows.collect())
 }
 
+/// Converts a JSON value to a table cell, joining the lines of a multi-line string with spaces.
 fn cell(value: &Json) -> Cell {
     match value {
         // A statement of several lines reads better on one than with its breaks escaped.

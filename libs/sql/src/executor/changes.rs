@@ -13,9 +13,9 @@ use crate::{Error, Result, entity};
 
 const OFFSET_RESET: &str = "auto.offset.reset";
 
-/// A validated change of the catalogue that is yet to be applied. The host creates its topics,
-/// commits the offsets of [`Self::pinned`], writes the command, waits for the queries to follow it,
-/// and then deletes any topics and subjects.
+/// A validated change of the catalogue that is yet to be applied. To apply it, the host creates its
+/// topics, commits the offsets of [`Self::pinned`] and writes the command. Once the queries have
+/// started or stopped accordingly, the host deletes any dropped topics and subjects.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub decision: Decision,
@@ -110,8 +110,9 @@ impl<H: Host> Executor<'_, H> {
         Ok(change)
     }
 
-    /// Fetches the metadata of the topics that a statement names, then calls `plan` with a request
-    /// that holds it and a copy of `known` that includes the `undeclared` topics.
+    /// Calls `plan` with the catalogue and the request against which to validate `statement`. The
+    /// catalogue is `known` plus the `undeclared` topics. The request holds freshly fetched
+    /// metadata of the topics that the statement names.
     pub(super) async fn with_request<T>(
         &self,
         known: &Catalog,
@@ -144,9 +145,9 @@ impl<H: Host> Executor<'_, H> {
 }
 
 impl Change {
-    /// Returns the new query, if it starts from `latest`, with the stream topics whose current end
-    /// offsets must be committed for it. It would otherwise miss the records that arrive before its
-    /// group has formed, or before its first commit.
+    /// Returns the new query and the topics of its source streams, if it starts from `latest`. The
+    /// caller must commit these topics' current end offsets for it. It would otherwise miss the
+    /// records that arrive before its group has formed, or before its first commit.
     pub fn pinned(&self) -> Option<(&PersistentQuery, Vec<String>)> {
         let query = self.started.as_ref().filter(|it| it.settings.get(OFFSET_RESET) != Some("earliest"))?;
         let topics: Vec<_> = query

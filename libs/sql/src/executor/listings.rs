@@ -11,6 +11,7 @@ use crate::syntax::{Show, SourceKind};
 use crate::topics::is_internal;
 
 impl<H: Host> Executor<'_, H> {
+    /// Executes a `SHOW` statement, and returns its JSON response.
     pub(super) async fn show(&self, show: Show) -> Result<Json, H::Error> {
         Ok(match show {
             Show::Topics { all, extended } => self.show_topics(all, extended).await?,
@@ -78,6 +79,7 @@ impl<H: Host> Executor<'_, H> {
         Ok(json!({"@type": "queries", "queries": Json::from_iter(listed)}))
     }
 
+    /// Returns a query's state as `RUNNING`, `PAUSED`, `ERROR` or, without a server, `UNKNOWN`.
     pub(super) fn state(&self, query: &PersistentQuery) -> &'static str {
         match self.host.status(query) {
             _ if query.is_paused => "PAUSED",

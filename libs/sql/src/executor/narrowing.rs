@@ -16,8 +16,9 @@ const OPTIONS: Options = Options { memory_bytes_max: 16 << 20, now_ms: 0, seed: 
 /// The references to a table from the system tables that are always empty.
 const EMPTY_REFERENCES: [&str; 4] = ["conrelid", "confrelid", "indrelid", "prrelid"];
 
-/// Filters `tables` to those that can pass the query's conditions on the system view that is
-/// resolved next, since listing a topic's columns costs a sample of its records.
+/// Returns the tables whose columns a system view must list, leaving out those that the query's
+/// conditions exclude. The view is the query's next unresolved relation. This saves work, since
+/// listing a topic's columns means sampling its records.
 pub(super) fn needed<'a, 't>(query: &Bounded, tables: &'a [Table<'t>]) -> Vec<&'a Table<'t>> {
     let mut needed = Vec::from_iter(tables);
     for block in &query.select.blocks {
@@ -93,9 +94,9 @@ fn is_column(expr: &Expr, relation: &Relation, name: &str) -> bool {
     expr.is_named(name) && source.as_ref().is_none_or(|it| it == relation.qualifier())
 }
 
-/// Evaluates a condition on a system view for a row of NULLs, and then for each table. `names` are
-/// the view's columns for a table's id, name and schema. Returns `None` if the condition needs more
-/// than those.
+/// Tests which tables pass a condition on a system view. The result has one entry for a row of
+/// NULLs, then one for each table. `names` are the view's columns for a table's id, name and
+/// schema; returns `None` if these do not suffice to evaluate the condition.
 fn try_on(
     query: &Bounded,
     relation: &Relation,

@@ -85,8 +85,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(query)
     }
 
-    /// Returns a catalogue in which each relation of a push query is declared, and the notices on
-    /// them.
+    /// Builds a temporary catalogue of the streams, tables and topics that a push query reads,
+    /// checking Read permission on each. Also returns any notices about them for the user.
     pub async fn catalog_of(&self, query: &Query) -> Result<(Catalog, Vec<String>), H::Error> {
         let (mut catalog, mut notices) = (Catalog::default(), Vec::new());
         for relation in Vec::from_iter(query.relations()) {
@@ -134,7 +134,8 @@ impl<H: Host> Executor<'_, H> {
         catalog.source(name).or_else(|| catalog.source(&name.to_uppercase()).filter(|_| is_folded))
     }
 
-    /// Returns the topic of exactly this name, else the only one that differs from it in case.
+    /// Resolves a name to the topic with exactly that name, or else to the only one that matches
+    /// ignoring case. `noun` names the kind of object in the error if there is none.
     pub async fn topic(&self, name: &Name, noun: &str) -> Result<String, H::Error> {
         let topics = self.host.topics().await?;
         if let Some(topic) = topics::named(name, topics.keys().map(String::as_str))? {
@@ -160,7 +161,8 @@ impl<H: Host> Executor<'_, H> {
     }
 
     /// Infers a topic's columns from sample records, and returns them with any notice for the user.
-    /// It also works without the schema registry, since bytes can look like a schema id by chance.
+    /// If the schema registry fails, it retries without it, since bytes can look like a schema id
+    /// by chance.
     fn infer_from(&self, topic: &str, samples: &[ConsumerRecord]) -> Result<(Source, Option<String>)> {
         let has_logical_types = self.settings.flag("ottla.sql.logical.types") != Some(false);
         let types_times = self.settings.flag("ottla.sql.infer.times") == Some(true);
@@ -203,8 +205,8 @@ impl Bounded {
             .collect()
     }
 
-    /// Returns the query, in ksqlDB's dialect, whose conditions restrict which rows are fetched
-    /// from the state stores of `table`.
+    /// Builds the query, in ksqlDB's dialect, that fetches rows from the state stores of `table`.
+    /// It carries those of this query's conditions that can narrow the fetch.
     pub fn lookup(&self, table: &Source) -> Query {
         use ExprKind::{Between, Cast, Column, Compare, In, Literal, Or};
         let only = self.select.as_query().filter(|query| query.joins.is_empty());
@@ -248,9 +250,10 @@ impl Bounded {
             .collect()
     }
 
-    /// Fails in PostgreSQL's dialect, whose drivers show no notices, if values became NULL because
-    /// they did not fit their columns. `ksql.fail.on.deserialization.error` turns this off, or
-    /// extends it to unreadable records.
+    /// Fails if values became NULL because they did not fit their columns. This applies only to
+    /// PostgreSQL's dialect, whose drivers show no notices. Setting
+    /// `ksql.fail.on.deserialization.error` to false turns the check off, and true extends it to
+    /// unreadable records.
     pub fn check(&self, plan: &Plan) -> Result<()> {
         let report = plan.report();
         let has_lost = self

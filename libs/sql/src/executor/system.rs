@@ -56,7 +56,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(tables)
     }
 
-    /// Builds the rows of a system table, as the query's next relation.
+    /// Builds the columns and rows of the system view `view`, which must be the next unresolved
+    /// relation of `query`.
     pub(super) async fn system_table(
         &self,
         view: View,

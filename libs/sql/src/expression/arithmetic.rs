@@ -192,6 +192,7 @@ fn within_limit(number: BigDecimal) -> Outcome {
     if digits > MAX_PRECISION.into() { Err(out_of_range()) } else { Ok(number.into()) }
 }
 
+/// Returns the failure for a division by zero.
 fn by_zero() -> Outcome {
     Err(Failure("division by zero".into(), state::DIVISION_BY_ZERO))
 }

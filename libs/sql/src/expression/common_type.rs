@@ -60,7 +60,8 @@ pub(crate) fn standard_type(left: &Type, right: &Type) -> Option<Type> {
     }
 }
 
-/// Merges two struct types: the fields of `later`, then those that only `earlier` has.
+/// Merges two struct types: the fields of `later`, then those that only `earlier` has. For a field
+/// in both, `merge` chooses the type, given the earlier type and the field's index in `later`.
 fn merge_fields(
     earlier: &[(String, Type)],
     later: &[(String, Type)],

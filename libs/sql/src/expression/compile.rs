@@ -28,7 +28,8 @@ impl<'a> Compiler<'a> {
         Compiler { scope, variables: Vec::new(), columns: BTreeSet::new(), computed }
     }
 
-    /// Qualifies the columns of `expr`, and compiles it by calling `root`.
+    /// Compiles `expr` in `scope`. It qualifies the column names, then calls `root` to build the
+    /// root node.
     pub(crate) fn run(
         scope: &'a Scope,
         expr: &Expr,
@@ -152,8 +153,9 @@ impl<'a> Compiler<'a> {
         Node { operation: Operation::Column(index), ty: Some(ty), times: times.cloned().map(Box::new) }
     }
 
-    /// Builds the node that accesses a field or element. A column from which only plain values are
-    /// read need not keep its original JSON.
+    /// Builds the node that accesses a field or element. Reading a plain value out of an object
+    /// column does not count as a use of the whole object, for which its original JSON would have
+    /// to be kept.
     fn part(&self, operation: Operation, ty: Type) -> Node {
         let bases = || std::iter::successors(operation.base(), |node| node.operation.base());
         let is_of_column = bases().last().is_some_and(|root| matches!(root.operation, Operation::Column(_)));
@@ -433,6 +435,7 @@ impl<'a> Compiler<'a> {
         Ok(Node::new(Operation::Array(elements), Type::array(ty).bounded()?))
     }
 
+    /// Compiles a `MAP(…)` constructor.
     fn map(&mut self, entries: &[(Expr, Expr)]) -> Result<Node> {
         let (keys, key_type) = self.alike(entries.iter().map(|(key, _)| key), "keys")?;
         let (values, value_type) = self.alike(entries.iter().map(|(_, value)| value), "values")?;

@@ -269,6 +269,7 @@ fn part<'a>(
     }
 }
 
+/// Evaluates `base`, and returns its struct field or array element at `index`.
 fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
     Ok(part(base.evaluate(frame, context)?, |base| match base {
         Value::Struct(parts) | Value::Array(parts) => parts.get(index),
@@ -302,6 +303,8 @@ fn subscript<'a>([base, key]: &'a [Node; 2], frame: &Frame<'a>, context: &mut Co
     }))
 }
 
+/// Evaluates a `CASE` by returning the result of the first condition that `subject` passes. An
+/// extra last entry in `results` is the `ELSE` value.
 fn case<'a>(
     subject: &Node,
     conditions: &[Test],

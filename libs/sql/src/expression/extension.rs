@@ -17,8 +17,8 @@ pub(crate) trait Subquery: Debug + Send + Sync + RefUnwindSafe {
     /// the type of its result.
     fn bind(&self, arguments: &mut Vec<Node>) -> Result<Type>;
 
-    /// Returns the time type that the result represents although its SQL type differs, as with a
-    /// string that holds timestamps: see `times.rs`.
+    /// Returns the date or timestamp type that the result stands for, such as `TIMESTAMP` for a
+    /// string that holds timestamps. Returns `None` if it has no such implied type: see `times.rs`.
     fn times(&self) -> Option<&Type>;
 
     fn evaluate(&self, arguments: Vec<Value>, context: &mut Context) -> Result<Value>;

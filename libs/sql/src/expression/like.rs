@@ -25,8 +25,9 @@ impl Like {
         Ok(Like(runs))
     }
 
-    /// Checks whether `text` matches. The first run must match at the start and the last at the
-    /// end; each other run is matched at its earliest position.
+    /// Checks whether `text` matches the pattern. Of the pieces between `%` signs, the first must
+    /// match at the start and the last at the end. Each other piece is matched at its earliest
+    /// position.
     pub(super) fn matches(&self, text: &str, context: &Context) -> Result<bool, Failure> {
         let Some((first, runs)) = self.0.split_first() else { return Ok(false) };
         let Some(mut rest) = strip(first, text) else { return Ok(false) };
@@ -42,8 +43,9 @@ impl Like {
     }
 }
 
-/// Returns the text after the first match of `run`. Checks for cancellation, since the search costs
-/// up to the product of the two lengths, which can take hours.
+/// Returns the text after the first match of `run`, a piece of a `LIKE` pattern between `%` signs.
+/// Checks for cancellation, since the search costs up to the product of the two lengths and can
+/// take hours.
 fn after_first_match<'a>(
     run: &[Option<char>],
     text: &'a str,

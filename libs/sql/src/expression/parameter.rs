@@ -27,8 +27,8 @@ impl Parameters {
         self.types.iter().map(|ty| ty.get().cloned()).collect()
     }
 
-    /// Defaults the last untyped parameter that the compiler saw to text. Returns false if there is
-    /// none.
+    /// Gives the type `STRING` to the untyped parameter that was compiled most recently. Returns
+    /// false if there is none.
     pub(crate) fn assume_text(&self) -> bool {
         let latest = self.types.get(self.latest_unknown.load(Ordering::Relaxed));
         latest.is_some_and(|ty| ty.set(Type::String).is_ok())

@@ -271,8 +271,8 @@ impl Compiler<'_> {
     }
 }
 
-/// Returns the text, the time and the type of a string literal that is cast to a timestamp, as a
-/// bound parameter is.
+/// Matches a string literal that is cast to a timestamp, the form that a bound timestamp parameter
+/// takes. Returns its text, its parsed time and the cast's target type.
 fn timestamp_literal(expr: &Expr) -> Option<(&str, WrittenTime, &Type)> {
     let ExprKind::Cast { value, to } = &expr.kind else { return None };
     let ExprKind::Literal(Literal::String(text)) = &value.kind else { return None };
@@ -289,7 +289,8 @@ fn is_time_column(expr: &Expr) -> bool {
     matches!(&expr.kind, ExprKind::Column { name, .. } if TIME_COLUMNS.contains(&&*name.text))
 }
 
-/// Tells whether `IN` compares times, whose equal values need not be written alike.
+/// Tells whether `value IN (list)` compares times. These need special handling, since one instant
+/// can be written in several ways.
 fn has_times(value: &Node, list: &[Node]) -> bool {
     let is_time = |node: &Node| node.as_text().and_then(instant).is_some();
     match value.ty.as_ref().map(Type::base) {
@@ -384,7 +385,8 @@ impl Test {
         Ok(Test { operator, right, order })
     }
 
-    /// Creates a test that passes if `condition` is true. It must be applied to the value TRUE.
+    /// Wraps a boolean condition as the comparison `TRUE = condition`. The caller must supply TRUE
+    /// as the left side.
     pub(super) fn is_true(condition: Node) -> Test {
         Test { operator: Comparison::Equal, right: condition, order: Order::Plain }
     }
@@ -468,8 +470,8 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     }
 }
 
-/// Compares two values for equality. The original JSON after a struct's fields is compared only if
-/// both have it.
+/// Compares two values for equality. A struct may carry its original JSON as an extra last field,
+/// which is compared only if both structs have it.
 fn are_same_objects(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Array(own), Value::Array(other)) if own.len() != other.len() => false,

@@ -98,15 +98,15 @@ impl Scope {
         Context { is_postgres: self.rules.is_postgres, zone: self.zone.clone(), ..Context::new(now_ms, seed) }
     }
 
-    /// Adds a column, with the time type that its values represent if, say, it is a string that
-    /// holds timestamps: see `times.rs`.
+    /// Adds a column. `times` is the date or timestamp type that its values stand for, as when it
+    /// is a string column that holds timestamps: see `times.rs`.
     pub(crate) fn push_with_times(&mut self, column: Column, times: Option<&Type>) {
         let position = self.push(column);
         self.times.extend(times.map(|times| (position, times.clone())));
     }
 
-    /// Returns the time type that the column at `position` represents although its SQL type
-    /// differs, as with a string that holds timestamps.
+    /// Returns the date or timestamp type that the column at `position` stands for, if any, such as
+    /// `TIMESTAMP` for a string column that holds timestamps.
     pub(crate) fn times(&self, position: usize) -> Option<&Type> {
         self.times.get(&position)
     }
@@ -166,7 +166,8 @@ impl Scope {
             .map_err(|error| error.at(name.span))
     }
 
-    /// Returns the items named exactly `name`. If there are none, the standard rules ignore case.
+    /// Returns the items named exactly `name`. If there are none and standard SQL's rules apply,
+    /// returns those that match ignoring case.
     pub(crate) fn matching<T>(
         &self,
         name: &str,

@@ -16,8 +16,9 @@ use crate::values::{self, DAY_MS, SessionZone, WrittenTime, postgres};
 use crate::{Error, Label, Result, Type, Value};
 
 impl Operation {
-    /// Derives from the operands the time type that a result of type `ty` represents, as when it is
-    /// a string that holds timestamps. Returns `None` if it represents none.
+    /// Returns the date or timestamp type that the operation's result stands for, if any, as when
+    /// it is a string that holds timestamps. This is derived from the operands; `ty` is the
+    /// result's SQL type.
     pub(super) fn times(&self, ty: &Type) -> Option<Box<Type>> {
         let times = match self {
             Self::Field(base, index) => match base.times.as_deref()? {
@@ -52,12 +53,13 @@ impl Node {
         self.times.as_deref().filter(|_| self.ty == Some(Type::String))
     }
 
-    /// Tells whether it is a `timestamptz`, or the text of one.
+    /// Tells whether the node is a `timestamptz`, or a string that holds timestamps with a zone.
     pub(crate) fn is_instant(&self) -> bool {
         self.is(Label::Zoned) || self.text_times().is_some_and(|times| times.is(Label::Zoned))
     }
 
-    /// Returns whether the node's implied time type is a timestamp without a zone.
+    /// Returns whether the node holds a record's timestamps without a zone, which are in UTC
+    /// whatever the session's zone is.
     pub(crate) fn is_in_utc(&self) -> bool {
         self.times.as_deref() == Some(&Type::Timestamp)
     }
@@ -76,8 +78,8 @@ impl Node {
     }
 }
 
-/// Widens the common type of a date or timestamp and of texts with these implied time types, so
-/// that the texts keep their time of day and their zone.
+/// Widens the date or timestamp type `common` so that strings converted to it keep their time of
+/// day and their zone. `times` has the time type that each operand's strings hold, if any.
 pub(crate) fn holding_times(common: Type, times: [Option<&Type>; 2]) -> Type {
     let has_instants = times.into_iter().flatten().any(|times| times.is(Label::Zoned));
     match common {
@@ -88,9 +90,9 @@ pub(crate) fn holding_times(common: Type, times: [Option<&Type>; 2]) -> Type {
 }
 
 impl Compiler<'_> {
-    /// Converts the alternatives of an expression such as `COALESCE` to match one that is a string
-    /// holding times. A date is widened, and a literal without a zone is read in the session's
-    /// zone.
+    /// Makes the alternatives of an expression such as `COALESCE` compatible when one is a string
+    /// that holds times. Dates are widened to fit those times, and a literal without a zone is read
+    /// in the session's zone.
     pub(crate) fn align_times(&self, nodes: Vec<&mut Node>) -> Result<()> {
         let times = nodes.iter().find_map(|node| node.text_times()).filter(|_| self.is_standard());
         let Some(times) = times.cloned() else { return Ok(()) };
@@ -110,8 +112,9 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Parses a literal that is compared with the string `subject` as an instant, in nanoseconds.
-    /// If `subject` holds times, a malformed time is an error.
+    /// Parses the literal `text` to epoch nanoseconds, for comparison with the string `subject`.
+    /// Returns `None` if it is not a time. If `subject` is known to hold times, a malformed time is
+    /// an error instead.
     pub(crate) fn instant_of_literal(
         &self,
         subject: &Node,
@@ -148,7 +151,7 @@ pub(super) fn epoch_ms(text: &str, zone: &SessionZone) -> Option<i64> {
     }
 }
 
-/// A cast from or to a time, as PostgreSQL makes it in a session's zone.
+/// A cast from or to a date or time type, by PostgreSQL's rules and in the session's time zone.
 #[derive(Clone, Copy)]
 pub(super) struct TimeCast<'a> {
     pub from: &'a Type,
@@ -202,7 +205,7 @@ impl TimeCast<'_> {
     }
 }
 
-/// Casts a wall-clock time in milliseconds from a timestamp to `ty`, or returns `None` if that
+/// Casts a timestamp without a zone, given in milliseconds, to `ty`. Returns `None` if the cast
 /// fails.
 fn of_clock(ms: i64, ty: &Type) -> Option<Value> {
     super::cast::cast(&Value::Timestamp(ms), &Type::Timestamp, ty).ok()

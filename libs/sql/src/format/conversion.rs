@@ -42,8 +42,8 @@ pub(super) enum Conversion {
 }
 
 impl Conversion {
-    /// Plans the conversion from `schema` to `ty`. An inferred column (`is_guessed`) takes only
-    /// logical values, while a declared one also takes a time's underlying number.
+    /// Plans the conversion from a writer's `schema` to the column type `ty`. A declared column may
+    /// read a logical time as its underlying number, but an inferred one (`is_guessed`) may not.
     pub(super) fn new(schema: &Schema, ty: &Type, is_guessed: bool) -> Self {
         let (kind, logical, meaning) = (schema.kind(), schema.logical(), Meaning::of(schema));
         let is_narrow = matches!(kind, Kind::Int8 | Kind::Int16 | Kind::Int32);

@@ -99,6 +99,8 @@ fn date(text: &str) -> Option<i32> {
     }
 }
 
+/// Appends the values to `bytes` as one CSV row, quoting fields where needed. NULL becomes an empty
+/// field.
 pub(super) fn write(values: &[Value], delimiter: char, bytes: &mut Vec<u8>) {
     for (index, value) in values.iter().enumerate() {
         if index > 0 {

@@ -5,6 +5,7 @@ use ottla_streams::Serde;
 
 use crate::{Type, Value};
 
+/// Decodes a primitive value in the `KAFKA` format, as Kafka's standard serialisers write it.
 pub(super) fn read(bytes: &[u8], ty: &Type) -> Result<Value, DataError> {
     let value = match ty {
         Type::Integer => i32::deserialize(Some(bytes)).map(Value::from),
@@ -17,6 +18,8 @@ pub(super) fn read(bytes: &[u8], ty: &Type) -> Result<Value, DataError> {
     value.map_err(|_| DataError::new(format_args!("{} bytes are no {ty} of the format KAFKA", bytes.len())))
 }
 
+/// Appends a primitive value to `bytes` in the `KAFKA` format, and fails for a type that this
+/// format lacks.
 pub(super) fn write(value: &Value, bytes: &mut Vec<u8>) -> Result<(), DataError> {
     match value {
         Value::Int32(number) => bytes.extend(number.to_be_bytes()),

@@ -11,7 +11,8 @@ use crate::catalog::{Role, Source};
 use crate::values::postgres::json_text;
 use crate::{Type, Value};
 
-/// The columns whose objects keep their JSON, with their positions in a row.
+/// The columns whose decoded structs must also carry their original JSON text. Each entry has the
+/// column's position in the row, its name and its type.
 #[derive(Debug, Default)]
 pub(crate) struct Objects(Vec<(usize, String, Type)>);
 

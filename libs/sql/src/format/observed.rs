@@ -35,8 +35,9 @@ pub(crate) struct Observed {
     pub(crate) expanded: Vec<Column>,
 }
 
-/// The choices of schema inference, on logical types and Connect's envelopes, that are needed to
-/// decode further records into the inferred columns.
+/// The decoding options chosen by schema inference: whether to apply logical types, and whether
+/// values are in Connect's JSON envelope. Later records need them to be decoded into the inferred
+/// columns.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Guess {
     has_logical_types: bool,
@@ -106,8 +107,8 @@ impl Observed {
         self
     }
 
-    /// Creates an empty inference state with an earlier guess's choices about logical types and
-    /// envelopes.
+    /// Creates a schema inference state that has seen no records. It takes its handling of logical
+    /// types and Connect's JSON envelopes from `guess`, the result of an earlier inference.
     pub(super) fn of_guess(topic: &str, registry: Option<&Arc<dyn Registry>>, guess: Guess) -> Self {
         let mut observed = Self::new(topic, registry, guess.has_logical_types);
         observed.value.envelope = guess.has_envelopes.then(Shape::default);
@@ -151,9 +152,9 @@ impl Observed {
         if is_key { &self.key } else { &self.value }.times.as_ref()
     }
 
-    /// Returns a `(column name, key)` pair for each key seen in a map in Connect's envelope. `path`
-    /// leads from `column` to the map through fields and elements. With `folds`, the names are
-    /// upper-cased like the fields of an inferred struct.
+    /// Lists the keys seen in a map inside Connect's JSON envelopes, as `(column name, key)` pairs.
+    /// `path` selects the map within `column`. The column name is the key itself, upper-cased like
+    /// an inferred struct's field if `folds` is set.
     pub(crate) fn map_keys(
         &self,
         column: &Column,
@@ -172,8 +173,8 @@ impl Observed {
             && self.payloads_of(column).map(Shape::ty) != earlier.payloads_of(column).map(Shape::ty)
     }
 
-    /// Returns the shape of a column's values as seen in the payloads of JSON envelopes, if there
-    /// is one.
+    /// Returns the JSON structure observed for a column in the `payload` of Connect's JSON
+    /// envelopes, if any.
     fn payloads_of(&self, column: &Column) -> Option<&Shape> {
         match column.role {
             Role::Value if column.name == ENVELOPE[1] => Some(&self.value.payloads),
@@ -235,6 +236,8 @@ impl Part {
         }
     }
 
+    /// Returns whether records in Connect's JSON envelope, with `schema` and `payload`, have been
+    /// seen.
     pub(super) fn has_envelopes(&self) -> bool {
         self.envelope.is_some()
     }
@@ -250,8 +253,8 @@ impl Part {
         self.format.is_none()
     }
 
-    /// Aligns a schema version with the columns' names and types. Also returns whether that version
-    /// took part in inferring them.
+    /// Returns a writer's schema adapted to the names and types of the inferred columns. The flag
+    /// is true if schema inference has already seen this schema.
     pub(super) fn aligned(&self, schema: &Schema) -> (Schema, bool) {
         let aligned = self.names.clone().align(schema);
         let is_known = self.versions.iter().any(|(_, known, _)| known == schema);
@@ -289,6 +292,8 @@ impl Part {
         Ok(())
     }
 
+    /// Adds a decoded key or value, whose schema id is `id`, to the inference state. With
+    /// `may_mix`, JSON values of mixed kinds turn their column into text.
     fn add_decoded(&mut self, decoded: &Decoded<'_>, id: i32, may_mix: bool) {
         self.format = Some(Format::of(decoded.origin));
         let is_envelope = matches!(decoded.origin, Origin::Envelope(_));
@@ -352,8 +357,9 @@ impl Part {
         }
     }
 
-    /// Merges the types of all observed schema versions and of the schemaless JSON into one.
-    /// `of_schemas` and `of_json` choose the type of each string field in them.
+    /// Merges the types of all observed schema versions and of the schemaless JSON into one. The
+    /// type of a string field is chosen by `of_schemas` if it comes from a schema, and by `of_json`
+    /// otherwise.
     fn ty(&self, of_schemas: fn(&StringStats) -> Type, of_json: fn(&StringStats) -> Type) -> Option<Type> {
         let versions = self
             .versions

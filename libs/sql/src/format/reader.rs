@@ -76,7 +76,7 @@ pub struct RowReader {
     gives_key: bool,
 }
 
-/// The source of a row's field that is not a value column.
+/// The part of a record from which a key column, header column or pseudocolumn is read.
 #[derive(Debug)]
 enum Origin {
     Key(usize),
@@ -104,6 +104,7 @@ struct PartReader {
     is_lenient: bool,
 }
 
+/// The format-specific decoder of a record's key or value.
 #[derive(Debug)]
 enum Codec {
     /// There are no columns.
@@ -138,8 +139,8 @@ impl RowReader {
         Self::of_layout(source, fields.iter().copied().map(Some).collect(), registry)
     }
 
-    /// Creates a reader whose rows have, at each position, the source's field with that index. A
-    /// `None` position is not read.
+    /// Creates a reader with a custom row layout. Position `i` of each row holds the source's field
+    /// number `fields[i]`, and is not read if that is `None`.
     fn of_layout(
         source: &Source,
         mut fields: Vec<Option<usize>>,
@@ -331,8 +332,8 @@ impl PartReader {
         Self { codec, is_lenient: true, ..self }
     }
 
-    /// Computes `ROWVAL`: the bytes if they are text, else JSON decoded by their schema, else the
-    /// escaped bytes.
+    /// Computes `ROWVAL`, a record's value as text. Plain text is returned as it is, a value with a
+    /// schema is decoded to JSON, and any other bytes are escaped.
     fn text(&self, bytes: &[u8], headers: &Headers) -> Value {
         match (&self.codec, topic::plain_text(bytes)) {
             (_, Some(text)) if topic::schema_id(bytes, headers, false).is_none() => text.into(),

@@ -61,8 +61,9 @@ pub(super) struct Digits {
 }
 
 impl Shape {
-    /// Widens the shape to hold `json`. Without `may_mix`, a value of another kind is ignored.
-    /// `count` is the running total of fields.
+    /// Widens the inferred structure to hold `json`, which is at nesting depth `level`. Unless
+    /// `may_mix` is set, a value of a different JSON kind is ignored. `count` is the running total
+    /// of fields, which is capped.
     pub(super) fn add(&mut self, json: &Json, level: usize, may_mix: bool, count: &mut usize) {
         if matches!(self, Shape::Null) {
             *self = match json {
@@ -269,7 +270,8 @@ fn meaning(schema: &Schema) -> Option<Meaning> {
     Meaning::of(schema).filter(|_| schema.kind() != Kind::String)
 }
 
-/// Merges the types of two schema versions, the newer one's fields first. `leaf` merges the rest.
+/// Merges the types of two schema versions recursively, with the newer one's struct fields first.
+/// `leaf` merges any pair that is not two structs, two arrays or two maps.
 pub(super) fn merged(newer: Type, older: Type, leaf: fn(Type, Type) -> Type) -> Type {
     match (newer, older) {
         (newer, older) if newer.label().or(older.label()).is_some() => leaf(newer, older),

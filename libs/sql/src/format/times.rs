@@ -55,9 +55,9 @@ impl StringStats {
 }
 
 impl Source {
-    /// Returns the type of the field at `position` with time types where its values represent
-    /// times, or `None` if it has no times: see `expression/times.rs`. `ty` is the field's type,
-    /// with its names in any case.
+    /// Returns `ty`, the type of the field at `position`, with a time type in place of each part
+    /// that holds times, such as a string of timestamps. Returns `None` if no part does: see
+    /// `expression/times.rs`. The field names in `ty` may be in any case.
     pub(crate) fn times(&self, position: usize, ty: &Type) -> Option<Type> {
         let Some(column) = self.columns.get(position) else {
             let is_time = !matches!(position - self.columns.len(), 1 | 2);
@@ -117,7 +117,8 @@ fn field<'a>(parent: &'a Type, name: &str) -> Option<&'a Type> {
     fields.iter().find(|(own, _)| own == name).or_else(in_any_case).map(|(_, ty)| ty)
 }
 
-/// Replaces the leaves of a type by those at the same places of `seen`, where `is_refined` agrees.
+/// Replaces each scalar type nested in `ty` with the type at the same path in `seen`, if
+/// `is_refined` returns true for that pair.
 fn refined(ty: &Type, seen: Option<&Type>, is_refined: fn(&Type, &Type) -> bool) -> Type {
     match (ty, seen) {
         (Type::Array(own), Some(Type::Array(seen))) => Type::array(refined(own, Some(seen), is_refined)),

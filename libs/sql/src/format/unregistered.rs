@@ -36,6 +36,8 @@ impl SchemaReader {
         Err(absent(source.part(is_key).0.format))
     }
 
+    /// Stands in for decoding by a schema in a build without the feature `formats`. It cannot be
+    /// called, since the type is uninhabited.
     pub(super) fn read<'a>(&self, _: &'a [u8], _: &Headers) -> Result<Decoded<'a>, topic::Error> {
         match *self {}
     }
@@ -52,12 +54,16 @@ impl SchemaWriter {
         Err(absent(encoding.format))
     }
 
+    /// Stands in for encoding by a schema in a build without the feature `formats`. It cannot be
+    /// called, since the type is uninhabited.
     pub(super) fn write(&self, _: &Value, _: &mut Vec<u8>) -> Result<(), DataError> {
         match *self {}
     }
 }
 
 impl Registration {
+    /// Stands in for registering a schema in a build without the feature `formats`. It cannot be
+    /// called, since the type is uninhabited.
     pub(crate) fn register(&self, _: Option<&dyn Registry>) -> Result<i32> {
         match self.never {}
     }

@@ -26,6 +26,7 @@ pub(crate) struct PartWriter {
     is_bare: bool,
 }
 
+/// The format-specific encoder of a record's key or value.
 #[derive(Clone, Debug)]
 enum Codec {
     Nothing,
@@ -116,6 +117,8 @@ impl PartWriter {
         Ok(true)
     }
 
+    /// Serialises the column values as a JSON object, or as a bare JSON value if the single column
+    /// is unwrapped.
     fn json(&self, schema: &Schema, values: &[Value]) -> Result<String, DataError> {
         let (mut out, mapping) = (Writer::record(), Mapping::default().numeric_decimals(true));
         if self.is_bare {

@@ -105,8 +105,9 @@ pub struct Aggregate {
     pub(crate) order: Vec<Order>,
 }
 
-/// An aggregate call after overload resolution. The function's constructor removes its constant
-/// arguments, and may adjust the other fields.
+/// An aggregate call after overload resolution, from which the function's implementation is
+/// created. The code that creates it removes the constant arguments, and may adjust the other
+/// fields.
 pub(super) struct Binding<'a> {
     name: &'static str,
     arguments: &'a mut Vec<Node>,
@@ -280,6 +281,7 @@ impl Aggregate {
         self.input.borrow(row, context)
     }
 
+    /// Adds one row's already evaluated arguments to the aggregate's state.
     pub(crate) fn add_input(
         &self,
         state: &mut Value,

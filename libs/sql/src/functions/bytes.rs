@@ -36,6 +36,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ]),
 ];
 
+/// A representation of bytes as text: hexadecimal, UTF-8, ASCII or base64.
 #[derive(Clone, Copy, PartialEq)]
 enum Encoding {
     Hex,
@@ -55,6 +56,8 @@ impl Encoding {
         }
     }
 
+    /// Converts bytes to text in this encoding. `hex` does the conversion if the encoding is
+    /// hexadecimal.
     fn encode<'a>(self, bytes: &'a [u8], hex: fn(&'a [u8]) -> String) -> String {
         let ascii = |byte: &u8| if byte.is_ascii() { char::from(*byte) } else { char::REPLACEMENT_CHARACTER };
         match self {
@@ -127,6 +130,7 @@ fn random_uuid(call: &mut Call<'_>) -> Outcome {
     Ok(uuid(u128::from(high) << 64 | u128::from(low)).into())
 }
 
+/// Formats 128 bits as a hyphenated, lower-case UUID.
 fn uuid(bits: u128) -> String {
     let digits = format!("{bits:032x}");
     [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")

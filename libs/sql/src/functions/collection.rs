@@ -124,6 +124,8 @@ fn join(call: &mut Call<'_>) -> Outcome {
     Ok((!call.value(0).is_null()).then(|| texts.join(delimiter)).into())
 }
 
+/// Implements `ARRAY_SORT`, which puts NULL last in either direction. An unknown direction gives
+/// NULL.
 fn sort(call: &mut Call<'_>) -> Outcome {
     let mut elements = ordered(call)?.to_vec();
     elements.sort_by(call.order());
@@ -155,6 +157,8 @@ fn series(call: &mut Call<'_>) -> Outcome {
     ))
 }
 
+/// Implements `SLICE`, which returns an array's elements between two inclusive positions, counted
+/// from 1.
 fn slice(call: &mut Call<'_>) -> Outcome {
     let elements = call.array(0);
     let start = usize::try_from(call.integer_or(1, 1).saturating_sub(1)).ok();
@@ -189,6 +193,7 @@ fn filter<T: Clone>(
     Ok(kept)
 }
 
+/// Implements `REDUCE`, which folds an array or a map into an initial state with a lambda.
 fn reduce(call: &mut Call<'_>) -> Outcome {
     if call.value(1).is_null() {
         return Ok(Value::Null);

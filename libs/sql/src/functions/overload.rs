@@ -14,7 +14,8 @@ const LISTED_MAX: usize = 10;
 /// ksqlDB's functions that treat every time as UTC, whatever the session's zone is.
 const IN_UTC: [&str; 3] = ["CONVERT_TZ", "FORMAT_TIMESTAMP", "UNIX_TIMESTAMP"];
 
-/// A call with its overload. The arguments have the types of their parameters.
+/// A function call after overload resolution, with its arguments converted to the parameters'
+/// types.
 pub(super) struct Resolved {
     pub form: &'static Form,
     /// The compiled arguments. A lambda is represented by its body.
@@ -66,6 +67,7 @@ pub(super) fn resolve(compiler: &mut Compiler<'_>, function: &Function, exprs: &
     bind(compiler, function, arguments)
 }
 
+/// Iterates mutably over the compiled arguments, skipping lambdas.
 fn values_mut<'a>(arguments: &'a mut [Argument<'_>]) -> impl Iterator<Item = &'a mut Node> {
     arguments
         .iter_mut()

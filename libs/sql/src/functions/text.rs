@@ -172,6 +172,7 @@ fn instr(call: &mut Call<'_>) -> Outcome {
     Ok(found.map_or(0, |at| at as i32 + 1).into())
 }
 
+/// Implements `LPAD`, or `RPAD` if not `is_left`. Empty padding or a negative length gives NULL.
 pub(super) fn pad(call: &mut Call<'_>, is_left: bool) -> Outcome {
     let (text, padding) = (
         Units::of(call, 0),
@@ -187,8 +188,9 @@ pub(super) fn pad(call: &mut Call<'_>, is_left: bool) -> Outcome {
     Ok(text.make(&if is_left { [&filling, kept] } else { [kept, &filling] }.concat()))
 }
 
-/// Masks the characters that `is_masked` selects. It receives the number of characters before and
-/// after each one, and the call's count. The mask arguments start at index `first_mask`.
+/// Implements the `MASK` functions. A character is masked if `is_masked(before, after, count)` is
+/// true, given the numbers of characters before and after it and the call's count argument. The
+/// replacement characters are the arguments from index `first_mask` on.
 fn mask(call: &mut Call<'_>, first_mask: usize, is_masked: fn(usize, usize, usize) -> bool) -> Outcome {
     if call.from(0).take(first_mask).any(Value::is_null) {
         return Ok(Value::Null);

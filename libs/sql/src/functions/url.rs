@@ -99,6 +99,7 @@ fn check_escapes(text: &str) -> Result<&str, Failure> {
     }
 }
 
+/// Decodes the percent escapes in `text`, replacing invalid UTF-8.
 fn decode(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

@@ -181,8 +181,8 @@ impl Aggregation {
         })
     }
 
-    /// Refuses aggregates that do not fit the source's value format, as ksqlDB does, which stores
-    /// them in it.
+    /// Refuses an aggregate whose state is an array, map or struct if the source's value format is
+    /// `DELIMITED`. This matches ksqlDB, which stores aggregate states in that format.
     pub(super) fn check_format(&self, source: &Source) -> Result<()> {
         let mut aggregates =
             self.grouping.aggregates.iter().filter(|_| source.value_format.format == Format::Delimited);

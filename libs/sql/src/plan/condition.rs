@@ -41,8 +41,8 @@ impl Condition {
     }
 }
 
-/// Returns the sides of an equality: that of an earlier relation, then that of the relation
-/// `index`.
+/// Splits a join's equality into its two sides, and checks their types. The first side returned
+/// reads an earlier relation, and the second reads relation `index`.
 fn equality(relations: &Relations, index: usize, on: &Expr) -> Result<[Expr; 2]> {
     let ExprKind::Compare { operator: Comparison::Equal, left, right } = on.kind.clone() else {
         let message = "A query that keeps running joins on an equality, or on several with AND.";

@@ -42,7 +42,8 @@ pub(crate) struct Side {
     pub is_repartitioned: bool,
 }
 
-/// The joins before their expressions are compiled. Without any, this describes the one source.
+/// A query's planned joins and the key of their result, before expressions are compiled. In a query
+/// without joins, it describes the single source.
 pub(super) struct Joins {
     links: Vec<Link>,
     pub kind: SourceKind,
@@ -67,8 +68,8 @@ struct Link {
     partitioning: Partitioning,
 }
 
-/// The serialisation by whose hash one side of a join is partitioned, which decides whether two
-/// sides are co-partitioned.
+/// The way in which one side of a join is partitioned, identified by the key format whose bytes are
+/// hashed. It decides whether two sides are co-partitioned.
 #[derive(Clone, Copy, PartialEq)]
 enum Partitioning {
     /// The bytes of a relation's key format. The fields are its index and its partition count.
@@ -155,9 +156,9 @@ impl Joins {
         Ok(())
     }
 
-    /// Decides where a join's non-key conditions apply: an inner join's are added to the `WHERE`
-    /// filters, and those of a left join with a table are returned for the join itself. Other outer
-    /// joins refuse them.
+    /// Decides where a join's non-key conditions are applied. An inner join adds them to the
+    /// `WHERE` filters. A left join with a table returns them, to be checked in the join itself;
+    /// other outer joins refuse them.
     fn place_rest(&mut self, kind: JoinKind, strategy: Strategy, rest: Vec<Expr>) -> Result<Option<Expr>> {
         match kind {
             JoinKind::Inner => self.filters.extend(rest),
@@ -207,8 +208,8 @@ impl Joins {
         Err(Error::invalid(message))
     }
 
-    /// Notes the expressions that equal the key after a join. Either side of a full join may be
-    /// null, so neither does.
+    /// Records which expressions equal the rows' key after a join, given the join keys of both
+    /// `sides`. After a full join none does, since either side may be null.
     fn rekey(&mut self, kind: JoinKind, keeps_key: bool, sides: [&[Expr]; 2]) {
         if !keeps_key || kind == JoinKind::Full {
             self.equals = vec![Vec::new(); sides[0].len()];
@@ -279,9 +280,9 @@ impl Joins {
 }
 
 impl Partitioning {
-    /// Determines how the topic of relation `index` is known to be partitioned. Clients differ in
-    /// their hashes, as librdkafka's default is not Java's. So by default several partitions are
-    /// trusted only in a topic that a query writes, or in a windowed one, which cannot always be
+    /// Determines how the topic of relation `index` is partitioned. With several partitions this is
+    /// unknown by default, since producers such as librdkafka and Java's hash keys differently. The
+    /// exceptions are a topic that a query writes, and a windowed topic, which cannot always be
     /// repartitioned.
     fn of(relations: &Relations, index: usize, partitions: &[i32], settings: &Settings) -> Self {
         let (source, count) = (&relations.all[index].1, partitions.get(index).copied().unwrap_or(1));

@@ -99,8 +99,8 @@ impl Relations {
         })
     }
 
-    /// Returns the inputs with the columns that qualified expressions use, in the order of their
-    /// first use.
+    /// Returns one input for each relation, listing the columns that `exprs` read from it in order
+    /// of first use. The expressions must be qualified.
     pub(super) fn inputs<'a>(&'a self, exprs: impl Iterator<Item = &'a Expr>) -> Vec<Input> {
         let fields: Vec<_> = self.sources().map(Source::fields).collect();
         let mut inputs: Vec<_> =
@@ -239,7 +239,8 @@ impl Relations {
     }
 }
 
-/// Returns the names in a source's `*`. A key that `PARTITION BY` has replaced follows the values.
+/// Returns the column names to which `*` expands for a source. Key columns come first, but follow
+/// the value columns if `PARTITION BY` sets a new key.
 fn star_of(source: &Source, has_new_key: bool, is_joined: bool) -> Vec<&str> {
     let keys: Vec<_> = source.keys().map(|column| column.name.as_str()).collect();
     let values: Vec<_> = source
@@ -260,8 +261,9 @@ fn is_unknown_call(expr: &Expr) -> bool {
     matches!(&expr.kind, ExprKind::Call { name, .. } if functions::find(&name.text).is_none())
 }
 
-/// Removes the qualifier from an aggregation's window bounds, which belong to no source. After a
-/// join ksqlDB demands one, and `first` is then the source to suggest.
+/// Removes the qualifier from `WINDOWSTART` and `WINDOWEND` in `expr`, since an aggregation's
+/// window belongs to no source. If `first` is given, an unqualified bound is an error that suggests
+/// this source: ksqlDB demands a qualifier after a join.
 fn detach_window_bounds(expr: &mut Expr, first: Option<&str>) -> Result<()> {
     match &mut expr.kind {
         ExprKind::Column { source, name } if WINDOW_BOUNDS.contains(&&*name.text) => {

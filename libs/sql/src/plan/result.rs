@@ -8,6 +8,7 @@ use crate::expression::Scope;
 use crate::syntax::{Expr, ExprKind, Literal, quoted};
 use crate::{Error, Result, Type};
 
+/// A query's select list, split into key columns and value columns.
 pub(super) struct Selection {
     /// The selected columns that the key of a sink holds.
     keys: Vec<Column>,

@@ -106,13 +106,13 @@ fn failure(row: &Row, width: usize) -> Option<&str> {
     row.0.as_ref()?.get(width)?.as_str()
 }
 
-/// Returns the grace period. By default a window is open for a day from its start, and a final one
-/// until its end.
+/// Returns the window's grace period. The default is 0 with `EMIT FINAL`, and otherwise one day
+/// minus the window's size, but at least 0.
 pub(super) fn grace_ms(window: Window, is_final: bool) -> i64 {
     window.grace_ms.unwrap_or(if is_final { 0 } else { (DAY_MS - size_ms(window)).max(0) })
 }
 
-/// Returns the stream time for which the store keeps a window, from its start.
+/// Returns how long the state store keeps a window, in stream time from the window's start.
 pub(crate) fn retention_ms(window: Window, is_final: bool) -> i64 {
     size_ms(window).saturating_add(grace_ms(window, is_final)).max(window.retention_ms.unwrap_or(0))
 }
@@ -151,8 +151,8 @@ impl Finisher {
         keyed.named(GROUP_BY).group_by_key()
     }
 
-    /// Returns the key of a row's group. A row in which a part of it is null has none, and is left
-    /// out.
+    /// Computes a row's `GROUP BY` key. If any part is NULL, logs that and returns the null key, so
+    /// that the row is left out.
     fn key(&self, row: &Row) -> Key {
         let Parts { aggregation, evaluator, .. } = &*self.0;
         if aggregation.grouping.keys.is_empty() {
@@ -181,8 +181,8 @@ impl Finisher {
         Row::of(self.aggregates().iter().map(Aggregate::initial).collect())
     }
 
-    /// Applies a row to the aggregates' states. A function that fails appends its message, which
-    /// fails the query.
+    /// Updates each aggregate's state with `row` by calling `apply`. If an aggregate fails, its
+    /// error message is appended to the returned states, and later fails the query.
     fn change(&self, mut states: Row, row: &Row, apply: Apply) -> Row {
         // A shorter row was not written by this query, but by another producer of its topic.
         let row = row.0.as_ref().filter(|row| row.len() >= self.0.aggregation.kept.len());
@@ -230,7 +230,8 @@ impl Finisher {
         Row(holds.then(|| evaluator.all(values, &row)))
     }
 
-    /// Fails for the row of a group whose aggregate has failed: it would be wrong from now on.
+    /// Returns a result row unchanged, or fails if it carries the error of a failed aggregate. That
+    /// group's results would otherwise be wrong from then on.
     pub(super) fn checked(&self, row: Row) -> ottla_streams::Result<Row> {
         match failure(&row, self.0.values.len()) {
             Some(reason) => Err(ottla_streams::Error::processing(reason)),

@@ -15,6 +15,8 @@ use crate::format::PartWriter;
 use crate::plan::{JoinStep, Side, Strategy};
 use crate::syntax::{JoinKind, Within};
 
+/// Adds the join of `left` with `right`, the plan's input at `index`, to the topology. Returns the
+/// joined rows.
 pub(super) fn join(assembly: &Assembly<'_>, index: usize, step: &JoinStep, left: Flow, right: Flow) -> Flow {
     let name = format!("Join-{index}");
     let kind = step.kind;

@@ -127,9 +127,9 @@ impl PushQuery {
         self.is_table
     }
 
-    /// Processes a record. Those of several partitions are to come in the order of their times.
-    /// An error ends the query. Events do not wait for a query that writes a joined table, which
-    /// is logged once.
+    /// Processes a record; an error ends the query. Records of different partitions must be fed in
+    /// timestamp order. If another query writes a joined table, events do not wait for it, and a
+    /// warning about that is logged once.
     pub fn feed(&mut self, record: ConsumerRecord) -> Result<()> {
         if let Some(table) = self.derived_table.take() {
             let message = format!(
@@ -143,9 +143,9 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Processes a record whose event time is `time`, but which is ordered in the stream at
-    /// `place`. That comes from [`Clock::lookahead`], and is earlier if the record's clock ran
-    /// ahead.
+    /// Processes a record with event time `time`, ordering it among other records as if its time
+    /// were `place`. `place` comes from [`Clock::lookahead`], and is earlier than `time` if the
+    /// record's timestamp is too far ahead.
     #[doc(hidden)]
     pub fn feed_placed(&mut self, record: ConsumerRecord, time: i64, place: i64) -> Result<()> {
         self.task.set_wall_clock((self.environment.now_ms)());
@@ -156,16 +156,16 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Closes the windows that end before the records that were fed earlier than their event times.
-    /// Call it when all inputs are read to their ends.
+    /// Advances stream time to the highest event time that `feed_placed` has held back, and closes
+    /// the windows that become due. Call it when all inputs are read to their ends.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result<()> {
         let outcome = self.task.end_backlog();
         self.collect(outcome)
     }
 
-    /// Tells whether a record waits for the registry. Until it is back, [`Self::resume`] is to be
-    /// called now and then, and no record is to be fed.
+    /// Tells whether a record is blocked because the schema registry is unavailable. While this is
+    /// true, call [`Self::resume`] periodically and feed no records.
     pub fn is_waiting(&self) -> bool {
         self.is_waiting
     }
@@ -299,8 +299,9 @@ impl Clock {
         })
     }
 
-    /// Returns a record's `ROWTIME`, or −1 if that cannot be read or the record is to wait for no
-    /// other. This may ask the registry.
+    /// Returns a record's `ROWTIME`, which may need a call to the schema registry. Returns −1 if
+    /// the time cannot be read, or if the record should be processed at once instead of in time
+    /// order.
     pub fn time_of(&self, record: &ConsumerRecord) -> i64 {
         let found = self.inlets.iter().find(|(topic, ..)| **topic == *record.topic);
         let timed = found.filter(|(topic, ..)| !self.read_ahead.contains(topic));
@@ -353,6 +354,7 @@ pub(crate) fn local_task(
     TopologyTest::with_config(topology, &config.set("production.exception.handler", "fail")).map_err(failure)
 }
 
+/// Converts a Streams error to the SQL error that ends a push query.
 fn failure(error: ottla_streams::Error) -> Error {
     Error::invalid(format!("The query has failed: {error}."))
 }

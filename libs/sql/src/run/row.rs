@@ -286,7 +286,8 @@ impl<'a> Input<'a> {
         Some(text)
     }
 
-    /// Returns the bytes up to the next zero, which is passed over.
+    /// Reads the bytes up to the next zero byte, and consumes that terminator too. Returns `None`
+    /// if there is none.
     fn piece(&mut self) -> Option<&'a [u8]> {
         let piece = std::ffi::CStr::from_bytes_until_nul(self.rest).ok()?.to_bytes();
         self.rest = &self.rest[piece.len() + 1..];

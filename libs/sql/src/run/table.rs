@@ -39,8 +39,8 @@ pub(super) enum Rows {
     Aggregates(Finisher),
 }
 
-/// The part of a table that a query needs, and how much of it has been read. It may be more than
-/// `WHERE` allows, so that is still to be applied.
+/// A cursor over the keys or key range of a table that a query needs. It may cover more rows than
+/// `WHERE` selects, so the filter must still be applied.
 #[derive(Clone, Debug)]
 pub struct Lookup {
     /// The keys that are left, unless it is a scan.
@@ -220,7 +220,8 @@ fn keyed(entries: Vec<(impl Group, Row, i64)>) -> Entries {
     entries.into_iter().map(|(group, row, timestamp)| (group.into_key(), row, timestamp)).collect()
 }
 
-/// Returns the only values of a column for which a condition can hold.
+/// Returns the values to which `condition` restricts a column by `=`, `IN` or `OR`. Returns `None`
+/// for any other condition, or for more than `LOOKUP_KEYS_MAX` values.
 fn allowed(condition: &Expr, column: &Column) -> Option<Vec<Value>> {
     let all: Vec<_> = match &condition.kind {
         ExprKind::In { value, list } if is_column(value, column) => {
@@ -234,7 +235,8 @@ fn allowed(condition: &Expr, column: &Column) -> Option<Vec<Value>> {
         .then(|| all.iter().enumerate().filter(is_new).map(|(_, value)| value.clone()).collect())
 }
 
-/// Returns a lower and an upper bound of a column whose bytes sort as its values do.
+/// Derives a column's inclusive lower and upper bound from the conditions. Only integers and ASCII
+/// strings serve as bounds, since their stored bytes sort as their values do.
 fn bounds(conditions: &[&Expr], column: &Column) -> [Option<Value>; 2] {
     let mut bounds = [None, None];
     for condition in conditions {

@@ -129,7 +129,7 @@ impl<'a> Assembly<'a> {
     }
 
     /// Adds the plan's steps from the sources to the projection, and returns the stream of result
-    /// rows.
+    /// rows. `is_kept` marks the query of a source table, which reads its topic from the start.
     fn result(&self, is_kept: bool) -> Result<KStream<Key, Row>> {
         let mut flow = self.input(0, is_kept)?;
         for (index, step) in (1..).zip(&self.plan.joins) {
@@ -152,7 +152,8 @@ impl<'a> Assembly<'a> {
         })
     }
 
-    /// Adds the source node for the plan's input at `index`.
+    /// Adds the source node for the plan's input at `index`. `is_kept` marks the query of a source
+    /// table, which reads its topic from the start.
     fn input(&self, index: usize, is_kept: bool) -> Result<Flow> {
         let input = &self.plan.inputs[index];
         let inlet =
@@ -270,8 +271,8 @@ fn changes(table: &KTable<Key, Row>) -> KStream<Key, Row> {
 }
 
 impl Evaluator {
-    /// Evaluates expressions over a row. A value beyond [`ROW_BYTES_MAX`] is a failed expression,
-    /// and ends a push query.
+    /// Evaluates the expressions for a row. A value that would make the row too large (see
+    /// [`ROW_BYTES_MAX`]) becomes NULL and is logged as an error. That also ends a push query.
     pub(super) fn all(&self, expressions: &[Expression], row: &[Value]) -> Vec<Value> {
         let count =
             |bytes| self.made_bytes.as_ref().map_or(0, |made| made.fetch_add(bytes, Ordering::Relaxed));
@@ -295,8 +296,8 @@ impl Evaluator {
         self.run(|cx| expressions.iter().map(|expression| evaluate(expression, cx)).collect())
     }
 
-    /// Returns the selected values for each result of the table functions; none if they are too
-    /// large.
+    /// Expands a row with the table functions, and evaluates `selected` for each resulting row.
+    /// Logs an error and returns no rows if together they exceed `EXPLODED_BYTES_MAX`.
     fn exploded(&self, explosion: &Explosion, selected: &[Expression], mut row: Vec<Value>) -> Vec<Row> {
         let (width, mut rows, mut bytes) = (row.len(), Vec::new(), 0);
         for results in self.run(|cx| explosion.results(&row, cx)) {
@@ -313,8 +314,8 @@ impl Evaluator {
         rows
     }
 
-    /// Evaluates expressions for a record without a value. One that needs more than the key is
-    /// NULL.
+    /// Evaluates expressions from the key alone, for a record without a value. An expression that
+    /// reads a non-key column gives NULL.
     fn of_key(&self, expressions: &[Expression], key_columns: &[Option<usize>], key: &Key) -> Vec<Value> {
         let value =
             |column: &Option<usize>| column.and_then(|it| key.values.get(it)).cloned().unwrap_or_default();

@@ -10,7 +10,7 @@ use crate::format::Encoding;
 use crate::plan::listed;
 use crate::syntax::{self, Constraint, CustomTypes, Statement};
 
-/// Statements with their input, and the result that they are to have.
+/// A SQL test case: its statements, its input records and its expected results.
 #[derive(Clone, Debug)]
 pub struct Case {
     pub(super) scripts: Vec<String>,
@@ -40,8 +40,8 @@ impl Case {
         })
     }
 
-    /// Returns the tests of a file in the form of ksqlDB's query validation tests: each with its
-    /// name, and one case for each of its formats.
+    /// Reads a file in the format of ksqlDB's query validation tests. Returns each test's name with
+    /// its cases, one for each serialisation format that the test lists.
     pub fn all(file: &Json) -> Result<Vec<(String, Vec<Self>)>, String> {
         let tests = file["tests"].as_array().ok_or("it has no array \"tests\"")?;
         let test = |(index, test): (usize, &Json)| {
@@ -80,7 +80,8 @@ impl Case {
         }
     }
 
-    /// Tells whether the numbers of JSON are compared digit by digit.
+    /// Tells whether JSON numbers are compared exactly, as they are unless
+    /// `use.exact.numeric.comparison` is false.
     pub(super) fn is_exact(&self) -> bool {
         self.properties.get("use.exact.numeric.comparison").is_none_or(|flag| flag != "false")
     }

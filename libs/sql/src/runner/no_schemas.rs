@@ -17,6 +17,8 @@ const ABSENT: &str = "its format is not built";
 pub(super) struct Schemas<'a>(PhantomData<&'a Json>);
 
 impl<'a> Schemas<'a> {
+    /// Creates the empty stand-in and ignores the test's topics, since this build has no schema
+    /// registry.
     pub(super) fn new(_: &'a [Json]) -> Result<Self, String> {
         Ok(Self(PhantomData))
     }

@@ -133,8 +133,8 @@ impl Actual {
         })
     }
 
-    /// Compares this record with the expected one. In a test without input records, rows have their
-    /// insertion times, so an expected timestamp of 0 matches any.
+    /// Compares this record with the expected one. Unless the test `has_inputs`, an expected
+    /// timestamp of 0 matches any, since rows are then stamped with their time of insertion.
     pub(super) fn matches(&self, expected: &Json, has_inputs: bool) -> bool {
         let timestamp = expected["timestamp"].as_i64().filter(|timestamp| has_inputs || *timestamp != 0);
         matches(&self.key, &expected["key"])
@@ -215,7 +215,8 @@ fn of_json(json: &Json, is_exact: bool) -> Value {
     }
 }
 
-/// Tells whether a number is a printed double. Java before 19 prints some with an extra digit.
+/// Tells whether a number's text is in Java's scientific notation for a double, such as `1.0E10`.
+/// Java before 19 prints some of these with an extra digit.
 fn is_double(number: &str) -> bool {
     number.split_once('E').is_some_and(|(_, exponent)| !exponent.starts_with('+'))
 }
@@ -234,7 +235,7 @@ fn shown(value: &Value) -> String {
     }
 }
 
-/// Returns a string without its quotes, and anything else as it is.
+/// Returns a JSON string without its quotes, and any other value as JSON text.
 pub(super) fn text(json: &Json) -> String {
     json.as_str().map_or_else(|| json.to_string(), str::to_owned)
 }

@@ -42,7 +42,7 @@ impl<'a> Schemas<'a> {
         Some(self.registry.clone())
     }
 
-    /// Registers the schemas of the topics that are needed.
+    /// Registers the schemas of the test's topics for which `is_needed` returns true.
     pub(super) fn register(&mut self, is_needed: impl Fn(&str) -> bool) -> Result<(), String> {
         add_all(
             &self.registry,

@@ -20,7 +20,8 @@ const COMPARISONS: [Comparison; 6] = [
 ];
 const USES: [Use; 5] = [Use::Scalar, Use::Exists, Use::Array, Use::Extremes, Use::In];
 
-/// The decoded form of an expression that only bounded queries have.
+/// A construct that only bounded queries have, such as a subquery or a window function call. In the
+/// syntax tree it is stored as a call of a pseudo-function.
 #[derive(Clone, Debug)]
 pub(crate) enum Extension {
     /// A parsed subquery: its use, the index of its block, and for `IN` the values to look for.
@@ -105,7 +106,7 @@ impl Expr {
         !self.is_random() && !self.walk().any(|it| matches!(it.as_call(), Some(("planned" | "outer", _))))
     }
 
-    /// Tells whether it has one value for all rows.
+    /// Tells whether the expression has the same value for all rows.
     pub(crate) fn is_constant(&self) -> bool {
         let depends_on_rows = |expr: &Expr| {
             matches!(expr.kind, ExprKind::Column { .. })
@@ -115,8 +116,8 @@ impl Expr {
         !self.is_random() && !self.walk().any(depends_on_rows)
     }
 
-    /// Decodes the bounded-query construct that this call encodes, or returns `None` for an
-    /// ordinary expression.
+    /// Returns the construct that this expression stands for, if it is one that only bounded
+    /// queries have, such as a subquery. These are stored as calls of pseudo-functions.
     pub(crate) fn extension(&self) -> Option<Extension> {
         Some(match self.as_call()? {
             ("subquery", [usage, block, values @ ..]) => {
@@ -246,6 +247,7 @@ impl WindowSpec {
     }
 }
 
+/// Builds an array expression from the items.
 fn list(items: impl IntoIterator<Item = Expr>) -> Expr {
     Expr::new(ExprKind::Array(items.into_iter().collect()))
 }

@@ -186,6 +186,7 @@ impl<'a> Parser<'a> {
         &self.tokens[(self.position + ahead).min(self.tokens.len() - 1)]
     }
 
+    /// Returns the kind of the current token.
     fn kind(&self) -> &Kind {
         &self.token(0).kind
     }

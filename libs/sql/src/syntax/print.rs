@@ -164,8 +164,8 @@ impl Expr {
         self.within(Precedence::Concat)
     }
 
-    /// Writes an `IS NULL`, `BETWEEN`, `IN` or `LIKE` expression. Returns `None` for any other
-    /// kind.
+    /// Writes an `IS NULL`, `BETWEEN`, `IN` or `LIKE` expression, with the text `not` in the place
+    /// where `NOT` belongs. Returns `None` for any other kind.
     fn fmt_predicate(&self, not: &str, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match &self.kind {
             ExprKind::IsNull(value) => write!(f, "{} IS {not}NULL", value.value()),

@@ -87,6 +87,8 @@ pub struct Within {
     pub span: Span,
 }
 
+/// The `WINDOW` clause of a streaming aggregation: the kind of window, its retention and its grace
+/// period.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Window {
     pub kind: WindowKind,

@@ -47,7 +47,8 @@ pub(crate) enum SetOperator {
     Except,
 }
 
-/// The parts of a `SELECT` that [`Query`] has no place for.
+/// The parts of a bounded `SELECT` that [`Query`] does not store, such as `DISTINCT ON`, grouping
+/// sets, `QUALIFY` and named windows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Clauses {
     /// The origin and the column lists of each of [`Query::relations`].

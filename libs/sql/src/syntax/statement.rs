@@ -115,6 +115,7 @@ pub enum Statement {
     RunScript(String),
 }
 
+/// The kind of objects that a `SHOW` statement lists, with its options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Show {
     Properties,

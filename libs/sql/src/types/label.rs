@@ -5,7 +5,8 @@
 
 use super::{MAX_PRECISION, Type};
 
-/// A type beyond ksqlDB's, whose values are represented as those of its [base](Type::base).
+/// A special SQL type that ksqlDB lacks, such as `JSON` or `INTERVAL`. Its values are stored as
+/// those of its [base](Type::base) type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Label {
@@ -103,8 +104,9 @@ impl Type {
         self.label().filter(|label| *label != Label::Interval).map_or(self, |label| &LABELS[label as usize].2)
     }
 
-    /// Returns the type that ksqlDB's clients see, with special types such as `JSON` replaced by
-    /// ksqlDB's own at any depth. An interval must be cast to it.
+    /// Returns the type that ksqlDB's clients see, in which special types such as `JSON` are
+    /// replaced by ksqlDB's own at any depth. Interval values must be cast to match the returned
+    /// type.
     pub(crate) fn unlabelled(&self) -> Type {
         self.with_leaves(&|ty| ty.label().map_or(ty, |label| &LABELS[label as usize].2).clone())
     }
@@ -137,8 +139,8 @@ impl Type {
         }
     }
 
-    /// Maps each primitive or labelled type through `leaf`, keeping the arrays, maps and structs
-    /// around it.
+    /// Applies `leaf` to each nested primitive type or special type such as `JSON`, keeping the
+    /// arrays, maps and structs around it.
     pub(crate) fn with_leaves(&self, leaf: &dyn Fn(&Type) -> Type) -> Type {
         match self {
             Type::Array(element) => Type::array(element.with_leaves(leaf)),

@@ -23,6 +23,7 @@ pub fn date_text(epoch_days: i32) -> String {
     day_text(epoch_days.into())
 }
 
+/// Formats days since 1970 as an ISO date. A year that is negative or above 9999 gets a sign.
 fn day_text(epoch_days: i64) -> String {
     let midnight = jiff::Timestamp::from_millisecond(epoch_days.rem_euclid(CYCLE_DAYS) * DAY_MS);
     let date = Offset::UTC.to_datetime(midnight.unwrap_or_default()).date();

@@ -29,8 +29,9 @@ pub(crate) struct WrittenTime {
 impl SessionZone {
     pub(crate) const UTC: &Self = &Self(None);
 
-    /// Reads a value of PostgreSQL's variable `TimeZone`: a region, or an offset as POSIX writes
-    /// it. There the hours count to the west, so `GMT-9` and `<+09>-09` are Seoul's.
+    /// Parses a value of PostgreSQL's `TimeZone` variable: a region name or a POSIX offset. POSIX
+    /// offsets are positive west of Greenwich, so `GMT-9` and `<+09>-09` both mean nine hours ahead
+    /// of UTC.
     pub fn named(name: &str) -> Option<Self> {
         let offset = match name.strip_prefix('<') {
             Some(quoted) => quoted.split_once('>')?.1,
@@ -121,8 +122,8 @@ impl WrittenTime {
     }
 }
 
-/// Returns the nanoseconds since 1970 of a text that begins with an ISO date and is a time. Without
-/// a zone it is in UTC.
+/// Parses a time that begins with an ISO date to nanoseconds since 1970, assuming UTC if it names
+/// no zone. Returns `None` for any other text.
 pub(crate) fn instant(text: &str) -> Option<i128> {
     let [_, _, _, _, b'-', _, _, b'-', _, _, ..] = text.as_bytes() else { return None };
     ottla_schema::topic::instant(text).or_else(|| {

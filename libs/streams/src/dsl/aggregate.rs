@@ -9,7 +9,8 @@ use super::{SessionWindows, TimeWindows};
 use crate::topology::StoreId;
 use crate::{Context, Record, Result, Serde, Session, Shared, Windowed};
 
-/// The parts of an aggregation that all of its streams share.
+/// The store, initialiser and session merger of an aggregation, which all its cogrouped input
+/// streams share.
 #[derive(Clone)]
 pub struct Aggregate<K, A> {
     pub store: StoreId,
@@ -70,8 +71,9 @@ impl Fixed for Unwindowed {}
 impl Fixed for TimeWindows {}
 
 impl<K: Serde, V: Serde, A: Serde> Fold<'_, K, V, A> {
-    /// Adds the record to the aggregate `before`, which comes with its timestamp, or else to the
-    /// initial value. Stores the result under `key` as an update of the table.
+    /// Adds the record to an aggregate, and stores the result under `key` as a table update.
+    /// `before` is the previous aggregate with its timestamp; without it, the initial value is
+    /// used.
     pub fn onto<W: Serde>(
         &self,
         cx: &mut Context<'_, W, Change<A>>,

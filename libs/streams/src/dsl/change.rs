@@ -8,6 +8,7 @@ use crate::task::Task;
 use crate::topology::{NodeId, StoreId};
 use crate::{Context, Record, Result, Serde};
 
+/// An update of one key in a table: the new value and, if a downstream node needs it, the old one.
 #[derive(Clone, Debug)]
 pub struct Change<V> {
     /// The new value, or `None` if the key is deleted.
@@ -36,8 +37,8 @@ impl<K: Serde, V: Serde> Context<'_, K, Change<V>> {
         self.task.plan.topology.stores[store].is_cached
     }
 
-    /// Tells whether [`Self::update`] needs the old value from its caller. A cache finds it by
-    /// itself.
+    /// Tells whether the caller of [`Self::update`] must supply the old value. It must if a
+    /// downstream node needs old values and the store has no cache, which would find them itself.
     pub(super) fn needs_old_value(&self, store: StoreId) -> bool {
         self.sends_old_values() && !self.is_cached(store)
     }
@@ -47,7 +48,8 @@ impl<K: Serde, V: Serde> Context<'_, K, Change<V>> {
         Ok(self.task.reader(store).get(key)?.map(|(value, _)| value))
     }
 
-    /// Changes a table. If its store has a cache, the change goes downstream with the next flush.
+    /// Writes a table change to `store`, if there is one, and forwards it. If the store has a
+    /// cache, forwarding waits for the next flush.
     pub(super) fn update(&mut self, store: Option<StoreId>, record: Record<K, Change<V>>) -> Result {
         if let Some(store) = store {
             self.task.put(store, &record.key, &record.value.new, record.timestamp, &record.headers)?;

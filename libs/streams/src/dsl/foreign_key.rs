@@ -22,8 +22,8 @@ use crate::topology::{NodeKind, StoreId};
 use crate::{Produced, Record, Result, Serde, Shared, StoreBuilder};
 
 impl<K: Serde, V: Serde> KTable<K, V> {
-    /// Returns a table with a row for each row of this table whose foreign key the other table has.
-    /// It takes two internal topics, and the tables' partition counts may differ.
+    /// Inner-joins each row of this table with the row of `other` whose key `foreign_key` returns.
+    /// The join uses two internal topics, and the tables' partition counts may differ.
     pub fn join_by_foreign_key<F: Serde, V2: Serde, R: Serde>(
         &self,
         other: &KTable<F, V2>,
@@ -106,8 +106,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
     }
 }
 
-/// Creates the node of a foreign key join that turns each change of a left row into messages that
-/// subscribe to its new foreign key and cancel its old one.
+/// Creates the node of a foreign key join that handles changes of left rows. It sends messages that
+/// subscribe the row to its new foreign key and unsubscribe it from its old one.
 fn subscriber<K: Serde, V: Serde, F: Serde>(
     kind: JoinKind,
     foreign_key: impl Fn(&K, &V) -> Option<F> + Shared,

@@ -9,6 +9,8 @@ use crate::config::{LEGAL_NAME, is_legal_name};
 use crate::topology::{NodeId, NodeKind, StoreId, Timing};
 use crate::{Consumed, Produced, Record, Serde, StoreBuilder, Topology};
 
+/// The topology that the DSL is building, with its records of generated names, old values and
+/// repartition topics.
 #[derive(Default)]
 struct Graph {
     topology: Topology,
@@ -22,7 +24,7 @@ struct Graph {
     join_prefixes: BTreeMap<NodeId, String>,
 }
 
-/// The origin of the old values in a table's changes. Other tables have them in their stores.
+/// The source from which a table without a store of its own gets the old values for its changes.
 #[derive(Clone)]
 pub(super) enum OldValues {
     /// A store that exists only on demand.
@@ -84,7 +86,8 @@ impl Place {
         format!("{prefix}-{:010}", graph.next_number - 1)
     }
 
-    /// Returns the name of the next operation. It uses up a number even if the user has named it.
+    /// Returns the user's name for the next operation, or else one generated from `prefix` and a
+    /// running number. That number advances in either case.
     pub fn name(&self, prefix: &str) -> String {
         self.part("", prefix)
     }
@@ -163,8 +166,9 @@ impl Place {
         self
     }
 
-    /// Returns a copy that also has the source nodes of `other`, its need for repartitioning and
-    /// the longer grace period, for a node that receives the records of both.
+    /// Combines this position with `other`, for a node that receives the records of both. The
+    /// result has the source nodes of both and the longer grace period, and needs repartitioning if
+    /// either does.
     pub fn beside(&self, other: &Self) -> Self {
         assert!(Rc::ptr_eq(&self.graph.0, &other.graph.0), "both sides need the same StreamsBuilder");
         let mut both = self.clone();
@@ -256,7 +260,8 @@ impl Place {
         self.at_source(source)
     }
 
-    /// Writes an internal topic, partitioned by whole keys, and reads it back.
+    /// Adds a sink that writes an internal topic, and a source that reads it back. Records are
+    /// partitioned by their whole key, including any window.
     pub fn through<K: Serde, V: Serde>(
         &self,
         [sink, topic, source]: [&str; 3],
@@ -282,8 +287,9 @@ impl Place {
         if self.needs_repartition { self.repartition::<K, V>(prefix, None) } else { self.at(self.node) }
     }
 
-    /// Partitions the records by key for a join. An unnamed join shares the topic of the join
-    /// before it.
+    /// Repartitions the records by key for a join, if needed, through a topic named from `prefix`.
+    /// Without a prefix, it reuses the repartition topic of this stream's previous join, if there
+    /// is one.
     pub fn for_join<K: Serde, V: Serde>(&self, prefix: Option<String>) -> Self {
         let prefix = prefix.or_else(|| self.graph().join_prefixes.get(&self.node).cloned());
         let prefix = prefix.unwrap_or_else(|| self.topology().nodes[self.node].name.clone());

@@ -73,7 +73,8 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
         self.table("KSTREAM-REDUCE", Arc::new(|| None), add, Some(merge))
     }
 
-    /// Begins an aggregate that other streams add to as well, in this stream's windows.
+    /// Starts a cogrouped aggregation, to which other streams can be added. It uses this stream's
+    /// windows, and `add` as this stream's aggregator.
     pub fn cogroup<A: Serde>(&self, add: impl Fn(&K, &V, A) -> A + Shared) -> CogroupedKStream<K, A, W> {
         let members = vec![self.member(self.windows, adding(add))];
         CogroupedKStream { place: self.place.clone(), windows: self.windows, members }
@@ -148,8 +149,8 @@ pub struct CogroupedKStream<K, A, W = Unwindowed> {
 }
 
 impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
-    /// Adds another stream to the aggregate. Both sides need topics with equally many partitions;
-    /// the group refuses the topology otherwise.
+    /// Adds another stream to the aggregation, with `add` as its aggregator. The streams' topics
+    /// must have the same partition count, or the group coordinator refuses the topology.
     #[must_use]
     pub fn cogroup<V: Serde>(
         mut self,
@@ -209,7 +210,8 @@ impl<K: Serde, A: Serde> CogroupedKStream<K, A, SessionWindows> {
     }
 }
 
-/// Wraps a user's aggregator as an `Add`, which yields `None` if there is no aggregate to add to.
+/// Adapts a user's aggregator to the internal `Add` type, in which the current aggregate is
+/// optional. The adapter returns `None` if it is given none.
 fn adding<K, V, A>(add: impl Fn(&K, &V, A) -> A + Shared) -> Add<K, V, A> {
     Arc::new(move |key, value, so_far| Some(add(key, value, so_far?)))
 }

@@ -30,8 +30,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.with_table(table, JoinKind::Left, move |value, row| Some(joiner(value, row)))
     }
 
-    /// Looks up any key of the table, and drops the records that find no row. Nothing is
-    /// repartitioned, and the numbers of partitions may differ.
+    /// Inner-joins each record with the global table's row under the key that `key` returns,
+    /// dropping records without one. Nothing is repartitioned, and the partition counts may differ.
     pub fn join_global<G: Serde, T: Serde, R: Data>(
         &self,
         table: &GlobalKTable<G, T>,
@@ -102,9 +102,9 @@ impl<K: Serde, V: Serde> KStream<K, V> {
     }
 }
 
-/// Looks up the table row to join with the current event: the key's row as of the event's time if
-/// that is still kept, and otherwise its current row. Fails with a late error if the earlier row is
-/// required but may have been discarded.
+/// Looks up the table row to join with the current event. This is the key's row as of the event's
+/// time if that version is kept, and otherwise its current row. Fails with a late-record error if
+/// the needed version may have been discarded.
 fn row_for_event<K: Serde, T: Serde>(task: &Task, view: &View<K, T>, key: &K) -> Result<Option<T>> {
     let (row, since) = view.get(task, key)?;
     match view.stores[..] {
@@ -139,8 +139,8 @@ fn step<K: Serde, V: Serde, T, R: Data>(
     })
 }
 
-/// Returns the output stream of a join. For a left or outer join, it also has records with null
-/// keys kept.
+/// Returns the output stream of a join. For a left or outer join, it also stops upstream nodes from
+/// dropping records with null keys.
 pub(super) fn joined<K: Data, V: Data>(place: Place, kind: JoinKind) -> KStream<K, V> {
     if kind != JoinKind::Inner {
         place.keep_null_keys();

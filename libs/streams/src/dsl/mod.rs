@@ -120,7 +120,8 @@ impl StreamsBuilder {
     }
 }
 
-/// The store of a table, which queries find by its name. A name converts into it.
+/// The name and settings of a table's state store, which interactive queries find by that name. A
+/// store name can be converted into one.
 #[derive(Clone)]
 pub struct Materialized {
     store: StoreBuilder,

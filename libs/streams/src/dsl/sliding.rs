@@ -97,8 +97,8 @@ fn writes(known: &[Known], time: i64, size: i64) -> Vec<Write> {
     writes
 }
 
-/// Returns the writes for a record whose timestamp is below the window size. No window begins
-/// before 0, so such records share the one that begins there.
+/// Returns the sliding window updates for a record whose timestamp is less than the window size.
+/// Windows cannot start before 0, so all such records share the window that starts at 0.
 fn early_writes(known: &[Known], time: i64) -> Vec<Write> {
     let holding = known.iter().enumerate().filter(|(_, it)| (1..=time).contains(&it.0));
     let mut writes: Vec<_> = holding.map(|(index, it)| Write::Add(it.0, Some(index))).collect();
@@ -110,8 +110,8 @@ fn early_writes(known: &[Known], time: i64) -> Vec<Write> {
     writes
 }
 
-/// Returns the write that creates the window after an out-of-order record, if later records lie in
-/// it.
+/// Returns the update that creates the sliding window starting just after an out-of-order record at
+/// `time`. Returns `None` if that window exists already or would be empty.
 fn window_after(known: &[Known], time: i64) -> Option<Write> {
     let last = known.iter().rposition(|it| it.0 <= time)?;
     (known[last].1 > time && !has(known, time + 1)).then_some(Write::Copy(last))

@@ -17,11 +17,13 @@ pub struct KStream<K, V> {
 }
 
 impl<K: Data, V: Data> KStream<K, V> {
+    /// Creates the stream of the records that the topology node at `place` emits.
     pub(super) fn at(place: Place) -> Self {
         Self { place, types: PhantomData }
     }
 
-    /// Names the next operation with its topics: Java's `Named`, `Grouped`, `Joined` and the like.
+    /// Sets the name of the next operation, from which its internal topics are named too. It
+    /// corresponds to Java's `Named`, `Grouped`, `Joined` and the like.
     #[must_use]
     pub fn named(&self, name: &str) -> Self {
         Self::at(self.place.named(name))
@@ -114,8 +116,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         })
     }
 
-    /// Ends the stream in `action`. After a failure it may see a record again, even with exactly
-    /// once.
+    /// Calls `action` for each record, as a terminal operation. After a failure it may see a record
+    /// again, even with exactly-once processing.
     pub fn for_each(&self, action: impl Fn(K, V) + Shared) {
         self.step::<(), ()>("KSTREAM-FOREACH", move |_, record| {
             action(record.key, record.value);
@@ -160,6 +162,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         self.processor("KSTREAM-PROCESSVALUES", NodeKind::processor(supplier), stores)
     }
 
+    /// Adds a processor node connected to the named stores, and returns its output stream. Unless
+    /// the user has named it, its name is generated from `prefix`.
     fn processor<K2: Data, V2: Data>(
         &self,
         prefix: &str,
@@ -206,8 +210,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.place.stateless("KSTREAM-SINK", topic.into().into_sink());
     }
 
-    /// Partitions by key now, through a topic of so many partitions or as many as the input has.
-    /// Fewer than one is a mistake of the topology.
+    /// Repartitions the stream by key through an internal topic with `partitions` partitions, by
+    /// default as many as the input has. A count below one makes the topology invalid.
     pub fn repartition(&self, partitions: Option<i32>) -> Self {
         if partitions.is_some_and(|count| count < 1) {
             self.place.topology().refuse("A repartition topic needs at least one partition.");

@@ -21,7 +21,8 @@ use crate::{
     millis,
 };
 
-/// The rule for when `suppress` emits a change. Time is stream time: it passes only with records.
+/// The rule for when `suppress` emits a change. Its durations are in stream time, which advances
+/// only when records arrive.
 #[derive(Clone, Debug)]
 pub struct Suppressed<K> {
     window_end: Option<fn(&K) -> i64>,
@@ -165,7 +166,8 @@ impl<K: Serde, V: Serde> Processor<K, Change<V>> for Buffer<K> {
 
 impl<K: Serde> Buffer<K> {
     /// Advances stream time, and forwards the changes that are due or exceed the buffer's limit.
-    /// Fails rather than forward an open window's result when suppressing until windows close.
+    /// With `until_window_closes`, exceeding the limit is an error instead, since an open window's
+    /// result must not be emitted.
     fn release_due<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>, timestamp: i64) -> Result {
         let due = cx.task.observe(cx.node, timestamp).saturating_sub(self.rule.wait_ms);
         while let Some((since, _)) = self.by_time.first()

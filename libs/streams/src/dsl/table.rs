@@ -19,7 +19,8 @@ pub struct KTable<K, V> {
     pub(super) view: View<K, V>,
 }
 
-/// Looks up a table's value and its timestamp: in its store, or computed from those upstream.
+/// A lookup of a table's value and timestamp by key. It reads the table's store or, without one,
+/// computes the value from the upstream tables.
 #[derive(Clone)]
 pub(super) struct View<K, V> {
     get: Arc<dyn Fn(&Task, &K) -> Result<Option<(V, i64)>> + Send + Sync>,
@@ -72,7 +73,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         Self::stored(place.using(is_queried.then_some(store).as_slice()), store)
     }
 
-    /// Names the next operation with its topics.
+    /// Sets the name of the next operation, from which its internal topics are named too.
     #[must_use]
     pub fn named(&self, name: &str) -> Self {
         Self { place: self.place.named(name), view: self.view.clone() }
@@ -126,8 +127,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         )
     }
 
-    /// Adds a table whose rows are computed from this one's. With `is_quiet`, a row that is known
-    /// to be missing is not deleted again.
+    /// Adds a table whose rows `compute` derives from this table's rows. With `is_quiet`, no
+    /// tombstone is forwarded for a row that is known to be absent already.
     fn derive<V2: Serde>(
         &self,
         prefix: &str,

@@ -80,7 +80,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         KTable { place, view }
     }
 
-    /// Adds the node that joins this table's changes with the other's rows.
+    /// Adds the node that joins this table's changes with the other's rows. With `stands_alone`, a
+    /// row of this table gives a result even without a match, as in a left or outer join.
     fn side<V2: Serde, R: Serde>(
         &self,
         name: &str,

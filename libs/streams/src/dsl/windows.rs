@@ -13,13 +13,13 @@ pub struct TimeWindows {
 }
 
 impl TimeWindows {
-    /// Creates windows that do not overlap. A size below 1 ms is a mistake of the topology.
+    /// Creates windows that do not overlap. A size below 1 ms makes the topology invalid.
     pub fn tumbling(size: Duration) -> Self {
         Self::hopping(size, size)
     }
 
-    /// Creates windows that overlap. An advance below 1 ms or above the size is a mistake of the
-    /// topology.
+    /// Creates windows that overlap. An advance below 1 ms or above the size makes the topology
+    /// invalid.
     pub fn hopping(size: Duration, advance: Duration) -> Self {
         Self { size_ms: millis(size), advance_ms: millis(advance), grace_ms: 0 }
     }
@@ -71,7 +71,8 @@ impl SessionWindows {
     }
 }
 
-/// The times around a record of the left stream at which its partners lie.
+/// The window of a stream-stream join: how long before and after a left record a matching right
+/// record may be.
 #[derive(Clone, Copy, Debug)]
 pub struct JoinWindows {
     pub(super) before_ms: i64,
@@ -111,7 +112,8 @@ impl JoinWindows {
         Self { is_eager: true, ..self }
     }
 
-    /// Returns the time after a record of one side in which partners may follow.
+    /// Returns how far the join window extends past the timestamp of a left record, or of a right
+    /// one if not `is_left`.
     pub(super) fn reach_ms(self, is_left: bool) -> i64 {
         if is_left { self.after_ms } else { self.before_ms }
     }

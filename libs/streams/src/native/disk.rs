@@ -26,7 +26,8 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Locks the application's directory. Returns its process id, which in a new one is `new_id`.
+    /// Opens and locks the database in the application's state directory. Also returns the process
+    /// id stored there, first storing `new_id` if there is none.
     pub fn open(config: &StreamsConfig, settings: &Settings, new_id: Uuid) -> Result<(Self, Uuid)> {
         let root =
             config.0.get("state.dir").map_or_else(|| env::temp_dir().join("kafka-streams"), PathBuf::from);

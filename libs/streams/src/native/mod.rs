@@ -190,7 +190,7 @@ impl KafkaStreams {
         self.wait()
     }
 
-    /// Blocks until the instance has closed, which by itself it does only after an error.
+    /// Blocks until the instance has closed. It closes on its own only after an error.
     pub fn wait(self) -> Result {
         self.join()
     }
@@ -222,7 +222,8 @@ impl Visit for KafkaStreams {
     }
 }
 
-/// Returns a warning if a crash can lower the topology's aggregates under its guarantee.
+/// Returns a warning if the topology aggregates a table without exactly-once processing, since a
+/// crash can then subtract a row twice.
 fn guarantee_warning(topology: &Topology, config: &StreamsConfig) -> Option<String> {
     let may_repeat = Settings::read(&config.0).is_ok_and(|settings| !settings.is_exactly_once);
     (topology.subtracts_rows && may_repeat).then(|| {

@@ -53,7 +53,7 @@ const READ: [(&str, &[&[&str]]); 4] = [
     ("producer.", &[OF_CLIENTS, OF_PRODUCER]),
 ];
 
-/// Returns a sentence for each key that Streams does not read.
+/// Returns a warning for each configuration key that is set but has no effect.
 pub(super) fn warnings(config: &StreamsConfig) -> Vec<String> {
     let unused = config.0.iter().map(|(key, _)| key).filter(|key| !is_read(key));
     unused.map(|key| format!("{key} is accepted without effect")).collect()

@@ -24,6 +24,7 @@ pub(super) struct Worker {
     messages: Sender<Message>,
 }
 
+/// A message to a worker's loop: a connection event, or the request to close.
 pub(super) enum Message {
     /// An event of a link, with the reason if a handshake or login has failed permanently.
     Link(LinkEvent, Option<String>),

@@ -53,7 +53,8 @@ enum Phase {
     Running,
 }
 
-/// The last commit of a task that is about to start.
+/// The facts from a starting task's last commit: the values in its offset metadata, and whether it
+/// has committed offsets at all.
 #[derive(Clone)]
 struct Start {
     marks: Marks,
@@ -167,9 +168,9 @@ impl Assigned {
         Ok(is_restored)
     }
 
-    /// Checks for a restored task that has state but no committed offsets, and so would count its
-    /// input twice. This is an error only with exactly-once and an offsets topic, without which
-    /// offsets can expire.
+    /// Detects a restored task that has state but no committed offsets, and so would count its
+    /// input twice. With exactly-once and an offsets topic this is an error. Otherwise it returns a
+    /// warning event, since offsets can simply expire without that topic.
     fn check_state(&self, has_offsets_topic: bool) -> Result<Option<Event>> {
         let Task { id, plan, stores, .. } = &self.task;
         let has_state =

@@ -167,8 +167,8 @@ impl StreamThread {
         }
     }
 
-    /// Returns the offsets of all running tasks, even those that have not moved: they let the group
-    /// fence a transaction that holds only the output of punctuations.
+    /// Returns the offsets to commit for all running tasks, including unchanged ones. Those let the
+    /// coordinator fence a stale member whose transaction holds only the output of punctuations.
     fn offsets(&self) -> GroupOffsets {
         let (mut offsets, mut metadata, mut leader_epochs) = (Vec::new(), Vec::new(), Vec::new());
         for it in self.running().flat_map(|task| self.positions_of(task)) {

@@ -47,9 +47,9 @@ struct GapSearch {
 }
 
 impl DeletionCheck {
-    /// Creates a check for lost tombstones for each of a task's inputs except repartition topics,
-    /// once its offsets are loaded. There are none without watermarks, since the times that they
-    /// need are then not committed.
+    /// Creates a check for lost tombstones for each input of a task, except repartition topics.
+    /// Call it once the task's offsets are loaded. Returns none if watermarks are off, since the
+    /// read times that the checks need are then not committed.
     pub fn all_of(task: &Task) -> Vec<Self> {
         let is_checked = |queue: &Queue| {
             task.plan.settings.has_watermarks
@@ -87,8 +87,9 @@ impl DeletionCheck {
         Ok(())
     }
 
-    /// Tells whether the input may be fetched from `offset` now. If tombstones may be gone, this
-    /// fails for a table, which would keep their rows for ever, and reports it for a stream.
+    /// Tells whether the input may be fetched from `offset` now, which is false while the check is
+    /// pending. If compaction may have removed unread tombstones, a table's input fails, since it
+    /// would keep the deleted rows for ever. A stream's input only adds an event.
     pub fn allows(
         &mut self,
         admin: &mut Admin,
@@ -174,8 +175,9 @@ impl GapSearch {
     }
 }
 
-/// Reports an input whose topic was created again. With watermarks this fails for a table of which
-/// records were read, since no tombstones follow for the old topic's rows.
+/// Returns the event that reports a recreated input topic. Fails instead if watermarks are on and
+/// the input is a table that has read records, since no tombstones will delete the old topic's
+/// rows.
 pub(super) fn report_recreated(plan: &Plan, queue: &Queue, was_read: bool) -> Result<Event> {
     let (topic, index) = &queue.partition;
     if was_read && plan.settings.has_watermarks && is_table(plan, queue) {

@@ -6,6 +6,7 @@ use ottla_protocol::Str;
 
 use crate::Error;
 
+/// The lifecycle state of a stream thread or an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// Tasks are being assigned or restored. Tasks that are already running continue meanwhile.
@@ -15,6 +16,7 @@ pub enum State {
     Closed,
 }
 
+/// The role in which a thread holds a task: active or standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// Follows the task's changelogs, to take over quickly. A warm-up task has this role too.
@@ -22,6 +24,8 @@ pub enum Role {
     Active,
 }
 
+/// A notification from a stream thread to the application, such as a state change, restoration
+/// progress or a skipped record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     StateChanged(State),

@@ -69,7 +69,8 @@ impl StreamThread {
         self.follow_positions()
     }
 
-    /// Acts on topics that were created again, and on offsets that have left their logs.
+    /// Handles inputs whose topic was recreated or whose offset is out of range, by resetting their
+    /// positions and reporting the possible loss of records.
     fn follow_positions(&mut self) -> Result {
         let (gaps, lost) = (self.consumer.take_gaps(), out_of_range(&mut self.consumer)?);
         for queue in self.tasks.values_mut().flat_map(|it| &mut it.task.inputs.queues) {
@@ -120,8 +121,8 @@ impl Assigned {
     }
 }
 
-/// Passes the consumer's position to an input's queues, one for each upstream task, and seeks the
-/// consumer to any records that they still need.
+/// Reports the consumer's position to an input's queues, of which there is one for each upstream
+/// task. Seeks the consumer if they need records from another offset.
 pub(super) fn follow_lanes(consumer: &mut Consumer, queue: &mut Queue) {
     let wanted = queue.lanes.as_mut().and_then(|it| it.note_position(consumer.position(&queue.partition)?));
     if let Some(offset) = wanted {

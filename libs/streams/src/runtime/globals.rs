@@ -13,6 +13,7 @@ use crate::state::{Forks, Storage, Store};
 use crate::topology::{Global, Plan, StoreId};
 use crate::{Error, RecordMetadata, Result};
 
+/// The state stores of the topology's global tables, and whether they have been loaded.
 pub(super) struct Globals {
     pub stores: BTreeMap<StoreId, Store>,
     pub are_loaded: bool,

@@ -39,6 +39,8 @@ pub(super) struct Progress {
     pub end: Option<i64>,
 }
 
+/// A stream thread's membership of its streams group: its id, epoch, assigned tasks and heartbeat
+/// state.
 #[derive(Clone, Default)]
 pub(super) struct Member {
     pub id: Str,
@@ -62,7 +64,8 @@ pub(super) struct Member {
     endpoints_epoch: i32,
 }
 
-/// The stage of a membership. A member joins and leaves only without active tasks.
+/// The phase of a thread's group membership: joining, staying, leaving or left. A member joins and
+/// leaves only while it has no active tasks.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Course {
     #[default]

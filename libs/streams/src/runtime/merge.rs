@@ -45,7 +45,7 @@ pub(super) struct Merge {
     reported: Option<Instant>,
 }
 
-/// For inputs that are out of order, the latest time whose older records have all been processed.
+/// A tracker of the event time before which all records of out-of-order inputs have been processed.
 #[derive(Clone, Copy, Default)]
 struct Settled {
     time: i64,
@@ -54,8 +54,8 @@ struct Settled {
 
 impl Settled {
     /// Advances and returns the event time before which all records have been processed. `latest`
-    /// becomes a candidate, which is accepted once `progress` has passed the moment of its arrival
-    /// by `idle_ms`.
+    /// becomes the next candidate for that time. A candidate is accepted once `progress` covers
+    /// everything written up to `idle_ms` after it was seen.
     fn advance(&mut self, latest: Moment, progress: Progress, idle_ms: i64) -> i64 {
         if let Some(settled) =
             self.candidate.take_if(|candidate| progress.has_waited(candidate.since, idle_ms))
@@ -70,7 +70,8 @@ impl Settled {
 }
 
 impl Merge {
-    /// Bounds the task's stream times by what its inputs may still deliver out of order.
+    /// Caps the task's stream times at the oldest timestamp that its out-of-order inputs may still
+    /// deliver.
     pub fn follow_progress(&mut self, task: &mut Task, now: Instant) {
         let (disorder, idle_ms) = (disorder(task), task.plan.settings.watermark_idle_ms);
         self.input_time = i64::MAX;
@@ -156,8 +157,8 @@ impl Merge {
             .then(|| Event::Waiting(format!("task {} may still get older records from {topic}", task.id)))
     }
 
-    /// Closes windows by the watermark in a task without queued records, since later records may
-    /// all go to other partitions.
+    /// Closes the windows that the watermark has passed, in a task without queued records. The task
+    /// cannot wait for a later record to close them, since those may all go to other partitions.
     fn close_windows(&mut self, task: &mut Task, now: Instant) -> Result {
         if now < self.next_close || !emits_on_close(task) {
             return Ok(());
@@ -213,13 +214,14 @@ fn windowed(task: &Task) -> impl Iterator<Item = &Lanes> {
     inputs(task).map(|(_, lanes)| lanes).filter(|lanes| lanes.timing.grace_ms.is_some())
 }
 
+/// Enumerates the task's inputs that are merged by timestamp, each with its record queues.
 fn inputs(task: &Task) -> impl Iterator<Item = (usize, &Lanes)> {
     task.inputs.queues.iter().filter_map(|queue| queue.lanes.as_ref()).enumerate()
 }
 
-/// Returns the input that `head`, the next record of input `index`, must wait for because it may
-/// still deliver older records. Otherwise returns `None`, and either marks idle upstream writers as
-/// passed or holds stream time back to a lagging one.
+/// Decides whether `head`, the next record of input `index`, must wait, and if so returns the input
+/// that may still deliver older records. Otherwise returns `None`. In that case it caps stream time
+/// at any lagging upstream task's time, or else notes that idle ones were skipped.
 fn await_or_pass(task: &mut Task, index: usize, head: Moment) -> Option<usize> {
     let (queue, idle_ms) = (&task.inputs.queues[index], task.plan.settings.watermark_idle_ms);
     let timing = queue.lanes.as_ref()?.timing;

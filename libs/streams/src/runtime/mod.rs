@@ -230,9 +230,10 @@ impl StreamThread {
             && self.running().next().is_some()
     }
 
-    /// Returns to the last commit. The new producer aborts the old one's transaction, or learns of
-    /// its commit; either way the group's offsets and the changelogs say where to go on. The
-    /// thread joins again first, so that it asks no coordinator that was replaced meanwhile.
+    /// Rolls the thread back to its last commit, and replaces its producer. The new producer aborts
+    /// the old transaction unless that has committed, and tasks resume from the group's offsets and
+    /// the changelogs. The thread rejoins the group first, so that it does not ask a stale
+    /// coordinator.
     fn roll_back(&mut self) {
         self.member.rejoin();
         self.writer.producer.session().network().close();

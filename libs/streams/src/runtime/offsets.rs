@@ -69,9 +69,9 @@ impl Marks {
         self.0.get(name).copied()
     }
 
-    /// Returns a node's committed stream time, falling back to a former generated name of the node.
-    /// Adding or removing a filter before it changes the number in that name, which must not reopen
-    /// its windows.
+    /// Returns a node's committed stream time. If its name has none, looks under a generated name
+    /// that differs only in its number. Adding or removing an upstream filter renumbers the node,
+    /// which must not reopen its windows.
     fn time_of(&self, plan: &Plan, node: &NodeSpec) -> Option<i64> {
         self.get(&node.name).or_else(|| {
             node.timing.grace_ms.filter(|_| plan.settings.has_watermarks)?;
@@ -85,8 +85,8 @@ impl Marks {
         })
     }
 
-    /// Returns the committed event time that the task's inputs have reached even if one producer's
-    /// clock runs ahead.
+    /// Returns the committed lower bound on the event time of the task's inputs. Unlike stream
+    /// time, it is not raised by a single producer whose clock runs ahead.
     pub fn steady_time(&self) -> Option<i64> {
         self.get(STEADY_TIME)
     }
@@ -108,14 +108,15 @@ impl Committed {
     }
 
     /// Returns the oldest timestamp that the committing task may still emit from its stores, or
-    /// `None` unless a task with watermarks committed this offset. An instance of an earlier
-    /// version commits no such time, and is not waited for.
+    /// `None` if that task uses no watermarks. Older releases commit no such time, which gives
+    /// `i64::MAX` so that nothing waits for them.
     pub fn output_time(&self) -> Option<i64> {
         self.topic_id.map(|_| self.marks.get(OUTPUT_TIME).unwrap_or(i64::MAX))
     }
 
-    /// Returns the time up to which the input was processed, or `None` if the offset was reset. An
-    /// earlier version commits only its stream time, which is usually that of its last record.
+    /// Returns the wall-clock time up to which the input's records were processed, or `None` if the
+    /// offset was reset. For a commit by an older release it returns the stream time, which is
+    /// usually the last record's timestamp.
     fn read_at(&self) -> Option<i64> {
         self.marks.get(READ_TIME).or(Some(self.stream_time).filter(|time| *time >= 0))
     }

@@ -60,8 +60,9 @@ impl OffsetsTopic {
         self.name.is_some()
     }
 
-    /// Creates the topic if it is missing. Returns true once tasks need not wait for it: after a
-    /// refusal they run without it, until a later attempt succeeds.
+    /// Creates the offsets topic if it is missing. Returns true once tasks may start, because the
+    /// topic exists or its creation was refused. After a refusal they run without it until a retry
+    /// succeeds.
     pub fn ensure(&mut self, plan: &Plan, admin: &mut Admin, events: &mut Vec<Event>) -> Result<bool> {
         let Some(name) = &plan.offsets_topic else { return Ok(true) };
         if admin.session().cluster().partition_count(name) > 0 {
@@ -108,8 +109,8 @@ impl OffsetsTopic {
         self.name.iter().for_each(|name| restorer.forget_end(&(name.clone(), 0)));
     }
 
-    /// Adds to `offsets` those saved in the offsets topic for the task's inputs that have none in
-    /// the group. Returns false until the topic has been read.
+    /// Fills the gaps in a task's committed `offsets` from the copies saved in the offsets topic.
+    /// Returns false until that topic has been read to its end.
     pub fn complete(
         &mut self,
         (admin, restorer): (&mut Admin, &mut Restorer),

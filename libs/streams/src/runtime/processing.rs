@@ -124,9 +124,9 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Returns the time that the slowest task with a backlog can reach, among the tasks whose
-    /// output is merged downstream. Faster tasks wait there, or their records would be fetched
-    /// twice downstream.
+    /// Returns the event time at which faster tasks must wait, so that their output is not fetched
+    /// twice downstream. It is the time that the slowest task with a backlog can reach. Only tasks
+    /// whose output is merged by timestamp downstream count.
     fn slowest_time(&self) -> i64 {
         let times = self.running().filter_map(|task| {
             let queue = aligned_input(task)?;
@@ -140,9 +140,9 @@ impl StreamThread {
 }
 
 impl Assigned {
-    /// Tells whether the task may process its next record. An empty input blocks the others while
-    /// the broker has records for it, which may be older, and for `max.task.idle.ms` after that
-    /// (KIP-695).
+    /// Tells whether the task may process its next record. It must wait while an input's queue is
+    /// empty but the broker has records for it, since those may be older. Once that input has no
+    /// lag, it waits for a further `max.task.idle.ms` (KIP-695).
     fn is_processable(&mut self, consumer: &Consumer, now: Instant) -> bool {
         let (inputs, idle_ms_max) = (&self.task.inputs, self.task.plan.settings.task_idle_ms_max);
         let mut empty = inputs.queues.iter().filter(|queue| queue.records.is_empty()).peekable();
@@ -155,8 +155,9 @@ impl Assigned {
     }
 }
 
-/// Returns the task's only input, if the task does not merge it by timestamp but its output is so
-/// merged downstream.
+/// Returns the input of a task that must keep pace with other tasks, because their output is merged
+/// by timestamp downstream. Returns `None` unless the task has exactly one input, which it does not
+/// itself merge by timestamp.
 fn aligned_input(task: &Task) -> Option<&Queue> {
     let [queue] = &task.inputs.queues[..] else { return None };
     (task.plan.order.is_feeding[queue.source] && queue.lanes.is_none()).then_some(queue)

@@ -82,6 +82,7 @@ impl StreamThread {
     }
 }
 
+/// Returns the host and port at which an instance serves interactive queries.
 fn target_of(instance: &EndpointToPartitions) -> Target {
     Target { host: instance.user_endpoint.host.detached(), port: instance.user_endpoint.port }
 }

@@ -208,6 +208,7 @@ impl Restorer {
         Some(self.consumer.position(partition)? + self.consumer.lag(partition)?)
     }
 
+    /// Stops reading a changelog partition, and discards its restoration state.
     pub fn stop(&mut self, partition: &Partition) {
         self.changelogs.remove(partition);
         self.consumer.remove_partition(partition);

@@ -10,7 +10,8 @@ use crate::state::{Depth, Layout, Stamped, read};
 use crate::topology::{NodeKind, Plan, Subtopology};
 use crate::{Result, Session, StoreBuilder, TaskId, Windowed};
 
-/// A subtopology, with its topics by their names in the cluster.
+/// A summary of one subtopology: its chains of processors, and the full names of its source, sink
+/// and changelog topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
     pub id: u32,

@@ -35,7 +35,8 @@ const PAUSE_MS_MAX: i64 = 1_000;
 /// The stall after which a thread commits early, and the least time between such commits.
 const STALL_MS: i64 = 100;
 
-/// A thread's knowledge of the progress of upstream tasks, and the round that updates it.
+/// A thread's record of the progress of upstream tasks, with the state of the offset poll that
+/// refreshes it.
 #[derive(Clone, Default)]
 pub(super) struct Watermarks {
     /// The stages that rounds look at, each after those upstream of it.
@@ -170,7 +171,8 @@ impl Watermarks {
         Self { tasks: vec![Vec::new(); stages.len()], stages, ..Self::default() }
     }
 
-    /// Finds the topics that are out of order, which changes when an input gains partitions.
+    /// Recomputes which topics upstream tasks may write out of timestamp order. It does so after
+    /// each metadata change, since the result depends on partition counts.
     fn find_disorder(&mut self, admin: &Admin) {
         let epoch = admin.session().metadata_epoch();
         if self.disorder_epoch.replace(epoch) == Some(epoch) {
@@ -192,7 +194,8 @@ impl Watermarks {
         self.disorder = disorder;
     }
 
-    /// Recomputes the progress of each upstream task and topic from a finished round.
+    /// Recomputes the progress of each upstream task and topic from `round`, a completed poll of
+    /// committed offsets and end offsets.
     fn update(&mut self, plan: &Plan, admin: &mut Admin, round: &Round) {
         self.ended_at = admin.now;
         // A writer is missing here only in a cycle, and is not waited for.
@@ -231,8 +234,8 @@ impl Watermarks {
         }
     }
 
-    /// Passes the watermark that `round` has found for each upstream writer to the task's input
-    /// queue for that writer.
+    /// Gives a task the watermarks found by `round`, a completed poll of upstream offsets. Each
+    /// upstream task's watermark goes to the queue that holds its records.
     fn offer(&self, Assigned { task, merge, .. }: &mut Assigned, admin: &mut Admin, round: &Round) {
         let (plan, since) = (&*task.plan, round.began_at);
         for queue in &mut task.inputs.queues {
@@ -326,8 +329,9 @@ impl Round {
         self.committed.get(&stage.group)?.get(partition)
     }
 
-    /// Returns the latest time that a task has committed for these sources. An instance of an
-    /// earlier version commits times in the future too, and those do not count.
+    /// Returns the highest stream time that the task reading `inputs` has committed for the source
+    /// nodes `sources`, or −1 if there is none. Times too far ahead of the wall clock `wall`, which
+    /// older releases commit, are ignored.
     fn time_of(
         &self,
         plan: &Plan,
@@ -351,8 +355,9 @@ impl Round {
 }
 
 impl Upstream {
-    /// Advances the progress, given the committed offset and the end offset of each input. A busy
-    /// task is never at its current ends, but does reach those of an earlier round.
+    /// Advances an upstream task's progress, given each input's committed offset and end offset in
+    /// `spans`. A busy task never reaches its current end offsets, so progress also counts when it
+    /// reaches those of an earlier poll.
     fn update(&mut self, of_inputs: Progress, spans: &[(i64, i64)], output_time: i64) {
         let newest = (of_inputs, spans.iter().map(|(_, end)| *end).collect());
         for goal in self.goal.take().into_iter().chain([newest]) {

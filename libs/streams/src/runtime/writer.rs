@@ -34,6 +34,7 @@ enum Timestamps {
     Present,
 }
 
+/// A stream thread's producer, with the output records that are waiting to be sent or acknowledged.
 #[derive(Clone)]
 pub(super) struct Writer {
     plan: Arc<Plan>,
@@ -203,8 +204,9 @@ impl Writer {
         Ok(())
     }
 
-    /// Gives the producer a record. If its topic must not lose it but would refuse its timestamp,
-    /// it gets the time of the clock. In an internal topic a header then carries the true one.
+    /// Passes a record to the producer. If an internal, dead letter or table topic would refuse its
+    /// timestamp, the current time is used so that the record is not lost. In an internal topic, a
+    /// header then carries the true timestamp.
     fn hand_over_one(&mut self, now: Now, record: BorrowedRecord<'_>) {
         let timestamp = record.timestamp.unwrap_or(now.wall);
         let is_refused = match self.strict_topics.get(record.topic).copied().unwrap_or_default() {

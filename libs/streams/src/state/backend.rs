@@ -40,7 +40,7 @@ pub trait Backend: Send + Sync {
         0
     }
 
-    /// Waits for a write that goes on in the background. Reads see it even before.
+    /// Waits for any background write to finish. Reads see its data even before it has finished.
     fn settle(&self) -> Result {
         Ok(())
     }

@@ -82,7 +82,8 @@ impl<Note> ByteMap<Note> {
         self.len == 0
     }
 
-    /// Returns the bytes of all keys and values, and `entry_bytes` for each entry.
+    /// Estimates the map's memory: the bytes of all keys and values, plus an overhead of
+    /// `entry_bytes` for each entry.
     pub fn size(&self, entry_bytes: usize) -> usize {
         self.used_bytes + self.len * entry_bytes
     }
@@ -225,8 +226,8 @@ impl<Note> ByteMap<Note> {
         &self.entries[slot.0 as usize]
     }
 
-    /// Rebuilds the buffer without the bytes of replaced values. Does nothing while there are
-    /// removed entries, which still need their bytes and are followed by a `clear`.
+    /// Rebuilds the buffer without the bytes of replaced values. Does nothing if any entry was
+    /// removed: its bytes must stay readable, and a `clear` will follow anyway.
     fn maybe_compact(&mut self) {
         if self.len < self.entries.len() {
             return;

@@ -70,7 +70,8 @@ impl Cache {
         self.next_number = self.next_number.saturating_add(1);
     }
 
-    /// Lets ranges skip a deletion whose key is neither pending nor in the backend.
+    /// Excludes a cached deletion from range scans. Use it only if the key is in neither the
+    /// pending writes nor the backend, so that the deletion has nothing to hide.
     pub fn hide_from_ranges(&mut self, key: &[u8]) {
         self.entries.hide_from_ranges(key);
     }

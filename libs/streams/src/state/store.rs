@@ -229,8 +229,8 @@ impl Store {
         entries.filter(|entry| !entry.as_ref().is_ok_and(|(key, _)| is_outside(key))).collect()
     }
 
-    /// Returns the segments in a range that have entries. A window far in the future leaves
-    /// millions of empty ones before it.
+    /// Returns the numbers of the non-empty time segments from `first` to `last`. It seeks past
+    /// empty ones, since a window far in the future can leave millions of them.
     fn segments(&self, mut first: i64, last: i64, depth: Depth) -> Result<Vec<i64>> {
         let mut found = Vec::new();
         loop {

@@ -8,8 +8,8 @@ use crate::config::Settings;
 use crate::{Error, ErrorKind, Headers, RecordMetadata, Result};
 
 impl Task {
-    /// Skips an error if its handler says to continue, and writes the dead letter. Returns any
-    /// other error.
+    /// Applies the configured exception handler to `outcome`. If it says to continue, the error is
+    /// skipped and the input goes to any dead letter topic. Otherwise the error is returned.
     pub(super) fn apply_rule(&mut self, outcome: Result) -> Result {
         match outcome {
             Err(error) if self.plan.settings.skipped.contains(&error.kind()) => {
@@ -59,7 +59,8 @@ impl Task {
     }
 }
 
-/// Writes the input that failed, as far as it is known and fits, with headers that say why.
+/// Adds a record for the dead letter topic, if one is configured, with headers that describe the
+/// error. It includes the failed input's key and value if they are available and not too large.
 pub(crate) fn dead_letter(
     settings: &Settings,
     error: &Error,

@@ -80,8 +80,9 @@ impl Task {
         self.sweep_history(id, from)
     }
 
-    /// Tells whether a key that gets a row at `time` is known to have had none before. The first
-    /// row of a derived table may stand for earlier ones, so older events are joined with it too.
+    /// Tells whether a key that gets a row at `time` is known to have had no row just before. In a
+    /// table derived by another query, a key's first row may stand for earlier updates too. It is
+    /// then not known, so older events are joined with that row.
     fn was_absent(&self, id: StoreId, key: &[u8], time: i64) -> bool {
         let topology = &self.plan.topology;
         let is_derived =
@@ -99,9 +100,9 @@ impl Task {
         from.filter(|_| !self.plan.settings.joins_current_rows)
     }
 
-    /// Returns the oldest event time for which replaced table rows are kept, so that out-of-order
-    /// events are joined with the row as of their time. Returns `None` if they may be joined with a
-    /// later row.
+    /// Returns the oldest event time for which replaced table rows are kept for out-of-order
+    /// events. Returns `None` unless watermarks are on and joins must strictly use the row as of
+    /// the event's time.
     fn disorder_from(&self) -> Option<i64> {
         let settings = &self.plan.settings;
         (settings.is_strictly_as_of_event && settings.has_watermarks)

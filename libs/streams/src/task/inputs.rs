@@ -8,6 +8,8 @@ use ottla_protocol::{Str, Uuid};
 use super::Lanes;
 use crate::topology::NodeId;
 
+/// A task's input queues, one for each partition, with its stream time. It yields the queues' first
+/// records in timestamp order.
 #[derive(Clone)]
 pub(crate) struct Inputs {
     pub queues: Vec<Queue>,

@@ -66,7 +66,8 @@ pub(crate) struct Lanes {
     stretch: (Range<i64>, Instant),
 }
 
-/// A record timestamp, with the instant since which a record of that timestamp is known to exist.
+/// An event timestamp, paired with the monotonic clock time at which a record with that timestamp
+/// was first known to exist.
 #[derive(Clone, Copy)]
 pub(crate) struct Moment {
     pub time: i64,
@@ -84,8 +85,8 @@ pub(crate) struct Watermark {
     pub progress: Progress,
 }
 
-/// The extent to which an upstream task has passed its input on. The default stands for a task of
-/// which nothing is known.
+/// An upstream task's progress: the instant up to which it has forwarded all input, and the oldest
+/// timestamp that it may still hold back. The default means that nothing is known.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Progress {
     /// The latest moment such that the writer has passed on all that the first inputs held then.
@@ -94,7 +95,8 @@ pub(crate) struct Progress {
     pub time: i64,
 }
 
-/// The reasons for which a lane's records may come after later ones, despite ordered sources.
+/// The reasons why an upstream task's records may arrive out of timestamp order even if the source
+/// topics are ordered.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Disorder {
     /// A task upstream emits records when their windows close.
@@ -114,7 +116,8 @@ impl Progress {
         Self { complete_at: self.complete_at.min(other.complete_at), time: self.time.min(other.time) }
     }
 
-    /// Tells whether the writer has passed on all that was written until `ms` after `since`.
+    /// Tells whether the upstream task has forwarded all input that was written up to the instant
+    /// `since` plus `ms`.
     pub fn has_waited(self, since: Instant, ms: i64) -> bool {
         self.complete_at > since && self.complete_at.ms_since(since) >= ms
     }
@@ -176,8 +179,8 @@ impl Arrival {
     }
 }
 
-/// Returns the header that names the writing task. Partition 0 needs none, so a topic of one
-/// partition is repartitioned at no further cost.
+/// Returns the header that identifies a record's writing task by its partition number. Returns
+/// `None` for partition 0, so that repartitioning a single-partition topic adds no overhead.
 pub(crate) fn tag(partition: i32) -> Option<(Bytes, Option<Bytes>)> {
     let [high, low] = u16::try_from(partition).ok().filter(|it| *it > 0)?.to_be_bytes();
     Some((TAG.into(), Some(vec![TAG_VERSION, high, low].into())))
@@ -232,8 +235,9 @@ impl Lanes {
         self.ends.push_back((end, now));
     }
 
-    /// Queues a record in its writer's lane. A record without a time waits for nothing. Neither it
-    /// nor one from the future advances the lane's time.
+    /// Adds a record to the queue of the upstream task that wrote it. A record without a `time` is
+    /// merged without waiting for other queues. Only a known time that is not in the future
+    /// advances the queue's time.
     pub fn push(&mut self, mut record: ConsumerRecord, time: Option<i64>, is_future: bool) {
         let tag = record.headers.pop_if(|(name, _)| self.is_shared && *name == TAG);
         let index = match tag.and_then(|(_, value)| value).as_deref() {
@@ -389,7 +393,8 @@ impl Lanes {
         }
     }
 
-    /// Returns the progress of the slowest writer, as far as its records have been processed.
+    /// Returns the minimum progress of the upstream tasks. A task's progress counts only once the
+    /// records that it had written by then have been processed here.
     pub fn processed(&mut self) -> Option<Progress> {
         self.lanes.iter_mut().for_each(Lane::follow_queue);
         self.lanes.iter().map(|lane| lane.processed).reduce(Progress::min)
@@ -400,8 +405,8 @@ impl Lanes {
         self.lanes.iter().map(|lane| lane.reached.time).fold(-1, i64::max)
     }
 
-    /// Sets a writer's next watermark. An earlier one stays until it is reached, or a lagging
-    /// reader would never reach any.
+    /// Sets the pending watermark of the upstream task `writer`. One with a lower end offset is
+    /// kept until it is reached, since a lagging reader would otherwise never reach any.
     pub fn offer(&mut self, writer: usize, watermark: Watermark) {
         if let Some(lane) = self.lanes.get_mut(writer) {
             lane.watermark = lane.watermark.filter(|it| it.end < watermark.end).or(Some(watermark));
@@ -414,21 +419,22 @@ impl Lanes {
         self.lanes.iter().map(|lane| lane.first_offset().unwrap_or(lane.next(self.read)))
     }
 
-    /// Returns the lanes that may still get an older record than the others hold.
+    /// Returns the upstream tasks' queues that have no record ready, and so may still receive an
+    /// older record than the others hold. Queues blocked by future-dated records are left out.
     pub fn silent(&self) -> impl Iterator<Item = &Lane> {
         self.empty.iter().map(|index| &self.lanes[*index]).filter(|lane| !lane.is_blocked())
     }
 
-    /// Makes the future-dated records that block a lane merge at `time`, so that the on-time
-    /// records behind them are fetched before other lanes go on. Returns false if no lane is
-    /// blocked.
+    /// Finds an upstream task's queue that is blocked by future-dated records, and makes them merge
+    /// at `time`. The on-time records behind them are then fetched before other queues go on.
+    /// Returns false if no queue is blocked.
     pub fn unblock(&mut self, time: i64) -> bool {
         let blocked = self.empty.iter().copied().find(|index| self.lanes[*index].is_blocked());
         blocked.inspect(|index| self.place_future_records(*index, time)).is_some()
     }
 
-    /// Notes that the task goes on to `time` without waiting for the lanes that have no record
-    /// ready and are behind `limit`.
+    /// Records that the task has advanced to `time` without waiting for idle upstream tasks. This
+    /// applies to each queue that has no record ready and whose time is below `limit`.
     pub fn pass(&mut self, time: i64, limit: i64) {
         for &index in &self.empty {
             let lane = &mut self.lanes[index];
@@ -538,8 +544,9 @@ impl Lane {
         placed.or_else(|| Some(self.unplaced.front()?.record.offset))
     }
 
-    /// Advances the lane's time by a watermark. A time that may come from a fast clock waits until
-    /// the writer has passed on all that was written when that time was first seen.
+    /// Advances the queue's time to its upstream task's watermark. A time that may come from a
+    /// clock running ahead is deferred. It applies once that task has forwarded all input written
+    /// before the time was first seen.
     fn reach_watermark(
         &mut self,
         Watermark { reached, steady_time, progress, .. }: Watermark,
@@ -567,7 +574,8 @@ impl Lane {
         }
     }
 
-    /// Marks the queued watermark as processed once no record before its end offset remains.
+    /// Updates the processed progress from the waiting watermark, once all records before that
+    /// watermark's end offset have left the queue.
     fn follow_queue(&mut self) {
         let next = self.first_offset().unwrap_or(i64::MAX);
         if let Some((_, progress)) = self.queued.take_if(|(end, _)| *end <= next) {

@@ -42,8 +42,10 @@ impl Lookahead {
         time.saturating_sub(reached) > least_ms.max(self.grace_ms)
     }
 
-    /// Returns the time at which to process a record, or `None` if that takes more `followers`:
-    /// the times of the records after it. A negative time is unknown.
+    /// Returns the time by which to order a record with timestamp `time`, which is earlier if that
+    /// timestamp seems to come from a fast clock. `reached` is the input's time so far, and
+    /// `followers` are the times of the next records; a negative time is unknown. Returns `None` if
+    /// more followers are needed to decide.
     pub fn place(self, reached: i64, time: i64, followers: impl Iterator<Item = i64>) -> Option<i64> {
         if !self.is_jump(reached, time) {
             return Some(time);
@@ -74,7 +76,8 @@ impl Lookahead {
     }
 }
 
-/// The lowest timestamp among an input's latest records, which one fast clock cannot move.
+/// A tracker of the lowest timestamp among an input's most recent records. A single producer whose
+/// clock runs ahead cannot raise it.
 #[derive(Clone, Copy)]
 pub(super) struct SteadyTime {
     /// The lowest timestamp of the last full block of `FOLLOWERS_MAX` records.

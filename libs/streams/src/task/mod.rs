@@ -179,7 +179,8 @@ impl Task {
         self.process(node, record)
     }
 
-    /// Processes a record of a source; false if it cannot be read yet, and has been queued.
+    /// Processes a record at the source node `node`. If it cannot be deserialised yet, queues it
+    /// for a retry and returns false.
     pub fn process(&mut self, node: NodeId, record: ConsumerRecord) -> Result<bool> {
         self.obstacle = None;
         let plan = self.plan.clone();
@@ -225,7 +226,8 @@ impl Task {
         Ok(())
     }
 
-    /// Hands a record to a node. An error that is skipped there does not reach the node's siblings.
+    /// Passes a record to a node's processor, and applies the exception handler to any error. A
+    /// skipped error thus does not keep the record from the node's siblings.
     pub fn deliver(&mut self, node: NodeId, timestamp: i64, record: &mut dyn Any) -> Result {
         if timestamp < 0 {
             return Err(Error::processing(format!("a record was forwarded with the timestamp {timestamp}")));

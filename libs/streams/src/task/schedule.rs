@@ -10,7 +10,7 @@ pub enum PunctuationType {
     WallClockTime,
 }
 
-/// Names a punctuation that a processor has scheduled.
+/// The id of a scheduled punctuation, with which it can be cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Punctuation(u64);
 

@@ -15,7 +15,7 @@ use crate::topology::{Holder, NodeId, Plan, StoreId, Subtopology};
 /// The usual difference between clocks. A timestamp further ahead is in the future.
 const SKEW_MS: i64 = 1_000;
 
-/// The bounds on the stream times of a task with watermarks.
+/// The state that limits how far a task with watermarks may advance its stream times.
 #[derive(Clone)]
 pub(crate) struct Bounds {
     /// The time before which the task's inputs have nothing more to deliver.
@@ -70,9 +70,9 @@ impl Bounds {
 }
 
 impl Task {
-    /// Notes that a record of this timestamp is about to be processed at the merge time `place`.
-    /// Until [`Self::leave_place`], neither it nor an earlier record that it joins advances a
-    /// stream time beyond `place`.
+    /// Notes that the next record is processed at the time `place` in the merge of the inputs,
+    /// which may be before its `timestamp`. Until [`Self::leave_place`], the record advances no
+    /// stream time beyond `place`. Nor does an earlier record that it joins.
     pub fn enter_place(&mut self, place: i64, timestamp: i64) {
         if (0..timestamp).contains(&place) && !self.is_future(timestamp) {
             self.bounds.early_time = self.bounds.early_time.max(timestamp);
@@ -91,16 +91,18 @@ impl Task {
         self.bounds.early_time
     }
 
-    /// Returns a timestamp that the inputs have reached even if one producer's clock is fast.
-    /// Returns `None` unless an input feeds downstream watermarks without being checked for fast
-    /// clocks.
+    /// Returns a timestamp that the inputs have reached even if one producer's clock is fast. It is
+    /// needed only for an input that feeds downstream watermarks and is not checked for fast
+    /// clocks. Returns `None` if there is no such input.
     pub fn steady_time(&self) -> Option<i64> {
         let mut queues = self.inputs.queues.iter();
         let is_needed = queues.any(|queue| queue.lanes.is_none() && self.plan.order.is_feeding[queue.source]);
         is_needed.then_some(self.bounds.steady.time)
     }
 
-    /// Advances a node's own stream time as far as a record of this timestamp may, and returns it.
+    /// Advances a node's stream time towards a record's timestamp, and returns the result. With
+    /// watermarks, the time does not pass records that the inputs or upstream nodes may still
+    /// deliver.
     pub fn observe(&mut self, node: NodeId, timestamp: i64) -> i64 {
         if !self.plan.settings.has_watermarks {
             return self.advance_node(node, timestamp);
@@ -110,7 +112,8 @@ impl Task {
         self.advance_node(node, holders.map(|it| self.output_time_of(it)).fold(time, i64::min))
     }
 
-    /// Advances the task's stream time by a record of a source.
+    /// Advances the task's stream time for a record that `source` has read. Also advances the
+    /// source's own time, if other tasks use it as a watermark.
     pub fn observe_input(&mut self, source: NodeId, timestamp: i64) {
         let is_published = self.plan.order.publishes_time[source];
         if is_published {
@@ -136,15 +139,17 @@ impl Task {
         is_ahead(timestamp, self.wall_clock) && self.plan.settings.has_watermarks
     }
 
-    /// Returns how far a timestamp may advance stream time, discounting one that is in the future
-    /// or beyond the record's place in the merge order.
+    /// Returns the time up to which a record's timestamp may advance stream time. A timestamp in
+    /// the future is not trusted. The result is also capped at the time at which the current input
+    /// record was merged.
     pub(super) fn credible(&self, timestamp: i64) -> i64 {
         let time = if self.is_future(timestamp) { self.overtaken_time().unwrap_or(-1) } else { timestamp };
         time.min(self.bounds.place.unwrap_or(i64::MAX))
     }
 
-    /// Returns the highest timestamp of the latest run of future-dated inputs, capped at the wall
-    /// clock. Returns `None` if there is no such run, or the clock has reached none of it.
+    /// Returns how far the wall clock has caught up with the latest consecutive future-dated
+    /// records: their highest timestamp, capped at the clock. Returns `None` if there are none, or
+    /// the clock has reached none of them.
     pub fn overtaken_time(&self) -> Option<i64> {
         let ahead = self.bounds.ahead.filter(|it| it.earliest <= self.wall_clock)?;
         Some(ahead.latest.min(self.wall_clock))
@@ -169,7 +174,8 @@ impl Task {
         self.node_times.get(&node).copied().unwrap_or(-1)
     }
 
-    /// Returns the stream time of a node that holds records back, less its delay.
+    /// Returns the oldest timestamp that a node which holds records back may still emit. That is
+    /// its stream time minus its delay.
     fn output_time_of(&self, holder: &Holder) -> i64 {
         self.node_time(holder.clock).saturating_sub(holder.delay_ms).max(-1)
     }
@@ -229,13 +235,15 @@ impl Task {
         self.call(node, Call::Punctuate(Punctuation::WATERMARK, time))
     }
 
-    /// Begins the flush of a cache. With watermarks its entries are not in the order in which their
-    /// windows have closed, so none closes a window before [`Self::close_postponed`].
+    /// Keeps windows open during a cache flush, until [`Self::close_postponed`]. It applies only
+    /// with watermarks, where the cached entries are not in the order in which their windows have
+    /// closed.
     pub(super) fn postpone_closing(&mut self) {
         self.bounds.postponed = self.plan.settings.has_watermarks.then(BTreeMap::new);
     }
 
-    /// Tells whether a node has to leave its windows open for now, and notes its time for later.
+    /// Tells whether the closing of windows is postponed because a cache is being flushed. If so,
+    /// it notes the timestamp, so that the node's windows can be closed afterwards.
     pub fn postpones(&mut self, node: NodeId, timestamp: i64) -> bool {
         let time = self.credible(timestamp);
         let Some(postponed) = &mut self.bounds.postponed else { return false };

@@ -62,8 +62,9 @@ impl Task {
         Ok(())
     }
 
-    /// Fails for a write that its changelog cannot take, so that it is skipped alone. A session or
-    /// a suppressed change replaces other entries, so skipping it would lose those.
+    /// Fails if a write is too large for the store's changelog, so that this write alone can be
+    /// skipped. It checks only if production errors are skipped. Sessions and suppressed changes
+    /// are not checked, since skipping one would lose the entries that it replaces.
     pub(super) fn check_logged_size(&self, id: StoreId, key: &[u8], value: Stamped<&[u8]>) -> Result {
         let layout = self.plan.topology.stores[id].layout;
         if let (Some(topic), Layout::KeyValue | Layout::Window { .. }) = (&self.plan.changelogs[id], layout)
@@ -77,7 +78,8 @@ impl Task {
         Ok(())
     }
 
-    /// Fails for a session that its changelog cannot take, before it replaces any other.
+    /// Fails if a session is too large for the store's changelog. Call it before the session
+    /// replaces any other.
     pub fn check_session_size(&self, id: StoreId, key: &impl Serde, value: &[u8]) -> Result {
         let may_exceed = value.len() + 2 * KEY_BYTES_MAX > self.plan.settings.producer.max_request_size;
         let Some(topic) = self.plan.changelogs[id].as_ref().filter(|_| may_exceed) else { return Ok(()) };

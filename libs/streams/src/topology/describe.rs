@@ -33,15 +33,16 @@ impl Topology {
         text
     }
 
-    /// Compares two nodes by descending path count, then by name.
+    /// Compares two nodes as Java's `Topology.describe()` sorts them. The node with more downstream
+    /// paths, as counted in `sizes`, comes first; ties go by name.
     fn order(&self, sizes: &[u64], a: NodeId, b: NodeId) -> Ordering {
         sizes[b].cmp(&sizes[a]).then_with(|| self.nodes[a].name.cmp(&self.nodes[b].name))
     }
 }
 
 impl Description<'_> {
-    /// Records the edges of these nodes and their path counts, visiting them in the order of Java's
-    /// hash set.
+    /// Records the edges between these nodes and their parents, and counts each node's downstream
+    /// paths. It visits the nodes in the order of Java's `HashSet`.
     fn link(&mut self, nodes: &[NodeId]) {
         let topology = self.topology;
         for node in hashed(nodes.iter().copied(), |node| hash(&topology.nodes[*node].name)) {
@@ -54,7 +55,8 @@ impl Description<'_> {
         }
     }
 
-    /// Adds `paths` to the path count of a node and of its ancestors.
+    /// Adds `paths` to the number of downstream paths of a node and of its ancestors. The
+    /// description sorts nodes by that number.
     fn grow(&mut self, node: NodeId, paths: u64) {
         self.sizes[node] += paths;
         self.parents[node].elements().into_iter().for_each(|parent| self.grow(parent, paths));

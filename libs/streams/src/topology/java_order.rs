@@ -15,8 +15,9 @@ pub fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32
     elements
 }
 
-/// A red-black tree. Java sorts a node's neighbours by sizes that are still growing, so their
-/// order depends on the shape of the tree at each insertion.
+/// A red-black tree that imitates Java's `TreeSet`, for describing a topology as Java does. Java
+/// sorts a node's neighbours by sizes that change between insertions. Their order therefore depends
+/// on the shape of the tree.
 #[derive(Clone, Default)]
 pub struct TreeSet(Option<Box<Branch>>);
 
@@ -61,7 +62,7 @@ impl TreeSet {
         self.paint(false);
     }
 
-    /// Rotates the child of one side to the top.
+    /// Rotates this subtree so that the root's child on `side` becomes the root.
     fn lift(&mut self, side: usize) {
         let Some(mut top) = self.0.take() else { return };
         let mut child = top.sides[side].0.take().expect("only a red child is lifted");

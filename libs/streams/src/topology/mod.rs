@@ -127,8 +127,9 @@ impl Topology {
         }
     }
 
-    /// Declares that a sink's topic holds a table. A row whose timestamp the topic would refuse is
-    /// written with the time of the clock, since its key would keep an outdated row otherwise.
+    /// Declares that a sink's topic holds a table. If the topic would refuse a row's timestamp, the
+    /// row is written with the wall clock's time instead. Otherwise its key would keep an outdated
+    /// row.
     #[doc(hidden)]
     pub fn declare_table_topic(&mut self, topic: &str) {
         self.table_topics.push(topic.to_owned());
@@ -240,6 +241,7 @@ impl NodeSpec {
 }
 
 impl NodeKind {
+    /// Creates a processor node. `supplier` makes one processor for each task.
     pub fn processor<K: Data, V: Data, KOut: Data, VOut: Data, P: Processor<K, V, KOut, VOut>>(
         supplier: impl Fn() -> P + Shared,
     ) -> Self {

@@ -150,7 +150,8 @@ impl Order {
     }
 }
 
-/// Tells whether a subtopology needs watermarks even if its own partitions are all that it reads.
+/// Tells whether a subtopology needs watermarks even if it reads no repartition topic. It does if
+/// it has windows, a derived table, or a look-up that must wait for the table's rows.
 fn waits_alone(plan: &Plan, subtopology: &Subtopology) -> bool {
     let mut written = plan.topology.upstream.iter().flat_map(|stage| &stage.outputs);
     let waits_for_rows =
@@ -191,9 +192,9 @@ fn needs(plan: &Plan, source: NodeId) -> Timing {
     }
 }
 
-/// Returns, for each node with windows or look-ups, the upstream nodes that hold records back, also
-/// across repartitions. A node that suppresses changes also stays behind the windows that it gets
-/// them from.
+/// Maps each node with windows or look-ups to the upstream nodes that hold records back, also
+/// across repartitions. For a node that suppresses changes, all windowed nodes upstream are
+/// included, so that its time stays behind theirs.
 fn holders(plan: &Plan) -> BTreeMap<NodeId, Vec<Holder>> {
     let (nodes, mut all) = (&plan.topology.nodes, BTreeMap::<_, Vec<_>>::new());
     let parents = |node: NodeId| {

@@ -181,6 +181,8 @@ impl Plan {
         hashed(groups, |group| group.iter().map(|topic| hash(topic)).fold(0, u32::wrapping_add))
     }
 
+    /// Describes a repartition topic for the group coordinator. Its partition count is 0 unless the
+    /// topology fixes one.
     fn repartition_topic(&self, name: &Str) -> wire::TopicInfo {
         let defaults = [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("segment.bytes", "52428800")];
         let partitions = self.repartition_topics[name].unwrap_or(0);

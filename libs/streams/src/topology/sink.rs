@@ -55,7 +55,8 @@ impl<K: Serde, V: Serde> Produced<K, V> {
         }
     }
 
-    /// Writes by `encoder`, in place of the types' own formats.
+    /// Makes the sink serialise keys and values with `encoder` instead of their `Serde`
+    /// implementations.
     #[doc(hidden)]
     #[must_use]
     pub fn encoder(self, encoder: impl Encoder<K, V>) -> Self {
@@ -80,6 +81,7 @@ impl<K: Serde, V: Serde> Produced<K, V> {
         NodeKind::Sink(supplier(Step(Arc::new(move |cx, record| self.write(cx, record)))), topic)
     }
 
+    /// Serialises a record, chooses its topic and partitioning, and sends it through the task.
     fn write(&self, cx: &mut Context<'_, (), ()>, record: Record<K, V>) -> Result {
         let topic = match &self.topic {
             Topic::Fixed(_) => cx.task.plan.sink_topics[cx.node].clone(),

@@ -50,7 +50,8 @@ impl<K: Serde, V: Serde> Consumed<K, V> {
         }
     }
 
-    /// Reads by `decoder`, in place of the types' own formats.
+    /// Makes the source deserialise records with `decoder` instead of the `Serde` implementations
+    /// of `K` and `V`.
     #[doc(hidden)]
     #[must_use]
     pub fn decoder(self, decoder: impl Decoder<K, V>) -> Self {

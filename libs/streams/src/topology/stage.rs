@@ -38,8 +38,9 @@ impl Stage {
 }
 
 impl Topology {
-    /// Returns the subtopologies, each after those that write its inputs. The application's sinks
-    /// get their records in the order of their times from up to `ordered_tasks_max` tasks.
+    /// Returns the subtopologies as stages, each after those that write its inputs. With a cycle
+    /// they are all listed twice. `ordered_tasks_max` is the most tasks with which the
+    /// application's output topics are still written in time order.
     #[doc(hidden)]
     pub fn stages(self, config: &StreamsConfig, ordered_tasks_max: Option<usize>) -> Result<Vec<Stage>> {
         let plan = Plan::new(self, config)?;
@@ -56,8 +57,9 @@ impl Topology {
         Ok(vec![stages; passes].concat())
     }
 
-    /// Names the stages of other applications that write the inputs, directly or not, each after
-    /// those upstream of it. With watermarks an input is not idle while they have unread records.
+    /// Declares the subtopologies of other applications that feed this topology's inputs, directly
+    /// or indirectly. List each after those upstream of it. With watermarks, an input does not
+    /// count as idle while they have unread records.
     #[doc(hidden)]
     pub fn set_upstream(&mut self, stages: Vec<Stage>) {
         self.upstream = stages;

@@ -157,8 +157,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Drives `ready` as work on a long request, then decrements `busy`, which the caller has
-    /// incremented.
+    /// Drives the state machines in `ready`, marking the work as that of a long request. Then
+    /// decrements the `busy` counter, which the caller must have incremented.
     pub(super) fn run_long(&self, mut ready: Ready<S>) {
         ready.is_long = true;
         self.run(ready);

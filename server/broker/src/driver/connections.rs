@@ -50,8 +50,8 @@ impl<S: Durable> Connections<S> {
         Self { table: Mutex::new(Table { clients: HashMap::new(), next: 0, seed, published }) }
     }
 
-    /// Adds a client; `make` gets its number, the newest metadata and a seed. No metadata is
-    /// published in between.
+    /// Adds a client, whose state machine `make` builds from the connection id, the newest metadata
+    /// and a random seed. No metadata is published during the call, so the client misses none.
     pub(super) fn add(
         &self,
         outbox: Arc<dyn Outbox>,
@@ -124,7 +124,8 @@ impl<S: Durable> Client<S> {
         self.wants_more.store(wants_more, Ordering::SeqCst);
     }
 
-    /// Tells whether the transport may keep reading. If not, it is woken at the end of a turn.
+    /// Tells whether the transport may read more requests from this client. If not, the client is
+    /// marked as paused, so that the transport is woken after its state machine has run.
     pub(super) fn wants_more(&self) -> bool {
         let wants_more =
             || self.wants_more.load(Ordering::SeqCst) && self.slot.mailbox.waiting() < WAITING_MAX;

@@ -144,7 +144,8 @@ impl Shared {
         }
     }
 
-    /// Waits once for jobs or the next timer, and starts the due work. `false` after shutdown.
+    /// Runs one iteration of the dispatcher's loop: waits for jobs or the next timer, and starts
+    /// the due work. Returns `false` after shutdown.
     fn turn(&self, runtime: &Handle) -> bool {
         let mut jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
         if jobs.wakes.is_empty() && jobs.work.is_empty() && !jobs.ended {

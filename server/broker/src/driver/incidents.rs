@@ -15,16 +15,17 @@ use crate::store::Durable;
 const LINES_MAX: u64 = 20;
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// A rate-limited log of cluster incidents, such as elections and truncations. It counts them by
-/// kind over a period that begins with the first.
+/// A rate-limited log of cluster incidents, such as elections and truncations. The limit applies to
+/// each kind of incident within a period. The first incident starts the period.
 #[derive(Debug, Default)]
 pub(super) struct IncidentLog {
     counts: Mutex<BTreeMap<IncidentKind, u64>>,
 }
 
 impl<S: Durable> Driver<S> {
-    /// Logs the changes in metadata that is about to be published. A starting broker replays old
-    /// changes, and a single node has none but its own starts and stops, so those are left out.
+    /// Logs the incidents that newer metadata shows, before it is published. A starting broker logs
+    /// none, since it replays old changes. Nor does a single node, whose only changes are its own
+    /// starts and stops.
     pub(super) fn log_changes(&self, after: &Published) {
         let before = self.published();
         let node_id = self.config.node_id;
@@ -61,7 +62,7 @@ impl IncidentLog {
         }
     }
 
-    /// Ends the period, and logs how many of its incidents have had no line.
+    /// Ends the rate-limiting period, and logs how many incidents of each kind were over the limit.
     pub(super) fn sum_up(&self) {
         let counts = std::mem::take(&mut *self.counts());
         for (kind, count) in counts.into_iter().filter(|(_, count)| *count > LINES_MAX) {
@@ -73,6 +74,7 @@ impl IncidentLog {
         }
     }
 
+    /// Locks the number of incidents of each kind in the current rate-limiting period.
     fn counts(&self) -> MutexGuard<'_, BTreeMap<IncidentKind, u64>> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }

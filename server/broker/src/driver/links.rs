@@ -29,6 +29,7 @@ pub(super) struct Links {
     open: Arc<Mutex<BTreeMap<Key, Arc<SendQueue>>>>,
 }
 
+/// The queue of outgoing frames for one connection to another node.
 #[derive(Debug, Default)]
 struct SendQueue(Mutex<Queued>);
 

@@ -124,6 +124,7 @@ impl Meters {
         self.node.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Locks the counters of the partition changes seen in published metadata.
     fn changes(&self) -> MutexGuard<'_, PartitionChanges> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }

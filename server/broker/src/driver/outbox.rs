@@ -36,7 +36,8 @@ const SENDFILE_MAX: u64 = 1 << 20;
 pub trait Outbox: Send + Sync + Debug {
     /// Appends a frame to the queue, without blocking.
     fn push(&self, frame: Frame<Slice>);
-    /// Sends what can be sent without waiting. Called when no machine is held.
+    /// Sends as much of the queue as is possible without waiting. It is called only while the
+    /// thread drives no state machine.
     fn flush(&self);
     /// Closes the connection once all queued frames have been sent.
     fn close(&self, reason: &str);
@@ -104,8 +105,8 @@ impl TcpOutbox {
         self.stuck.notified().await;
     }
 
-    /// Runs `work` on the connection's own task, which need not be woken meanwhile. `true` when
-    /// [`drain`](Self::drain) is needed.
+    /// Runs `work` with the wake-ups of the connection's task suppressed, since that task is the
+    /// caller. Returns `true` if the caller must then call [`drain`](Self::drain).
     pub fn attend(&self, work: impl FnOnce()) -> bool {
         self.is_attended.store(true, Ordering::SeqCst);
         work();
@@ -194,8 +195,8 @@ impl TcpOutbox {
         })
     }
 
-    /// Sends queued chunks under the lock that `lock` acquires. Without the lock it returns
-    /// `Flushed::All` and leaves them to the holder.
+    /// Sends the queued chunks while holding the guard that `lock` returns. If `lock` returns
+    /// `None`, another thread is sending and will send them too. The result is then `Flushed::All`.
     fn flush_by<'a>(&self, lock: impl Fn() -> Option<MutexGuard<'a, VecDeque<Chunk<Slice>>>>) -> Flushed {
         loop {
             // The lock's holder checks the queue again after releasing it.
@@ -349,6 +350,7 @@ impl TcpOutbox {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Locks the queue of chunks that wait to be sent.
     fn queue(&self) -> MutexGuard<'_, VecDeque<Chunk<Slice>>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }

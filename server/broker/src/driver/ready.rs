@@ -39,8 +39,8 @@ pub(super) struct Ready<S: Durable> {
     pub(super) ticks_until: Option<ottla_base::time::Instant>,
 }
 
-/// Machines whose thread is busy with another one; any thread that has nothing else to do takes
-/// them.
+/// A shared queue of state machines that have events, but whose thread is busy driving another
+/// machine. Any idle thread may take them.
 #[derive(Debug, Default)]
 pub(super) struct Leftovers {
     left: Mutex<Left>,
@@ -58,7 +58,8 @@ struct Left {
 }
 
 impl<S: Durable> Ready<S> {
-    /// Creates an empty list for a thread that also serves a socket.
+    /// Creates an empty list of state machines to drive, for a thread that also serves a client's
+    /// socket.
     pub(super) fn of_socket() -> Self {
         Self { has_socket: true, ..Self::default() }
     }

@@ -54,7 +54,8 @@ pub enum Proof {
 pub trait Session: Send + Sync {
     /// Handles one complete frame, given without its length prefix.
     fn received(&self, frame: Bytes);
-    /// Handles the first of several frames that arrived together, and possibly more of them.
+    /// Handles frames that arrived together. It takes at least the first from `frames`, and leaves
+    /// the rest to the caller. The default takes only the first.
     #[doc(hidden)]
     fn received_all(&self, frames: &mut dyn Iterator<Item = Bytes>) {
         frames.take(1).for_each(|frame| self.received(frame));

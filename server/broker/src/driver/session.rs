@@ -28,6 +28,7 @@ const LONG_BYTES: usize = 24 << 10;
 /// A controller's probe takes a node for hung if it accepts a connection and is silent so long.
 const SILENCE: Duration = Duration::from_millis(1_200);
 
+/// The session of a Kafka client, which passes its frames to the connection's state machine.
 struct ClientSession<S: Durable> {
     driver: Arc<Driver<S>>,
     client: Arc<Client<S>>,

@@ -56,6 +56,7 @@ impl Timer {
         self.deadline.store(deadline.map_or(NEVER, |at| at.0), Ordering::SeqCst);
     }
 
+    /// Tells whether the state machine's deadline is at or before `now`.
     pub(super) fn has_passed(&self, now: Instant) -> bool {
         self.deadline.load(Ordering::SeqCst) <= now.0
     }

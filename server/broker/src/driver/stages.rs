@@ -27,7 +27,7 @@ const OVERTAKEN_MAX: u8 = 32;
 /// An event moves ahead by at most so many places, which bounds the cost of a long queue.
 const SEARCHED_EVENTS_MAX: usize = 128;
 
-/// The sender of an event. The events of one source stay in their order.
+/// The sender of an event in a shard's mailbox. Events from the same sender are never reordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
     Connection(ConnectionId),
@@ -127,8 +127,8 @@ impl<S: Durable> Machine<S> for TimedShard<S> {
 }
 
 impl QueuedEvent {
-    /// Wraps an event for a shard's mailbox, noting when a Produce request was posted and offering
-    /// its compressed batches for validation by other threads.
+    /// Wraps an event for a shard's mailbox. For a Produce request, it notes the time and queues
+    /// the compressed batches for other threads to validate.
     pub(super) fn new(mut event: ShardEvent, clock: &Clock, validations: &ValidationQueue) -> Self {
         let token = match &event {
             ShardEvent::Data { token, request: DataRequest::Produce { .. } } => Some(*token),
@@ -155,8 +155,8 @@ impl QueuedEvent {
         }
     }
 
-    /// Inserts the event into a shard's queue. A short event overtakes long ones from other
-    /// sources, as if those had arrived a little later.
+    /// Inserts the event into a shard's queue. An event with little data may go ahead of large ones
+    /// from other senders. It may also be merged with the Produce request before it.
     pub(super) fn enqueue(self, waiting: &mut VecDeque<Self>) {
         let overtakable = waiting.iter().enumerate().rev().take(SEARCHED_EVENTS_MAX);
         let overtakable = overtakable.take_while(|(_, other)| self.may_overtake(other));

@@ -57,8 +57,9 @@ impl<S: Durable> Driver<S> {
         effects.drain().for_each(|effect| self.perform(effect, None, ready));
     }
 
-    /// Tells whether the metadata can change while this node cannot store it. The node would then
-    /// send clients to former leaders, so it must not respond to them.
+    /// Tells whether this node's metadata disk has stalled while the rest of the quorum can still
+    /// change the metadata. The node must then not respond to clients, since it could send them to
+    /// former leaders.
     pub(super) fn misses_metadata(&self) -> bool {
         self.watchdog.is_controller_stuck() && {
             let published = self.published();

@@ -14,9 +14,9 @@ use super::disks::DiskGroup;
 use super::ready::Ready;
 use crate::store::{Durable, File};
 
-/// A thread that syncs files. Syncs that arrive while the device is busy are grouped, and a file
-/// that several of them name is synced once. The thread starts at once, since the system may refuse
-/// one later.
+/// A thread that syncs files. Requests that arrive during a sync are handled together, with each
+/// file synced once. The thread starts before it is needed, since the system may refuse a new
+/// thread later.
 #[derive(Debug)]
 pub(super) struct Syncer<S: Durable> {
     pub(super) group: DiskGroup,

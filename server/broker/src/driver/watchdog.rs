@@ -62,7 +62,9 @@ enum Report {
 }
 
 impl Progress {
-    /// Counts one check. Returns how long the present operation has taken, in ms.
+    /// Updates the state for one check of the watchdog, and returns how long the current file
+    /// operation has taken, in ms. `ended` is the number of finished operations, and `is_waiting`
+    /// tells whether one is in progress.
     fn advance(&mut self, ended: u64, is_waiting: bool, sums_slow_operations: bool) -> i64 {
         let waited_ms = self.waited_ms.filter(|_| ended == self.ended).map_or(0, |ms| ms + CHECK_MS);
         let is_slow = waited_ms >= SLOW_MS && sums_slow_operations;
@@ -72,8 +74,9 @@ impl Progress {
         waited_ms
     }
 
-    /// Returns the report of a stall, if one is due. A series of slow operations refuses requests
-    /// only once: their clients go to the new leaders, and a last replica still acknowledges.
+    /// Returns the report of a disk stall, if one is due. A series of slow operations gives
+    /// `Report::Began` only once, so requests are refused only once. That sends clients to the new
+    /// leaders, while a partition's last replica still acknowledges writes.
     fn report(&mut self, timeout_ms: i64) -> Option<Report> {
         let overdue_ms = self.waited_ms? - timeout_ms;
         let is_overdue = overdue_ms >= 0 && overdue_ms % REPEAT_MS < CHECK_MS;
@@ -97,13 +100,15 @@ impl<S: Durable> Watchdog<S> {
         Ok(Self { disks, callers: Vec::new(), observer, start, is_controller_stuck: AtomicBool::new(false) })
     }
 
-    /// Returns a handle on the store whose operations are watched.
+    /// Returns a handle on `store` for `caller` to use. The watchdog checks the file operations
+    /// made through that handle for stalls.
     pub(super) fn store_for(&mut self, caller: Caller, store: &S) -> S {
         let calls = Arc::new(Calls::new(self.disks, Arc::clone(&self.observer)));
         self.callers.push((caller, Arc::clone(&calls)));
         store.counting(calls)
     }
 
+    /// Passes the driver to the watchdog's thread, which then begins to check for disk stalls.
     pub(super) fn start(&self, driver: Weak<Driver<S>>) {
         _ = self.start.send(driver);
     }

@@ -146,9 +146,9 @@ impl<S: Durable> Driver<S> {
 }
 
 impl<S: Durable> AnySession<S> {
-    /// Opens the session for the protocol of the first frame. ZooKeeper's ConnectRequest begins
-    /// with its protocol version, 0. A Kafka request begins with its API key, and the first one is
-    /// not Produce, whose key is 0.
+    /// Opens a ZooKeeper or a Kafka session, depending on the connection's first frame. ZooKeeper's
+    /// ConnectRequest begins with its protocol version, 0. Of Kafka's requests only Produce begins
+    /// with 0, and no client sends that first.
     fn meet(&self, frame: &Bytes) -> Box<dyn Session> {
         if frame.len() == 4 || frame.starts_with(&[0; 4]) {
             self.of_zookeeper()

@@ -56,8 +56,8 @@ impl ZooKeeperLogin {
         self.stage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Checks the password of an `addauth digest` request. A user that no ACL restricts is admitted
-    /// until the login lapses; any other client is disconnected.
+    /// Checks the password of an `addauth digest` request. Only a user with all permissions is
+    /// admitted, and only until the login expires. Any other client is disconnected.
     async fn log_in(self: Arc<Self>, frame: Bytes) {
         let claim = Claim::Password(digest(&frame).unwrap_or_default());
         let pass = self.security.log_in(self.host, self.has_certificate, claim).await;

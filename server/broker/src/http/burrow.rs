@@ -27,7 +27,8 @@ struct Answer<'a> {
     request: Value,
 }
 
-/// The one JSON member that differs between the responses.
+/// The payload of a response in Burrow's API. It is one JSON member, whose name depends on the
+/// endpoint.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Content {
@@ -39,6 +40,7 @@ enum Content {
     Status(Box<ConsumerStatus>),
 }
 
+/// A consumer group's status and lag, in the format of Burrow's API.
 #[derive(Serialize)]
 struct ConsumerStatus {
     cluster: String,
@@ -174,7 +176,8 @@ fn all_partitions(report: &Report, group: &GroupStatus) -> Vec<PartitionStatus> 
     all
 }
 
-/// Returns the partitions' commit windows by topic. Unfilled slots come first, as null.
+/// Returns each partition's recent offset commits as Burrow's JSON, grouped by topic. A partly
+/// filled list of commits is padded with nulls at the front.
 fn windows(partitions: &[PartitionStatus]) -> Value {
     let mut topics: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for it in partitions {

@@ -23,7 +23,8 @@ use crate::lag::Lag;
 /// The header that distinguishes this server's errors from a part's own responses.
 const ERROR_HEADER: &str = "ottla-error";
 
-/// The state of the console's API and of Burrow's, in a node or beside a cluster.
+/// The state that the handlers of the console's API and of Burrow's API share. They run either in a
+/// node or in a separate console process.
 #[derive(Debug)]
 pub(crate) struct Console {
     pub(crate) lag: Arc<Lag>,

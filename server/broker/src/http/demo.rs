@@ -193,7 +193,8 @@ impl Demo {
         Ok(())
     }
 
-    /// Stops a connector and deletes its offsets, since they and a sink's group would outlive it.
+    /// Stops a connector and deletes its offsets. Deleting only the connector would leave behind
+    /// its offsets and, for a sink, its consumer group.
     async fn stop_and_reset(&self, name: &str) -> Result<(), Error> {
         let path = format!("connect/connectors/{name}");
         self.call(Method::PUT, &format!("{path}/stop"), Value::Null).await?;
@@ -211,6 +212,8 @@ impl Demo {
         Ok(listed.any(|it| it["name"].as_str().is_some_and(|it| it.eq_ignore_ascii_case(name))))
     }
 
+    /// Runs statements on the SQL server with `auto.offset.reset=earliest`, and returns its JSON
+    /// response.
     async fn sql(&self, statements: &str) -> Result<Value, Error> {
         self.call(
             Method::POST,
@@ -273,6 +276,7 @@ async fn until<F: Future<Output = Result<bool, Error>>>(
     Err(conflict(format!("the demo has waited a minute for {what}: look at its connectors, and try again")))
 }
 
+/// Creates a 409 error with the code `demo_failed`.
 fn conflict(message: String) -> Error {
     Error::new(StatusCode::CONFLICT, "demo_failed", message)
 }

@@ -19,8 +19,8 @@ const TOGETHER_MAX: usize = 512;
 /// The interval between pings while there are no events.
 const QUIET_MAX: Duration = Duration::from_secs(60);
 
-/// Sends the feed until either side ends it. Each message is a list of [`Feed`] behind
-/// [`feed::SCHEMA`].
+/// Streams the node's current state and then its events over a WebSocket, until either side closes
+/// it. Each message holds [`feed::SCHEMA`] followed by a list of [`Feed`].
 pub async fn serve(mut socket: WebSocket, node: Arc<dyn Watched>, node_id: NodeId) {
     let (_watching, mut receiver) = Watching::begin(node.events());
     loop {

@@ -42,9 +42,9 @@ pub(super) async fn respond_with(node: &dyn Metered, lag: Option<&Lag>) -> Respo
     response
 }
 
-/// Renders Burrow's metrics, and kafka-lag-exporter's lag in seconds. An unknown value has no
-/// sample. With `node`, only the groups that it coordinates are included, so that a sum over all
-/// nodes counts each once.
+/// Renders a lag report as Prometheus metrics: Burrow's, and kafka-lag-exporter's lag in seconds.
+/// Unknown values are left out. With `node`, only the groups that it coordinates are included, so
+/// that a sum over all nodes counts each group once.
 pub(crate) fn of_lag(report: &Report, node: Option<i32>) -> String {
     let all = || report.groups.iter().filter(|group| node.is_none() || group.coordinator == node);
     let groups = || all().filter(|group| !group.is_dead && group.cause != Cause::Inactive);

@@ -64,8 +64,9 @@ pub(crate) fn to_console(request: &Request) -> Response<Body> {
     (StatusCode::FOUND, [(header::LOCATION, format!("console/{query}"))]).into_response()
 }
 
-/// Answers a request for a file. A path without an extension is a route of the console if it lies
-/// below `/console/`, a page of the manual below `/docs/`, and else a route of the playground.
+/// Responds to a request for a static file. A path without an extension gets an HTML page. That is
+/// the console below `/console/`, a page of the manual below `/docs/`, and the playground
+/// elsewhere.
 pub async fn respond(method: &Method, path: &str, headers: &HeaderMap) -> Response<Body> {
     if method != Method::GET && method != Method::HEAD {
         return plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
@@ -98,7 +99,7 @@ pub async fn respond(method: &Method, path: &str, headers: &HeaderMap) -> Respon
     }
 }
 
-/// Returns the file that shows a path without an extension.
+/// Returns the path of the HTML file to serve for a URL path that has no extension.
 fn document_of(route: &str) -> String {
     match route.split_once('/') {
         Some(("console", _)) => "console/index.html".to_owned(),

@@ -47,6 +47,7 @@ impl Rights {
         }
     }
 
+    /// Tells whether the request comes from a client on the server's own machine.
     pub(super) fn is_on_this_machine(&self) -> bool {
         match self {
             Self::Visitor { is_on_this_machine, .. } => *is_on_this_machine,

@@ -61,7 +61,8 @@ impl Visitors {
         Self { listener, limits, security: None, has_tls: false, handshakes: JoinSet::new() }
     }
 
-    /// Adds the node's limits on connections before their login, and its TLS if `has_tls`.
+    /// Makes the listener enforce the node's limits on connections that have not logged in yet.
+    /// With `has_tls`, it also serves TLS.
     #[must_use]
     pub fn secured(self, security: Arc<Security>, has_tls: bool) -> Self {
         Self { security: Some(security), has_tls, ..self }
@@ -85,7 +86,8 @@ impl Visitors {
     }
 }
 
-/// Waits for the client's login. Returns `false` if it times out or is displaced first.
+/// Waits until the client has logged in. Returns `false` if the login times out, or the connection
+/// is evicted to make room for a newer one.
 async fn probation(pending: PendingLogin, logged_in: Arc<Notify>) -> bool {
     tokio::select! {
         () = logged_in.notified() => true,
@@ -140,8 +142,9 @@ impl Drop for Visitor {
 }
 
 impl Visitor {
-    /// Passes on the result of a read or write, and restarts the idle timer if it is ready. A
-    /// pending one fails with `TimedOut` once the idle time or the time to log in is over.
+    /// Applies the connection's timeouts to `moved`, the result of polling a read or write. A ready
+    /// result restarts the idle timer. A pending one becomes `TimedOut` once the idle or login
+    /// timeout has passed.
     fn watch<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if moved.is_pending()
             && let Some(probation) = &mut self.probation

@@ -61,8 +61,8 @@ impl Settings {
 }
 
 impl Endpoint {
-    /// Parses a URL. `trusted` has the keys `ssl.truststore.*`. The error does not repeat the URL,
-    /// which may hold a secret.
+    /// Parses an HTTP or HTTPS URL. For HTTPS, the `ssl.truststore.*` settings are read from
+    /// `trusted`. The error does not repeat the URL, which may hold a secret.
     pub(crate) fn parse(url: &str, trusted: &Keys) -> Result<Self, String> {
         let tls = is_https(url)?.then(|| Connector::nameless(trusted)).transpose()?;
         Ok(Self { url: url.parse::<Uri>().map_err(|error| error.to_string())?, tls })

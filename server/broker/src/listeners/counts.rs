@@ -98,6 +98,8 @@ impl ConnectionCounts {
 }
 
 impl CountedConnection {
+    /// Records that the connection was used just now, since the least recently used ones are
+    /// evicted first.
     pub fn mark_used(&self) {
         self.entry.last_used.store(self.counts.clock.monotonic().0, Ordering::Relaxed);
     }

@@ -21,8 +21,9 @@ const USUAL_MAX: usize = 2 << 20;
 /// The number of short requests that one read has room for.
 const PIPELINED: usize = 6;
 
-/// Cuts a stream into frames. A short frame shares the buffer that it was read into, which is used
-/// again once the frames in it are dropped. While it waits between frames it has no buffer.
+/// A reader that splits a byte stream into length-prefixed frames. Short frames share the read
+/// buffer, which is reused once they are all dropped. The reader holds no buffer while it waits
+/// between frames.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,

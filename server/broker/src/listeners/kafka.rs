@@ -94,7 +94,8 @@ struct Closing {
     counted: CountedConnection,
 }
 
-/// A connection's share of the per-address limit and of the descriptors. Dropping it frees both.
+/// A guard that counts one connection against the per-address limit and the file descriptor limit,
+/// until it is dropped.
 #[derive(Debug)]
 pub struct Place {
     per_ip: Arc<PerIp>,
@@ -396,7 +397,8 @@ struct GracefulClose<'a> {
 }
 
 impl GracefulClose<'_> {
-    /// Waits until `is_over` should be checked again.
+    /// Waits until it is time to check again whether to close the connection. That is when the node
+    /// begins to stop, and then after each `QUIET_CHECK`.
     async fn next(&mut self) {
         match self.until {
             None => stopped(self.stop).await,
@@ -563,6 +565,7 @@ impl Limits {
         self.rates().admit(self.clock.monotonic(), listener, host, pace).map_err(ms)
     }
 
+    /// Locks the state that limits the rate of new connections.
     fn rates(&self) -> MutexGuard<'_, ConnectionRates> {
         self.rates.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -634,11 +637,13 @@ fn bound(number: i32) -> usize {
     usize::try_from(number).unwrap_or(0)
 }
 
+/// Converts milliseconds to a `Duration`, treating a negative number as 0.
 fn ms(ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-/// Binds the first of a host's addresses that can be bound; no host is every interface.
+/// Resolves `host`, and listens on the first of its addresses that can be bound. An empty host
+/// means all interfaces.
 async fn bind_first(host: &str, port: u16, config: &BrokerConfig) -> io::Result<TcpListener> {
     let addresses: Vec<SocketAddr> = if host.is_empty() {
         vec![(std::net::Ipv6Addr::UNSPECIFIED, port).into(), (std::net::Ipv4Addr::UNSPECIFIED, port).into()]

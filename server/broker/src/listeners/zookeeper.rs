@@ -50,7 +50,7 @@ pub async fn bind(config: &mut BrokerConfig) -> Result<Vec<KafkaListener>, Strin
     Ok(bound)
 }
 
-/// Returns the configuration key of the plain or the TLS port.
+/// Returns the name of the configuration key for ZooKeeper's listeners, with or without TLS.
 pub(crate) fn key(has_tls: bool) -> &'static str {
     if has_tls { "ottla.zookeeper.secure.listeners" } else { "ottla.zookeeper.listeners" }
 }

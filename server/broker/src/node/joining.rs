@@ -48,8 +48,9 @@ const WRITTEN_EARLY: [&str; 6] = [
     "/kafka-acl-extended",
 ];
 
-/// Before a broker starts, ensures that it has the cluster's chroot and a unique id. Returns the
-/// assigned id if its file names none; the error is a message for the user.
+/// Checks that a starting broker with `zookeeper.connect` uses its cluster's chroot and has a
+/// unique id. If its configuration has no id, returns the stored or newly assigned one. The error
+/// is a message for the user.
 pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i32>, String> {
     let known = stored(config, &["node.id", "broker.id"]).and_then(|number| number.parse().ok());
     let given = if connection.is_numbered { None } else { known };
@@ -281,8 +282,8 @@ pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
     }
 }
 
-/// Warns if other controllers have joined but the bootstrap servers name none. On an empty disk
-/// this node would then start a new cluster.
+/// Warns if the cluster has other controllers, but `controller.quorum.bootstrap.servers` lists none
+/// of them. If this node lost its disk, it would start a new cluster instead of rejoining.
 pub(super) fn warn_of_unlisted_controllers(config: &BrokerConfig, image: &MetadataImage) {
     if other_controllers(config).is_empty() && image.controllers().any(|it| it.id != config.node_id) {
         tracing::warn!(target: "kafka.server", "controller.quorum.bootstrap.servers names no other controller, though others have joined. Add them or start with --join, or this node would begin a new cluster on an empty disk");
@@ -330,8 +331,8 @@ fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
     Ok(found.map_err(|reason| format!("zookeeper.connect: {reason}"))?.unwrap_or_default().0)
 }
 
-/// Returns the id of these controllers' cluster, and whether it has a leader. Returns `None` if
-/// `waits` returns `false` first.
+/// Asks the controllers at `servers` for their cluster's id, and whether it has a leader. It keeps
+/// trying while `waits` returns `true`, and returns `None` if it gives up.
 fn describe(
     config: &BrokerConfig,
     servers: Vec<(Str, u16)>,

@@ -21,8 +21,9 @@ const CONFIRMATION: Duration = Duration::from_secs(3);
 #[doc(hidden)]
 pub const REMOVED_FILE: &str = "ottla-removed-v1";
 
-/// Returns the listener for a controller whose settings give it none. It has no TLS or SASL, so the
-/// result is `None` if the inter-broker listener has either.
+/// Returns a default listener for a controller that has none configured. It is derived from the
+/// inter-broker listener in `among`. The default is plaintext, so the result is `None` if that
+/// listener has TLS or SASL.
 #[doc(hidden)]
 pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Listener> {
     let (name, beside) = (

@@ -31,6 +31,7 @@ pub(super) struct Network {
     open: Vec<OpenListener>,
 }
 
+/// A broker listener that is accepting connections, with the signals that stop it.
 struct OpenListener {
     listener: Listener,
     /// `NAME://host:port`, with the port that was bound.
@@ -58,8 +59,9 @@ impl Network {
         }
     }
 
-    /// Begins to serve. `bound` are the broker listeners of the node's file; one that the cluster's
-    /// settings have removed never accepts a connection.
+    /// Starts serving the broker listeners. `bound` holds the sockets bound for the node's
+    /// configuration file. A socket whose listener the dynamic configuration has changed or removed
+    /// is closed without accepting a connection.
     pub async fn start(&mut self, bound: Vec<KafkaListener>) {
         self.read_settings().await;
         let config = Arc::clone(self.driver.config());
@@ -154,8 +156,9 @@ impl Network {
         }
     }
 
-    /// Opens the successors of closed listeners. A listener that cannot have its new address gets
-    /// its old one back, since it may be the only way to correct the setting.
+    /// Reopens each closed listener at its newly configured address, if it has one. If that cannot
+    /// be bound, the old address is used again, since the listener may be the only way to correct
+    /// the setting.
     async fn replace(&mut self, closed: Vec<Listener>) {
         for old in closed {
             tracing::info!(target: "kafka.server", "the listener {}://{}:{} is closed", old.name, old.host, old.port);
@@ -215,6 +218,7 @@ impl Network {
         true
     }
 
+    /// Spawns the task that accepts connections on `socket`, and records the listener as open.
     fn serve(&mut self, listener: &Listener, socket: KafkaListener) {
         let address = socket.address().ok().map(|address| format!("{}://{address}", listener.name));
         let stop_accepting = watch::Sender::new(false);
@@ -234,8 +238,8 @@ impl Network {
     }
 }
 
-/// Closes the ports first and the connections after them: a client that reconnects to a port that
-/// still accepts would take a second to look elsewhere.
+/// Closes the listeners' ports, and then their connections. In the other order a client could
+/// reconnect to this node, and would take a second to try another broker.
 async fn close(mut listeners: Vec<OpenListener>) {
     for open in &mut listeners {
         open.stop_accepting.send_replace(true);

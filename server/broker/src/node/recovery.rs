@@ -88,6 +88,7 @@ pub fn run(mut config: BrokerConfig, options: &Options, say: &(dyn Fn(&str) + Sy
 }
 
 impl Recovery<'_> {
+    /// Prints a title with the sentences indented below it, or nothing if there are no sentences.
     fn print(&self, title: &str, sentences: &[String]) {
         if !sentences.is_empty() {
             (self.say)(&format!("{title}:\n  {}\n", sentences.join("\n  ")));
@@ -284,8 +285,8 @@ impl Recovery<'_> {
     }
 }
 
-/// Restores the records that only a directory's journal has, since a plan depends on where the logs
-/// end. The next start removes the journal.
+/// Replays a log directory's journal into its logs, and syncs them. A recovery plan needs this,
+/// since it depends on where the logs end. The journal stays until the node's next start.
 fn replay_journal(log_dir: &str) -> Result<(), String> {
     let mut store = FileStore::default();
     let replayed = journal::replay(&mut store, log_dir).map_err(|error| format!("{log_dir}: {error}"))?;

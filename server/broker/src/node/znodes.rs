@@ -115,7 +115,8 @@ impl Session {
         self.set(path, b"")
     }
 
-    /// Copies a znode and all that is below it, if it is there. A refusal is `InvalidInput`.
+    /// Copies the znode `from` and its descendants to `to`, or does nothing if `from` is missing.
+    /// Fails with `InvalidInput` if the server refuses a request.
     pub(crate) fn copy(&mut self, from: &str, to: &str) -> io::Result<()> {
         let Some(data) = self.data(from)? else { return Ok(()) };
         if !self.create(to, &data)? && !data.is_empty() {

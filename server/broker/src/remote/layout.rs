@@ -42,6 +42,8 @@ impl Layout {
         format!("{}ottla-check", self.prefix())
     }
 
+    /// Returns the configured prefix of all object keys. It is empty unless the layout is that of
+    /// Aiven's plugin.
     pub(super) fn prefix(&self) -> &str {
         if let Self::Aiven { prefix, .. } = self { prefix } else { "" }
     }
@@ -149,8 +151,8 @@ impl Layout {
         Ok((format!("{stem}{INDEXES}"), Some(range)))
     }
 
-    /// Reads the time of a segment's upload, or 0, and its metadata from its manifest; `None` if a
-    /// broker could not read the segment.
+    /// Reads a segment's upload time and metadata from its manifest, whose key begins with `stem`.
+    /// The time is 0 if unknown. Returns `None` if a broker could not read the segment.
     pub(super) fn segment(
         &self,
         objects: &dyn Objects,

@@ -27,7 +27,8 @@ pub(super) struct Marker {
 }
 
 impl Marker {
-    /// Returns how long a token must stay unchanged to show that no owner is running.
+    /// Returns how long to observe this ownership marker before assuming that the store's owner has
+    /// stopped. A running owner would replace the marker's token within that time.
     pub(super) fn watch(&self) -> Duration {
         self.period.clamp(PERIOD_MIN, PERIOD_MAX) * 5 / 2
     }

@@ -100,8 +100,8 @@ impl Ownership {
         )
     }
 
-    /// Fails, and bars this broker from changing the remote store, if the ownership marker is not
-    /// its cluster's.
+    /// Checks that the remote store's ownership marker belongs to this cluster. If not, it fails
+    /// and bars this broker from changing the store.
     fn check(
         &self,
         store: &Segments,
@@ -146,6 +146,7 @@ impl Ownership {
         *self.standing.lock().unwrap_or_else(PoisonError::into_inner) == OwnerStatus::Owner
     }
 
+    /// Records whether this cluster owns the remote store, and wakes the threads that wait to know.
     fn set(&self, standing: OwnerStatus) {
         *self.standing.lock().unwrap_or_else(PoisonError::into_inner) = standing;
         self.changed.notify_all();

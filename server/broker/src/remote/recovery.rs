@@ -67,8 +67,9 @@ impl RemoteStore {
         })
     }
 
-    /// Takes over the store by writing `token` into the ownership markers at `keys`. It first
-    /// watches them for as long as a starting cluster would, and fails if they change.
+    /// Takes ownership of the store by writing `token` into the ownership markers at `keys`. It
+    /// first watches them for as long as a starting cluster would. It fails if they change, since
+    /// their owner is then still running.
     pub(crate) fn take(&self, keys: &[String], token: Uuid, say: &dyn Fn(&str)) -> Result<(), StoreFailure> {
         let read = || keys.iter().map(|key| self.segments.read_marker(key)).collect::<Result<Vec<_>, _>>();
         let in_use = || {
@@ -152,6 +153,7 @@ impl RemoteStore {
         with_retries(|| self.segments.objects.put(&key, &mut std::iter::once(Ok(reason.into()))))
     }
 
+    /// Downloads a byte range of a remote segment's `.log` object.
     pub(crate) fn read(
         &self,
         segment: &RemoteSegment,

@@ -150,8 +150,8 @@ impl SecuritySettings {
     }
 }
 
-/// Returns a listener's settings. One with SASL asks for client certificates only if its own
-/// prefixed key says so (KIP-684).
+/// Returns the settings that apply to a listener. A SASL listener ignores the node-wide
+/// `ssl.client.auth`, and honours it only with its own `listener.name.` prefix (KIP-684).
 fn keys_of(config: &BrokerConfig, keys: &Keys, listener: &str) -> Keys {
     let mut keys = keys.clone();
     if config.security_protocol(listener).has_sasl() {

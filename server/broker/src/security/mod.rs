@@ -77,7 +77,8 @@ impl Security {
         self.settings()
     }
 
-    /// Returns the node's configuration at its start, with the listeners that are open now.
+    /// Returns the node's startup configuration, with its listeners replaced by those that are open
+    /// now.
     pub(crate) fn listening(&self) -> Arc<BrokerConfig> {
         Arc::clone(&self.listening.read().unwrap_or_else(PoisonError::into_inner))
     }

@@ -13,8 +13,9 @@ const PENDING_LOGINS_MAX: usize = 1_024;
 /// The time limit from connecting to the end of the login.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The connections that have not logged in yet. When there are too many, the oldest one of the
-/// address with the most is closed, so a flood cannot keep out a client that logs in promptly.
+/// The connections that have not logged in yet. When there are too many, the client address with
+/// the most of them loses its oldest. A flood therefore cannot keep out a client that logs in
+/// promptly.
 #[derive(Debug, Default)]
 pub struct PendingLogins(Arc<Mutex<Table>>);
 

@@ -155,8 +155,9 @@ impl Pass {
         self.ask(|access| access.allows(Operation::Describe, Resource::Cluster))
     }
 
-    /// Completes when `holds` returns `false` or the login ends: its token has expired, or it has
-    /// failed the check that is due after `connections.max.reauth.ms`.
+    /// Waits until the client's login ends or `holds` returns `false`. A login ends when its token
+    /// expires. It also ends if its credentials are rejected when they are checked again after
+    /// `connections.max.reauth.ms`.
     pub async fn lapsed(mut self, holds: fn(&Self) -> bool) {
         while holds(&self) {
             let due = self.checked_again_at().or(self.user.expires);
@@ -187,8 +188,9 @@ impl Pass {
         Some(checked_at.saturating_add(lifetime_ms.max(RECHECK_MS_MIN)))
     }
 
-    /// Tells whether other brokers would give the client the same permissions as this one, although
-    /// they see this node's address.
+    /// Tells whether the ACLs allow tunnelling this client to other brokers. Those would see this
+    /// node's address instead of the client's. So either no ACL may name a host, or the client must
+    /// have all permissions.
     pub fn may_tunnel(&self) -> bool {
         self.ask(|access| access.is_unlimited() || access.image.acls.values().all(|acl| acl.host == WILDCARD))
     }

@@ -6,7 +6,7 @@ use ottla_node::config::BrokerConfig;
 
 use super::listeners::SecuritySettings;
 
-/// A port of the node.
+/// A port that the node listens on, as checked for the warning about unprotected ports.
 pub struct Port {
     /// A listener's name, or the key that has opened the port.
     pub name: String,

@@ -54,7 +54,8 @@ impl Calls {
         (ended, self.disks[disk].begun.load(SeqCst) > ended)
     }
 
-    /// Marks the operation after the first `ended` ones as stalled, until it ends.
+    /// Marks the current operation on `disk` as stalled, until it ends. `ended` identifies it by
+    /// the number of operations that ended before it.
     pub(crate) fn mark_stalled(&self, disk: usize, ended: u64) {
         self.disks[disk].stalled_until.store(ended + 1, SeqCst);
     }

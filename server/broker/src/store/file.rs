@@ -14,7 +14,8 @@ use super::fresh::FreshAppends;
 /// The most buffers in one `pwritev` (IOV_MAX).
 const PARTS_MAX: usize = 1_024;
 
-/// A logical file: cheap to clone, opened on demand, following its renames.
+/// A handle on a file in the store, which is cheap to clone. It opens a descriptor only when
+/// needed, and stays valid when the file is renamed.
 #[derive(Clone)]
 pub struct File(pub(super) Arc<Inner>);
 
@@ -81,7 +82,8 @@ pub(super) struct Inode {
     resizing: Mutex<()>,
 }
 
-/// An open descriptor. The cache holds at most one for each file, others only during a call.
+/// An open file descriptor. The descriptor cache holds at most one for each file. Other code holds
+/// it only for the duration of a call.
 #[derive(Debug)]
 pub(super) struct Open {
     file: std::fs::File,
@@ -214,8 +216,8 @@ impl Open {
         Ok(begin..end)
     }
 
-    /// Writes the rest of `parts` after `written` bytes, in one call. The parts start at position
-    /// `begin`.
+    /// Writes `parts` with one `pwritev`, skipping the first `written` bytes. `begin` is the file
+    /// position of the first part. Returns the number of bytes that this call wrote.
     fn write_from(&self, parts: &[IoSlice<'_>], written: usize, begin: u64) -> io::Result<usize> {
         if written == 0 {
             let parts = parts.get(..PARTS_MAX).unwrap_or(parts);
@@ -233,8 +235,8 @@ impl Open {
         Ok(rustix::io::pwritev(&self.file, &rest, begin + written as u64)?)
     }
 
-    /// Removes a partial append, and returns why it was partial. Should even that fail, the next
-    /// append overwrites it.
+    /// Truncates the file to `len` after a failed append, and returns the append's error, `cause`.
+    /// If truncating fails too, the next append overwrites the partial data.
     fn cut_back(&self, len: u64, cause: io::Error) -> io::Error {
         if let Err(error) = self.file.set_len(len) {
             tracing::error!(target: "kafka.log", %error, %cause, len, "a partial append could not be cut back");

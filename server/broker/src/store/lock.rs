@@ -19,16 +19,16 @@ pub struct DirectoryLocks {
 }
 
 impl DirectoryLocks {
-    /// Locks a node's usable directories for its start. One without a lock file is touched only
-    /// once the checks for a start have passed.
+    /// Locks the usable directories of a starting node. Nothing is created in a directory without a
+    /// lock file until the startup checks have passed.
     #[doc(hidden)]
     pub fn for_start(config: &BrokerConfig) -> Result<Self, String> {
         let take = |directories: &[String]| Self::take_usable(directories.iter().map(String::as_str));
         Self::of_node(config, take, || quorum::check_start(&mut FileStore::for_reading(), config))
     }
 
-    /// Locks all of a node's directories for formatting. One without a lock file is touched only
-    /// once the checks for formatting have passed.
+    /// Locks all of a node's directories for formatting. Nothing is created in a directory without
+    /// a lock file until the checks for formatting have passed.
     #[doc(hidden)]
     pub fn for_format(config: &BrokerConfig, options: &FormatOptions) -> Result<Self, String> {
         let take = |directories: &[String]| Self::take(directories.iter().map(String::as_str));
@@ -86,7 +86,8 @@ impl DirectoryLocks {
     }
 }
 
-/// Spells `metadata.log.dir` as `log.dirs` does, if it is one of them under another name.
+/// Replaces `metadata.log.dir` with an entry of `log.dirs`, if the two paths lead to the same
+/// directory.
 #[doc(hidden)]
 pub fn unify_metadata_dir(config: &mut BrokerConfig) {
     if let Some(alias) = config.log_dirs.iter().find(|other| is_same(other, &config.metadata_log_dir)) {

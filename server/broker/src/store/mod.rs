@@ -127,8 +127,8 @@ impl FileStore {
         Self::with(OpenFiles::new(DescriptorShares::of_process().files, true), paths)
     }
 
-    /// Creates a store with this descriptor cache, a disk for each path, and one more for all other
-    /// paths.
+    /// Creates a store that uses the descriptor cache `open`. Each of `paths` is treated as a
+    /// separate disk. Files outside them all share one further disk.
     fn with(open: OpenFiles, paths: &[String]) -> Self {
         let disks = paths.iter().map(|path| Disk { path: normal(path), ..Disk::default() });
         Self::sharing(Arc::new(Shared { disks: disks.chain([Disk::default()]).collect(), open }))
@@ -146,6 +146,7 @@ impl FileStore {
         holding.max_by_key(|(_, disk)| disk.path.len()).map_or(0, |(index, _)| index)
     }
 
+    /// Returns the store's state for the disk that holds `path`.
     fn disk(&self, path: &str) -> &Disk {
         &self.shared.disks[self.disk_of(path)]
     }
@@ -164,11 +165,13 @@ impl FileStore {
         }
     }
 
+    /// Returns the file's descriptor from the cache, opening the file if necessary.
     fn descriptor(&self, file: &File) -> Result<Arc<Open>, StoreError> {
         self.counted(file.0.disk, || self.shared.open.get(&file.0))
     }
 
-    /// Returns the one logical file for `path`, and registers it if it is new.
+    /// Returns a handle on the file at `path`, without opening it. All handles for one path share
+    /// their state.
     fn logical(&self, path: String) -> File {
         let disk = self.disk_of(&path);
         let mut files = self.counted(disk, || self.files(&path));
@@ -226,6 +229,8 @@ impl FileStore {
         performed.map_err(|error| store_error(&file.path_for_errors(), verb, &error))
     }
 
+    /// Makes one attempt to rename a file or directory. Handles on the moved files get their new
+    /// paths, and those on replaced files are marked as removed.
     fn try_rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut files = self.files(from);
         let moved = Self::under(&files, from);

@@ -29,6 +29,8 @@ pub(super) struct OpenFiles {
 }
 
 impl OpenFiles {
+    /// Creates a cache of at most `max` descriptors. Files are opened read-only unless `writes` is
+    /// set.
     pub(super) fn new(max: usize, writes: bool) -> Self {
         let nameless = Arc::new(Semaphore::new((max / 8).clamp(8, Semaphore::MAX_PERMITS)));
         Self { max: max.max(1), writes, clock: Mutex::default(), nameless }
@@ -63,8 +65,8 @@ impl OpenFiles {
             .map_err(|error| store_error(file.state().path.as_deref().unwrap_or_default(), "open", &error))
     }
 
-    /// Returns the descriptor from which a slice reads. It fails in a lasting shortage instead of
-    /// waiting, since the connection then closes and frees a descriptor.
+    /// Returns the descriptor from which a slice reads. If the process stays short of descriptors,
+    /// it fails instead of waiting. The failure closes the client's connection, which frees one.
     pub(super) fn get_for(&self, file: &Arc<Inner>, readers: &Arc<Readers>) -> io::Result<Arc<Open>> {
         self.with_room(|| {
             let mut state = file.state();
@@ -75,6 +77,8 @@ impl OpenFiles {
         })
     }
 
+    /// Returns the file's cached descriptor, or opens the file and caches the new one. `state` is
+    /// the file's locked state.
     fn open(&self, file: &Arc<Inner>, state: &mut State) -> io::Result<Arc<Open>> {
         if let Some(open) = &state.open {
             if !file.used.load(Ordering::Relaxed) {
@@ -108,8 +112,9 @@ impl OpenFiles {
         }
     }
 
-    /// Gives a file's live slices another descriptor, and returns their shared state. If no permit
-    /// is left they get none, and their clients have to reconnect and fetch again.
+    /// Makes a file's existing slices read from the descriptor that `open` returns, and returns
+    /// their shared state. The number of such descriptors is limited. Beyond the limit the slices
+    /// get none, and their clients have to reconnect and fetch again.
     fn redirect_slices(&self, file: &Inner, open: impl FnOnce() -> Option<Arc<Open>>) -> Arc<Readers> {
         let permit = Arc::clone(&self.nameless).try_acquire_owned().ok();
         let kept = permit.and_then(|permit| Some((open()?, permit)));
@@ -121,7 +126,8 @@ impl OpenFiles {
         readers
     }
 
-    /// Truncates a file to `len` bytes. If live slices reach beyond that, they get a copy.
+    /// Truncates a file to `len` bytes. If existing slices reach beyond that, their bytes are first
+    /// copied to an unlinked file, so that they stay readable.
     pub(super) fn truncate(&self, file: &Arc<Inner>, len: u64) -> Result<(), StoreError> {
         let open = self.get(file)?;
         let path = file.state().path.clone().ok_or(StoreError::NotFound)?;
@@ -173,8 +179,9 @@ fn shrink_to(clock: &mut VecDeque<Weak<Inner>>, target: usize) {
     }
 }
 
-/// Copies a byte range of the file at `path` to the same positions of an unlinked sparse file. Both
-/// Kafka and Ottla remove a file with its temporary name when they open a log.
+/// Copies a byte range of the file at `path` to the same positions of an unlinked sparse file. The
+/// copy briefly has a name that ends in `.deleted`. If a crash leaves it behind, both Kafka and
+/// Ottla remove it when they open the log.
 fn nameless_copy(path: &str, bytes: &Range<u64>) -> io::Result<Open> {
     let temporary = format!("{path}.truncated.deleted");
     let mut copy = fs::File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;

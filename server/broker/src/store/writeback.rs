@@ -46,8 +46,8 @@ impl Writeback {
         }
     }
 
-    /// Runs `remove` while a large file is held open, so that it only unlinks the file and the
-    /// thread frees the blocks.
+    /// Runs `remove`, holding the file at `path` open if it is large. `remove` then only unlinks
+    /// it. The slow freeing of its blocks happens when the writeback thread closes it.
     pub(super) fn removing<T>(&self, path: &str, remove: impl FnOnce() -> T) -> T {
         let is_long = fs::symlink_metadata(path).is_ok_and(|it| it.is_file() && it.len() >= LONG_FILE_BYTES);
         let kept = is_long.then(|| fs::File::open(path).ok()).flatten().filter(has_room);
@@ -58,8 +58,9 @@ impl Writeback {
         removed
     }
 
-    /// Queues a job without blocking. If the thread is behind or missing, the job is dropped: the
-    /// kernel writes in its own time, and a descriptor is closed here.
+    /// Queues a job for the writeback thread without blocking. The job is dropped if the queue is
+    /// full or the thread is missing. That is harmless: the kernel writes the data later anyway,
+    /// and dropping a job closes its file.
     fn add(&self, job: Job) {
         let start = || {
             let (jobs, received) = sync_channel(JOBS_MAX);

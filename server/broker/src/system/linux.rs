@@ -13,7 +13,8 @@ use rustix::fs::Advice;
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 
-/// Writes buffers to a socket in one call. With `has_more`, a header gets no packet of its own.
+/// Writes buffers to a socket in one call, and returns the number of bytes written. `has_more` sets
+/// `MSG_MORE`, so that a header can share a packet with the data that follows.
 pub fn send_pieces(socket: BorrowedFd<'_>, pieces: &[IoSlice<'_>], has_more: bool) -> io::Result<usize> {
     let more = if has_more { SendFlags::MORE } else { SendFlags::empty() };
     let flags = more | SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
@@ -73,9 +74,9 @@ pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
     (release >= (5, 8)).then_some(|file| Ok(rustix::fs::syncfs(file)?))
 }
 
-/// Makes glibc return freed memory. By default it keeps a heap per thread, each retaining the
-/// memory of past large requests. It keeps enough for the next frames, whose fresh pages would cost
-/// more than their copy.
+/// Tunes glibc's allocator to return freed memory to the system. By default each thread has a heap
+/// that retains the memory of past large requests. A little is still kept for the next frames,
+/// since faulting in new pages costs more than copying a frame.
 #[allow(unsafe_code)]
 pub fn keep_few_heaps() {
     #[cfg(target_env = "gnu")]

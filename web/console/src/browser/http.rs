@@ -62,12 +62,14 @@ pub(crate) async fn stream(part: Part, path: &str, accept: &str, body: &Json) ->
     open_part(part, "POST", path, accept, Some(body)).await
 }
 
-/// Requests one of the server's own routes, and deserialises the response.
+/// Sends a GET to the console server's own API, rather than to a proxied service, and deserialises
+/// the JSON response.
 pub(crate) async fn own<T: DeserializeOwned>(path: &str) -> Outcome<T> {
     serde_json::from_str(&own_text(path).await?).map_err(|error| unreadable(&error))
 }
 
-/// Requests one of the server's own routes as untyped JSON.
+/// Sends a GET to the console server's own API, rather than to a proxied service, and returns
+/// untyped JSON.
 pub(crate) async fn own_json(path: &str) -> Outcome<Json> {
     parse(&own_text(path).await?)
 }

@@ -145,6 +145,7 @@ pub(crate) fn sole<T>(results: impl IntoIterator<Item = T>) -> Outcome<T> {
     results.into_iter().next().ok_or_else(|| Problem::of(ErrorCode::UnknownServerError, None))
 }
 
+/// Fetches the ids of the cluster's brokers.
 pub(crate) async fn brokers() -> Outcome<Vec<i32>> {
     Ok(metadata(Some(&[])).await?.brokers.iter().map(|broker| broker.id).collect())
 }

@@ -72,7 +72,8 @@ impl Search {
         })
     }
 
-    /// Fetches once from each leader. False if the scan wants nothing more.
+    /// Sends one Fetch to each leader whose partitions the search still needs, and processes the
+    /// responses. Returns false if there was nothing to fetch.
     pub(crate) async fn advance(&mut self) -> Outcome<bool> {
         let mut by_leader = BTreeMap::<i32, Vec<Wanted>>::new();
         for wanted in self.scan.wanted() {
@@ -288,8 +289,8 @@ async fn fetch(leader: i32, query: &Query, wanted: &[Wanted]) -> Outcome<FetchRe
     kafka::ask(To::Broker(leader), (4, 12), request).await
 }
 
-/// Writes each record to its partition with `acks=all`, and returns the partition and offset of the
-/// last batch. Nothing is sent twice, and the first refusal ends it.
+/// Writes each record to its partition with `acks=all`, and returns the partition and base offset
+/// of the last batch. It never retries, and stops at the first error.
 pub(crate) async fn produce(topic: &Topic, rows: &[Row]) -> Outcome<(i32, i64)> {
     let (mut last, mut sent) = ((0, 0), 0);
     for (index, count, batch) in batches_of(rows, clock::now_ms()) {
@@ -309,6 +310,7 @@ pub(crate) async fn produce(topic: &Topic, rows: &[Row]) -> Outcome<(i32, i64)> 
     Ok(last)
 }
 
+/// Sends one partition's batch to its leader with `acks=all`, and returns the base offset.
 async fn produce_batch(topic: &Topic, partition_data: Vec<PartitionProduceData>) -> Outcome<i64> {
     let leader = topic.leader_of(partition_data[0].index);
     if leader < 0 {

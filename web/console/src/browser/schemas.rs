@@ -115,6 +115,7 @@ fn decode(Framed { id, rest, apart }: Framed<'_>) -> Result<String, String> {
     decoded.map_err(|reason| t!("스키마 {id}: {reason}", "Schema {id}: {reason}"))
 }
 
+/// Fetches a schema from the registry by its id or GUID, and builds a decoder for it.
 async fn fetch(id: SchemaId) -> Outcome<Decoder> {
     let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
     parse(http::get(Part::Registry, &format!("schemas/{kind}/{id}")).await?).await

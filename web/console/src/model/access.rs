@@ -29,6 +29,8 @@ pub(crate) const OPERATIONS: [&str; 16] = [
     "TwoPhaseCommit",
 ];
 
+/// An ACL resource type, with its protocol code, its `kafka-acls.sh` option and the operations that
+/// apply to it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ResourceType {
     pub(crate) number: i8,
@@ -120,7 +122,7 @@ pub(crate) fn principal(typed: &str) -> String {
     if typed.contains(':') { typed.to_owned() } else { format!("User:{typed}") }
 }
 
-/// The limits of one entity.
+/// The client quotas of one entity, such as a user or a client id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Quota {
     /// Types such as `user`, each with a name, or without one for the default.
@@ -143,7 +145,8 @@ impl Quota {
         }
     }
 
-    /// The limits that differ from `old`'s; `None` removes one.
+    /// Returns the limits that differ from those in `old`, each with its new value. `None` means
+    /// that the limit was removed.
     pub(crate) fn changes_from(&self, old: &Self) -> Vec<(&'static str, Option<f64>)> {
         let limits = self.keys().iter().map(|key| (*key, self.limit(key)));
         limits.filter(|(key, limit)| *limit != old.limit(key)).collect()

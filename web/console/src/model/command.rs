@@ -8,7 +8,8 @@ use ottla_schema::json::Json;
 use super::server::{Part, server};
 use super::visible::is_hidden;
 
-/// A program with its arguments, quoted. An option and its value are one piece.
+/// A shell command line that the console shows, as a list of shell-quoted pieces. An option and its
+/// value form one piece.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Command(Vec<String>);
 

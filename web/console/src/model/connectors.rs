@@ -15,7 +15,8 @@ pub(crate) struct Connector {
     pub(crate) jobs: Vec<Job>,
 }
 
-/// A connector or one of its tasks, on a worker.
+/// The status of a connector instance or of one of its tasks: its state, worker, error trace and
+/// warnings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Job {
     /// `None` for the connector.
@@ -77,7 +78,8 @@ impl Connector {
 }
 
 impl Job {
-    /// The line of the trace that matters: Java's innermost cause, or else the first.
+    /// Returns the innermost `Caused by:` message of the error trace, or else the trace's first
+    /// line.
     pub(crate) fn cause(&self) -> &str {
         let innermost = self.trace.lines().rev().find_map(|line| line.strip_prefix("Caused by: "));
         innermost.or(self.trace.lines().next()).unwrap_or_default()

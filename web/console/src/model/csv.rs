@@ -1,5 +1,6 @@
 //! CSV by RFC 4180, which a spreadsheet opens without running any of it.
 
+/// The value of one CSV field: null, a number or text.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Cell<'a> {
     /// Nothing between the commas; empty text is `""`.

@@ -21,6 +21,7 @@ pub(crate) struct Flow {
     places: BTreeMap<(Kind, String), usize>,
 }
 
+/// The kind of a node in the data flow graph, such as a topic, a connector or a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Producer,
@@ -32,6 +33,7 @@ pub(crate) enum Kind {
     Table,
 }
 
+/// The health of a node in the data flow graph, from good to failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     #[default]
@@ -41,6 +43,7 @@ pub(crate) enum Health {
     Failed,
 }
 
+/// A topic in the data flow graph, or something that writes or reads topics, with its health.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Node {
     pub kind: Kind,
@@ -61,6 +64,7 @@ impl Node {
     }
 }
 
+/// A link from a writer to a topic, with its rate, or from a topic to a reader, with its lag.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Edge {
     pub from: usize,
@@ -120,7 +124,8 @@ impl Flow {
         [troubled, others].concat()
     }
 
-    /// Finds about `nodes_max` of the nearest nodes upstream and downstream.
+    /// Returns `centre` and its nearest nodes upstream and downstream. The search stops once it has
+    /// `nodes_max` nodes, which it may slightly exceed.
     pub(crate) fn surroundings(&self, centre: usize, nodes_max: usize) -> BTreeSet<usize> {
         let (mut found, mut next) =
             (BTreeSet::from([centre]), VecDeque::from([(centre, false), (centre, true)]));
@@ -131,7 +136,8 @@ impl Flow {
         found
     }
 
-    /// Each node's column and row. Edges lead to the right, but for one of each cycle.
+    /// Assigns a column and a row to each node in `shown`. All edges then point to the right,
+    /// except one in each cycle.
     pub(crate) fn layout(&self, shown: &BTreeSet<usize>) -> BTreeMap<usize, (usize, usize)> {
         let near = |node, is_downstream| {
             Vec::from_iter(self.neighbours(node, is_downstream).into_iter().filter(|it| shown.contains(it)))

@@ -23,7 +23,7 @@ pub(crate) struct Disk {
     pub space: Option<(i64, i64)>,
 }
 
-/// The disks of all brokers that have answered.
+/// The log directories and partition sizes of all brokers that have answered DescribeLogDirs.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Storage {
     pub disks: Vec<Disk>,
@@ -93,9 +93,9 @@ pub(crate) struct MoveProgress {
 }
 
 impl MoveProgress {
-    /// Records the partition moves and bytes that remain, and returns the total number of moves and
-    /// the fraction that is done. Many small partitions take as long as a few large ones, so their
-    /// count and their bytes weigh alike.
+    /// Records how many partition moves and bytes remain. Returns the total number of moves and the
+    /// fraction that is done. The fraction averages the progress by count and by bytes, since many
+    /// small partitions take as long as a few large ones.
     pub(crate) fn sample(&mut self, moves: usize, bytes: i64) -> (usize, f64) {
         *self = match moves {
             0 => Self::default(),
@@ -144,7 +144,8 @@ impl Samples {
     }
 }
 
-/// Offsets per second, from samples of log ends.
+/// The recent write rates in offsets per second, computed from successive readings of the log end
+/// offsets.
 #[derive(Debug, Default)]
 pub(crate) struct Throughput {
     last: Option<(i64, BTreeMap<(String, i32), i64>)>,

@@ -40,8 +40,8 @@ enum Resource {
     Cluster,
 }
 
-/// Judges an error code of a response. Kafka's denials do not say which ACL is missing, so the
-/// caller names the one that its request needs.
+/// Converts a Kafka error code to a result. For an authorisation failure, `needs` supplies the
+/// missing ACL, since Kafka's response does not name it.
 pub(crate) fn check(code: i16, message: Option<&Str>, needs: impl FnOnce() -> Acl) -> Outcome<()> {
     match ErrorCode::of(code) {
         ErrorCode::None => Ok(()),

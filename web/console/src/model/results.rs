@@ -37,6 +37,7 @@ pub(crate) struct Results {
     bytes: usize,
 }
 
+/// One row of a SQL result, which may be the tombstone of a deleted table row.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Row {
     pub(crate) cells: Vec<Json>,

@@ -16,7 +16,8 @@ pub(crate) struct Statement {
     tokens: Vec<String>,
 }
 
-/// How a statement is answered.
+/// The kind of a SQL statement, by how its results arrive: a bounded query, a push query, `PRINT`
+/// or any other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Bounded,
@@ -27,7 +28,8 @@ pub(crate) enum Kind {
     Other,
 }
 
-/// The results of `SET` and `DEFINE`, which a server forgets after each request.
+/// The properties and variables that `SET` and `DEFINE` have assigned. The console keeps them,
+/// since the SQL server forgets them after each request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Session {
     pub(crate) properties: Config,

@@ -29,7 +29,8 @@ pub(crate) struct Server {
     parts: Json,
 }
 
-/// A program beside the brokers, whose REST the server passes on.
+/// A service that runs beside the brokers, such as the registry or Connect. The console's server
+/// proxies its REST API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Registry,
@@ -59,7 +60,7 @@ impl Server {
         }));
     }
 
-    /// Whether the server knows the part's address.
+    /// Tells whether the console's server knows the address of this service, such as the registry.
     pub(crate) fn has(&self, part: Part) -> bool {
         self.parts[part.path()]["configured"].as_bool() == Some(true)
     }

@@ -81,7 +81,8 @@ impl Config {
     }
 }
 
-/// Whether a value is a secret or holds one. A placeholder of a provider or the worker is none.
+/// Tells whether a configuration value is a secret or may contain one. A config provider reference
+/// (`${…}`) does not count, nor does a value that the Connect worker has masked.
 pub(crate) fn is_secret(settings: &[Setting], key: &str, value: &str) -> bool {
     let is_placeholder = value.contains(HIDDEN) || (value.starts_with("${") && value.ends_with('}'));
     !is_placeholder && (is_secret_key(settings, key) || secrets::may_hold_password(value))
@@ -93,8 +94,9 @@ pub(crate) fn is_secret_key(settings: &[Setting], key: &str) -> bool {
 }
 
 impl Setting {
-    /// Reads the answer of `/connector-plugins/CLASS/config/validate`: the name first, then the
-    /// plugin's own settings, then those of every connector.
+    /// Parses the response of `/connector-plugins/CLASS/config/validate` into the form's settings.
+    /// `name` and `topics` come first, then the plugin's own settings, then those common to all
+    /// connectors.
     pub(crate) fn validated(answer: &Json) -> Vec<Self> {
         let shown =
             items(&answer["configs"]).iter().filter(|it| it["value"]["visible"].as_bool() != Some(false));

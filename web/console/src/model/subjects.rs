@@ -13,7 +13,7 @@ const COMPARED_LINES_MAX: usize = 20_000;
 /// Unchanged lines on each side of a change.
 const CONTEXT_LINES: usize = 4;
 
-/// A line of a difference.
+/// A line in the diff of two schema versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Line<'a> {
     Same(&'a str),

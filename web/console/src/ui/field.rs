@@ -12,7 +12,8 @@ thread_local! {
     static NEXT_ID: Cell<u32> = const { Cell::new(0) };
 }
 
-/// A builder of a field. The method that chooses its control draws it.
+/// A builder of a labelled form field. A final call such as `text` or `select` chooses the input
+/// element and renders the field.
 #[derive(Clone, PartialEq, Properties)]
 pub(crate) struct Field {
     label: String,
@@ -25,6 +26,7 @@ pub(crate) struct Field {
     control: Control,
 }
 
+/// The HTML element of a form field: an input, a text area or a drop-down list.
 #[derive(Clone, PartialEq)]
 enum Control {
     /// With its `type`.

@@ -39,8 +39,8 @@ pub(crate) fn use_task() -> Task {
     task
 }
 
-/// Loads now, when `deps` change, after every change that the visitor makes, and every `every_ms`
-/// unless that is 0. Whatever `load` needs has to be in `deps`.
+/// Loads a component's data with `load`. It reloads when `deps` change, after each change that the
+/// user makes, and every `every_ms` unless that is 0. All inputs of `load` must be in `deps`.
 #[hook]
 pub(crate) fn use_load<D, T, F, L>(deps: D, every_ms: u32, load: L) -> Load<T>
 where

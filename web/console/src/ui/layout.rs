@@ -65,7 +65,8 @@ pub(crate) fn link(route: &Route, content: Html) -> Html {
     html! { <a href={route.to_string()}>{ content }</a> }
 }
 
-/// A whole page. The title also becomes the document's.
+/// Renders a page with a heading, action buttons and an optional link back. It also sets the
+/// document's title.
 pub(crate) fn page(title: &str, back: Option<(Route, &str)>, actions: Html, body: Html) -> Html {
     document().set_title(&format!("{title} · Ottla"));
     let back = back.map(|(route, label)| el("div", "back", [link(&route, words(label))]));
@@ -161,13 +162,14 @@ pub(crate) fn submit(class: &'static str, label: &str, is_enabled: bool) -> Html
     html! { <button type="submit" {class} disabled={!is_enabled}>{ label }</button> }
 }
 
-/// A callback that gives a state this value.
+/// Returns a callback that sets `state` to `value`.
 pub(crate) fn set<T: Clone + 'static>(state: &UseStateHandle<T>, value: T) -> Callback<()> {
     let state = state.setter();
     Callback::from(move |()| state.set(value.clone()))
 }
 
-/// A callback that changes a part of a state.
+/// Returns a callback that updates `state` by calling `change` with the current value and the
+/// callback's argument.
 pub(crate) fn edit<T: Clone + 'static, V>(
     state: &UseStateHandle<T>,
     change: impl Fn(&mut T, V) + 'static,
@@ -180,7 +182,7 @@ pub(crate) fn edit<T: Clone + 'static, V>(
     })
 }
 
-/// A callback that gives a state its argument.
+/// Returns a callback that sets `state` to the value that it is called with.
 pub(crate) fn setter<T: 'static>(state: &UseStateHandle<T>) -> Callback<T> {
     let state = state.setter();
     Callback::from(move |value| state.set(value))

@@ -20,13 +20,14 @@ const ROW_PX: usize = 40;
 /// The step by which the drawn rows move, and their margin beyond the screen.
 const STEP_ROWS: usize = 10;
 
-/// A builder of a table. A modifier applies to the last column.
+/// A builder of an HTML table. Methods such as `narrow` and `by_text` apply to the column that was
+/// added last.
 pub(crate) struct Table<T> {
     rows: Rc<Vec<T>>,
     layout: Layout,
 }
 
-/// A table without the type of its rows, which it knows by their index.
+/// The type-erased definition of a table, whose columns refer to rows by index.
 struct Layout {
     label: String,
     rows: usize,
@@ -262,6 +263,7 @@ impl PartialEq for Shared {
     }
 }
 
+/// The column by which a table is sorted, and the direction.
 #[derive(Clone, Copy, PartialEq)]
 struct Sorting {
     column: usize,

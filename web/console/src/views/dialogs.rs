@@ -32,6 +32,7 @@ impl Dialogs {
         self.opens(move |on_close| request.clone().view(on_close, Html::default()))
     }
 
+    /// Renders the open dialog, or nothing if none is open.
     pub(super) fn view(&self) -> Html {
         (*self.0).clone()
     }
@@ -52,6 +53,8 @@ pub(super) struct Request {
 }
 
 impl Request {
+    /// Creates a confirmation dialog whose button is labelled `verb` and runs `run`. `command` is
+    /// shown as the terminal equivalent.
     pub(super) fn new(title: String, verb: &'static str, command: Command, run: Action) -> Self {
         Self { title, verb, command, run, note: "", typed: None, is_ready: true, then: None }
     }
@@ -83,6 +86,7 @@ impl Request {
         Self { then: Some(route), ..self }
     }
 
+    /// Renders the confirmation dialog, with the form inputs in `fields` below its explanation.
     pub(super) fn view(self, on_close: Callback<()>, fields: Html) -> Html {
         let Self { title, verb, command, run, note, typed, is_ready, then } = self;
         let on_done = Callback::from(move |()| then.iter().for_each(|route| route.go()));
@@ -133,7 +137,7 @@ pub(super) fn named(path: &str, name: &str) -> Html {
     link(&Route::to(path).with("name", name), text(name))
 }
 
-/// Content that is shown on demand.
+/// Renders a collapsed section labelled `summary`, which shows `content` when it is opened.
 pub(super) fn details(summary: &str, content: Html) -> Html {
     el("details", "", [el("summary", "", [text(summary)]), content])
 }

@@ -61,7 +61,7 @@ pub(super) struct NeighboursProps {
     pub topic: String,
 }
 
-/// A topic's schema, writers and readers.
+/// Renders a summary of a topic's schema, writers and readers.
 #[component]
 pub(super) fn Neighbours(NeighboursProps { topic }: &NeighboursProps) -> Html {
     let picture = use_load(topic.clone(), 5 * EVERY_MS, load).value();
@@ -94,6 +94,8 @@ fn name(node: &Node) -> Html {
     el("span", "", [muted(noun(node.kind)), words(" "), name])
 }
 
+/// Returns the console page for a node of the data flow graph, or `None` for a producer, which has
+/// none.
 fn route_of(node: &Node) -> Option<Route> {
     let path = match node.kind {
         Kind::Producer => return None,

@@ -58,6 +58,7 @@ pub(super) fn Groups() -> Html {
     page(t("그룹", "Groups"), None, Html::default(), all([body, dialogs.view()]))
 }
 
+/// Fetches a group's lag report from the console's server.
 async fn status(id: String) -> Outcome<GroupStatus> {
     http::own(&format!("group?name={}", http::segment(&id))).await
 }

@@ -7,7 +7,7 @@ use crate::prelude::*;
 /// The interval at which the server evaluates lag.
 pub(crate) const EVERY_MS: u32 = ottla_lag::INTERVAL_MS as u32;
 
-/// All groups that the visitor may describe, the worst first.
+/// Loads the lag overview of all groups that the user may describe, the worst status first.
 #[hook]
 pub(crate) fn use_groups() -> Load<Overview> {
     use_load((), EVERY_MS, |()| http::own("groups"))

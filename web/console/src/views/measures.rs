@@ -110,8 +110,8 @@ async fn sample(topic: &str) -> Outcome<()> {
     Ok(())
 }
 
-/// Returns the measured records per second of a topic, or with an empty name of the cluster, each
-/// after its time in ms.
+/// Returns a topic's measured throughput as pairs of a time in ms and records per second. An empty
+/// name stands for the whole cluster.
 fn rates(topic: &str) -> Vec<(i64, f64)> {
     with_throughput(topic, |throughput| throughput.rates.points())
 }

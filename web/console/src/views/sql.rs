@@ -56,6 +56,7 @@ pub(super) fn Sql() -> Html {
     page("SQL", None, Html::default(), body)
 }
 
+/// Builds the JSON body of a `/ksql` request for the statement.
 fn statement_body(statement: &str) -> Json {
     Json::object([("ksql", statement.into())])
 }
@@ -64,6 +65,7 @@ async fn execute(statement: &str) -> Outcome<Json> {
     http::send(Part::Sql, "POST", "ksql", Some(&statement_body(statement))).await
 }
 
+/// Renders the SQL text area and its controls, including the button that runs or stops the script.
 fn editor(
     script: &UseStateHandle<String>,
     sources: &Json,
@@ -100,7 +102,8 @@ fn editor(
     html! { <div class="stack editor" {onkeydown}>{ area }{ el("div", "row", controls) }</div> }
 }
 
-/// Lists the sources that can be queried. Choosing one writes a query.
+/// Renders a drop-down list of streams, tables and topics. Choosing one puts a sample `SELECT` from
+/// it into the editor.
 fn examples(script: &UseStateHandle<String>, sources: &Json) -> Html {
     let mut options =
         vec![(String::new(), t!("스트림, 테이블, 토픽 고르기", "Choose a stream, table or topic"))];

@@ -8,6 +8,7 @@ use crate::prelude::*;
 
 const EVERY_MS: u32 = 2_000;
 
+/// Renders the page that lists the lake's Iceberg tables.
 #[component]
 pub(super) fn Tables() -> Html {
     let dialogs = use_dialogs();
@@ -131,6 +132,8 @@ fn state(table: &Json) -> Html {
     }
 }
 
+/// Renders a lake table's state and figures, such as its rows, lag and size, with its topic and
+/// location.
 fn summary(table: &Json) -> Html {
     let number = |value: &Json, format: fn(i64) -> String| {
         value.as_i64().map_or_else(|| muted("–"), |it| words(&format(it)))

@@ -141,6 +141,7 @@ fn replicas(partition: &Partition) -> Html {
     el("div", "row", partition.replicas.iter().map(replica).chain([offline]).collect::<Vec<_>>())
 }
 
+/// Renders a table of the consumer groups that read the topic.
 #[component]
 fn Groups(TopicProps { topic }: &TopicProps) -> Html {
     use_groups().show(|overview| {

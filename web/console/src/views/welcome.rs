@@ -7,6 +7,7 @@ use crate::prelude::*;
 pub(super) const SOURCE: &str = "ottla-demo-shop";
 const ORDERS_BY_CITY: &str = "SELECT city, COUNT(*) FROM ottla_demo_orders GROUP BY city EMIT CHANGES;";
 
+/// Renders the introduction for a cluster without topics, which offers to start the demo.
 #[component]
 pub(super) fn Welcome() -> Html {
     // Some(Ok) while the demo starts.

@@ -50,7 +50,7 @@ impl<'a> Picture<'a> {
         self.history.workers.values().filter(|known| !known.has_ended)
     }
 
-    /// Returns all known connectors, each after the name of its Connect group.
+    /// Returns all known connectors, each paired with the name of its Connect group.
     fn connectors(&self) -> impl Iterator<Item = (&'a str, &'a Connector)> + use<'a> {
         self.history.connectors.iter().flat_map(|(group, all)| all.iter().map(move |it| (group.as_str(), it)))
     }
@@ -71,6 +71,8 @@ impl<'a> Picture<'a> {
         places.map(|(job, _)| job)
     }
 
+    /// Draws the card of a Connect worker with its connectors and tasks. For an ended worker it
+    /// shows those that no other has taken over.
     fn worker(&self, id: ProcessId, known: &Known) -> Card {
         let title = named("워커", "worker", &address(known.port));
         let Some((_, process)) = running(self.sight).find(|(other, _)| *other == id) else {

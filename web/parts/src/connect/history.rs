@@ -47,7 +47,7 @@ pub(super) struct Job {
     pub(super) task: Option<i32>,
 }
 
-/// The worker on which a job has run last.
+/// The Connect worker on which a connector or task last ran.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     pub(super) worker: ProcessId,
@@ -56,6 +56,7 @@ pub(super) struct Place {
     pub(super) taken_from: Option<u16>,
 }
 
+/// A source or sink connector in the playground, with its file and topics.
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
     pub(super) name: String,

@@ -13,7 +13,8 @@ thread_local! {
     static LINES: RefCell<Output> = RefCell::default();
 }
 
-/// Adds the lines that `work` logs to `output`: warnings and errors to standard error.
+/// Runs `work`, and captures its log messages in `output`. Warnings and errors go to standard
+/// error.
 pub(super) fn caught(output: &mut Output, work: impl FnOnce()) {
     static CATCHER: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(Catcher));
     dispatcher::with_default(&CATCHER, work);

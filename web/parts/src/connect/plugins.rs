@@ -116,6 +116,8 @@ struct Disk {
     state: Arc<Mutex<DiskState>>,
 }
 
+/// The in-memory files of a worker's connectors, and the writes that have yet to be passed to the
+/// playground.
 #[derive(Debug)]
 struct DiskState {
     files: BTreeMap<String, Vec<u8>>,
@@ -123,6 +125,7 @@ struct DiskState {
     written: Vec<(Option<String>, String)>,
 }
 
+/// A connector's handle on an in-memory file or on standard output.
 struct OpenFile {
     state: Arc<Mutex<DiskState>>,
     /// `None` is standard output.
@@ -131,6 +134,7 @@ struct OpenFile {
 }
 
 impl DiskState {
+    /// Applies a file change from the playground: replaces the end of a file, or removes the file.
     fn change(&mut self, Change { path, content }: &Change) {
         match content {
             Some((kept, tail)) => {

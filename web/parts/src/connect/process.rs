@@ -67,7 +67,8 @@ pub(super) enum Outgoing {
     OffsetFile(String, String),
 }
 
-/// The worker's environment in a tab: no config providers, and no need for secure randomness.
+/// The environment of a Connect worker that runs in a browser tab. It has no config providers, and
+/// needs no secure randomness.
 struct Tab(u64);
 
 impl WorkerProcess {
@@ -85,6 +86,8 @@ impl WorkerProcess {
         Self::start(command, ports, files, rng).map_err(|reason| refused(1, reason))
     }
 
+    /// Builds a standalone or distributed Connect worker from its command line. `ports` are those
+    /// that other workers listen on.
     fn start(command: &Command, ports: &[u16], files: &Snapshot, rng: &mut Rng) -> Result<Self, String> {
         let mode = if command.name == "connect-standalone" { Mode::Standalone } else { Mode::Distributed };
         let (keys, connectors) = read_arguments(command, mode)?;
@@ -137,6 +140,8 @@ impl WorkerProcess {
         self.worker.handle(cx.now, input);
     }
 
+    /// Passes an input to the worker's connectors and tasks, and handles the events and file writes
+    /// that result.
     fn run_plugins(&mut self, cx: &mut ToolCx<'_>, input: plugins::Input) {
         let plugins::Output { events, written, deadline_ms } = self.plugins.apply(input);
         self.plugins_due_ms = deadline_ms;

@@ -68,11 +68,13 @@ impl Admin {
         self.errands.push_back(errand);
     }
 
-    /// Tells whether no request is queued. Otherwise retries need ticks besides the deadline.
+    /// Tells whether no request is queued. While one is, the caller must also tick between
+    /// deadlines, so that it can be retried.
     pub(super) fn is_idle(&self) -> bool {
         self.errands.is_empty()
     }
 
+    /// Drops all queued operations, including the one in progress.
     pub(super) fn cancel(&mut self, now: Instant) {
         self.errands.clear();
         self.end_errand(now);
@@ -178,6 +180,7 @@ fn first_error(mut codes: impl Iterator<Item = i16>) -> (ErrorCode, Option<Strin
     (ErrorCode::of(codes.find(|code| *code != 0).unwrap_or(0)), None)
 }
 
+/// Builds the request that commits `offsets` for `group`.
 fn commit(group: &str, offsets: &Offsets) -> OffsetCommitRequest {
     let topics = offsets.iter().map(|((name, partition), offset)| OffsetCommitRequestTopic {
         name: name.clone(),

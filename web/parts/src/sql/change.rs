@@ -69,8 +69,9 @@ impl Change {
         Ok(Self { change, version: cx.commands.as_ref().map_or(0, |commands| commands.version()), step })
     }
 
-    /// Advances the change. Returns `None` while it waits, and true if it must be decided again
-    /// because another prompt wrote first.
+    /// Advances the catalogue change. Returns `None` while it waits, and `Some(false)` once it is
+    /// done. `Some(true)` means that another prompt changed the catalogue first, so the statement
+    /// must be planned again.
     pub(super) fn advance(&mut self, cx: &mut Context, out: &mut Output) -> Result<Option<bool>> {
         loop {
             if let Some(sentence) = cx.refusal.take() {

@@ -11,7 +11,7 @@ use ottla_sql::topics::{self, COMMAND_SETTINGS, SERVICE_ID_DEFAULT};
 use ottla_state_topic::{Config, StateTopic};
 use ottla_tools::ToolCx;
 
-/// One of the clients of a process.
+/// The identity of one of the Kafka clients within a SQL prompt or server process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Client {
     Admin,
@@ -52,7 +52,8 @@ impl Links {
         }
     }
 
-    /// Returns the client whose link it is, and the event in its numbering.
+    /// Finds the client that owns an event's connection, and returns it with the event translated
+    /// to that client's own connection id. Returns `None` for an unknown connection.
     pub(super) fn receive(&mut self, mut event: LinkEvent) -> Option<(Client, LinkEvent)> {
         let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) =
             &mut event;

@@ -88,6 +88,7 @@ impl Scan {
         self.records.iter().filter(move |record| record.topic == topic)
     }
 
+    /// Assigns all of the scan's partitions to the consumer, each starting at `offset`.
     fn assign(&self, now: Instant, consumer: &mut Consumer, offset: Offset) {
         consumer.reassign(now, &Vec::from_iter(self.partitions.iter().map(|it| (it.clone(), offset))));
     }

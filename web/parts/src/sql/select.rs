@@ -22,6 +22,7 @@ pub(super) const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// A join can give many more rows than a terminal keeps.
 const ROWS_MAX: usize = 20_000;
 
+/// The kind of a `SELECT`: a batch query over topics, a push query, or a pull query on a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     /// A bounded query that has read its topics.

@@ -133,7 +133,8 @@ impl Server {
         }
     }
 
-    /// Returns the rows of a query's table, while the stores of all its partitions are here.
+    /// Reads the rows of a persistent query's table from its state stores. Returns `None` unless
+    /// the query is running and this server has the stores of all its partitions.
     pub(super) fn stored(&self, query: &str) -> Option<Vec<ConsumerRecord>> {
         let Run { thread: Thread(thread), table: Some(table), .. } = self.slots.get(query)?.run.as_ref()?
         else {

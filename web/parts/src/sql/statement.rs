@@ -179,6 +179,8 @@ impl Context {
         (self.refusal, self.table) = (None, None);
     }
 
+    /// Prints one entity of a `/ksql` response in the prompt's output format. Its warnings go to
+    /// standard error.
     pub(super) fn print(&self, out: &mut Output, entity: &Json) {
         let mut bytes = Vec::new();
         in_memory(entity::print(&mut bytes, self.format, Medium::Terminal, entity));
@@ -190,6 +192,8 @@ impl Context {
         in_memory(Printer::start(Vec::new(), self.format, Medium::Terminal, names))
     }
 
+    /// Starts reading these topics from their beginning to their current end. Fails if one does not
+    /// exist.
     pub(super) fn scan(&mut self, topics: Vec<String>) -> Result<Scan> {
         if let Some(topic) = topics.iter().find(|topic| self.admin.cluster().partition_count(topic) == 0) {
             return Err(Error::invalid(format!("The topic {topic} does not exist.")));
@@ -385,8 +389,10 @@ async fn prepare(
     })
 }
 
-/// Tells whether a table is read from the stores of its query. As on a server, windows that these
-/// may have dropped come from its topic, unless retention has emptied that.
+/// Tells whether `query` should read a table from the state stores of `keeper`, the persistent
+/// query that maintains it. As on a real server, windows that the stores may have dropped are read
+/// from the table's topic instead. If retention has emptied that topic, the stores may still be
+/// used.
 fn prefers_stores(keeper: &PersistentQuery, query: &Bounded, scan: &Scan, now_ms: i64) -> bool {
     if scan.topics.is_empty() {
         return keeper.has_rows_for(&query.lookup(&keeper.sink), now_ms);

@@ -107,6 +107,7 @@ impl Queries {
 }
 
 impl QueryView<'_> {
+    /// Tells whether `topic` is one of the query's inputs.
     fn reads(&self, topic: &str) -> bool {
         self.query.sources.iter().any(|source| source.topic == topic)
     }
@@ -120,7 +121,8 @@ pub(super) fn has_read(read: &Read, topic: &str, partition: i32, offset: i64) ->
     read.get(&(topic.into(), partition)).is_some_and(|range| range.contains(&offset))
 }
 
-/// Counts the newest records of a topic that lie outside of `read`.
+/// Counts the records of a topic that a query has not read, given its offset ranges in `read`. Only
+/// the newest records, which the cluster view holds, are counted.
 pub(super) fn unread(cluster: &View, topic: &str, read: &Read) -> usize {
     let offsets =
         logs(cluster, topic).flat_map(|(index, log)| records(log).map(move |cell| (index, cell.offset)));

@@ -23,6 +23,7 @@ impl App {
         format!("console/?lang={}&theme={}", self.settings.lang.tag(), self.settings.theme.tag())
     }
 
+    /// Renders the sidebar for a real cluster, which lists its groups and topics by lag.
     pub(super) fn overview(&self) -> Html {
         let on_choose = |tab| self.calls.on_message.reform(move |name| Msg::Front(tab, name));
         html! {

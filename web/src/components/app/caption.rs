@@ -141,7 +141,8 @@ impl App {
         Some(vec![end("next abort", Text::AbortIt, "abort"), end("next go", Text::CommitIt, "commit")])
     }
 
-    /// The button that plays an election again, from the fault that led to it.
+    /// Renders a button that replays a leader election in slow motion, from the fault that led to
+    /// it. Returns `None` for any other event, or for a real cluster.
     fn slowly(&self, event: Option<&Event>) -> Option<Html> {
         let event =
             event.filter(|event| matches!(event, Event::Elected { .. }) && !self.settings.is_attached)?;
@@ -184,6 +185,7 @@ impl App {
     }
 }
 
+/// Renders a caption as a heading. With `is_announced`, screen readers read out its changes.
 fn sentence(caption: &Caption, is_announced: bool) -> Html {
     html! {
         <h2 aria-live={if is_announced { "polite" } else { "off" }} aria-atomic="true">

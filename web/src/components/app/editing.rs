@@ -146,7 +146,8 @@ impl App {
         }
     }
 
-    /// Finds the text that a command would read: the visitor's, or else a link's or a sample's.
+    /// Returns the text of a playground file. The user's stored version is preferred, then one from
+    /// a shared link, then a built-in sample.
     fn file_text(&self, path: &str) -> Option<&str> {
         let mut others = self.link_programs().chain(SAMPLES);
         self.store.text(path).or_else(|| others.find(|(other, _)| *other == path).map(|(_, text)| text))
@@ -214,7 +215,8 @@ impl App {
         (terminal.running.as_deref() == Some("python")).then_some(*id)
     }
 
-    /// Lets the terminal that waits for the editor go on.
+    /// Resumes the terminal that opened the editor, if there is one. With `saves`, the edited text
+    /// is sent along to be saved.
     fn release_terminal(&mut self, saves: bool) {
         let Some(file) = &mut self.editing.file else { return };
         if let Some(terminal) = file.terminal.take() {
@@ -223,8 +225,9 @@ impl App {
         }
     }
 
-    /// Closes the editor that a terminal waits for, since a line was typed there. True if the line
-    /// was one of vi's commands, and so is not for the shell.
+    /// Handles a line typed in a terminal that is waiting for the editor, normally by saving and
+    /// closing the editor. Returns true if the line is a vi command such as `:wq`, which must not
+    /// reach the shell.
     pub(super) fn closes_editor(&mut self, terminal: u8, line: &str) -> bool {
         if self.editing.asked.as_ref().is_none_or(|(id, _)| *id != terminal) {
             return false;
@@ -293,7 +296,9 @@ impl App {
         }
     }
 
-    /// Stores a change and returns its path, which is a copy's if the file has changed meanwhile.
+    /// Saves a file change in the browser's storage, and returns the path that it was applied to,
+    /// if any. If the file was changed elsewhere meanwhile, this version is saved as a copy and the
+    /// user is told.
     fn store_edit(&mut self, edit: &FileEdit) -> Option<String> {
         let lang = self.settings.lang;
         let had_refused = self.store.has_refused();

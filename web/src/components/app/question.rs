@@ -9,7 +9,8 @@ use crate::lessons;
 use crate::link::Tempo;
 use crate::playground::{About, Prediction};
 
-/// The questions of a lesson, each known by the number of goals that come before it.
+/// The state of a lesson's questions: the open one, its chosen answer, and those already asked. A
+/// question is identified by the number of goals before it.
 #[derive(Clone, Debug, Default)]
 pub struct Quiz {
     pub open: Option<usize>,

@@ -198,7 +198,8 @@ impl App {
         self.activate(found.unwrap_or(self.active));
     }
 
-    /// Puts a line at the active prompt, where it waits for Enter. On a phone a tap runs it.
+    /// Types a line at the active terminal's prompt, where it waits for Enter. With `runs`, or on a
+    /// phone, the line is run at once.
     pub(super) fn type_in(&mut self, text: String, runs: bool) {
         if runs || (media(PHONE) && !text.is_empty()) {
             self.ran = Some(text.clone().into());

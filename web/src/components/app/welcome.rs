@@ -15,14 +15,15 @@ const ACKS_LESSON: u8 = 9;
 const REPLICAS_LESSON: u8 = 8;
 
 impl App {
-    /// Whether this is the world that the page opens with.
+    /// Tells whether the page shows its default scenario, rather than a lesson, a recording or a
+    /// real cluster.
     pub(super) fn is_first_screen(&self) -> bool {
         let is_free = self.settings.lesson == 0 && !self.settings.is_attached;
         is_free && self.settings.setup == Setup::Group && self.recording.is_none()
     }
 
-    /// Tells whether the user has run a command in the opening scenario other than those of its
-    /// kill and start buttons, whose output is short.
+    /// Tells whether the user has run a command of their own in the default scenario. The commands
+    /// of the kill and start buttons do not count, since their output is short.
     pub(super) fn types_own_commands(&self) -> bool {
         let mut inputs = self.kept.iter().flat_map(|kept| kept.inputs.iter().skip(self.setup_inputs));
         self.is_first_screen()
@@ -57,6 +58,7 @@ impl App {
         ]
     }
 
+    /// Renders the short "about" paragraph, with the link to Ottla's repository.
     pub(super) fn about(&self) -> Html {
         element("p", "about", vec![self.text(Text::About).into(), self.get_link()])
     }

@@ -45,7 +45,8 @@ impl App {
         }
     }
 
-    /// Opens a lesson, or for 0 a scenario, in a new world.
+    /// Starts a new simulation with the lesson of this number, or with the selected scenario if it
+    /// is 0.
     pub(super) fn open(&mut self, ctx: &Context<Self>, lesson: u8) {
         (self.settings.lesson, self.settings.reruns) = (lesson, false);
         if [self.settings.tab, self.home_tab()]
@@ -70,6 +71,7 @@ impl App {
         }
     }
 
+    /// Tells the engine to start a new simulation of the selected scenario.
     fn start_world(&mut self) {
         self.minimizes_others = true;
         let setup = self.settings.setup.lines_in(self.settings.lang);
@@ -301,7 +303,7 @@ impl App {
         self.go_on();
     }
 
-    /// Sends the display settings and the clock's state to a new world.
+    /// Sends the display settings and the playback clock's state to a newly started simulation.
     fn go_on(&self) {
         self.look();
         self.send_sheet();
@@ -310,15 +312,15 @@ impl App {
         }
     }
 
-    /// Updates the displayed time and the frames in flight, both those listed and those only
-    /// counted.
+    /// Updates the displayed virtual time and network traffic. `flights` lists individual frames in
+    /// flight, and `edges` holds those that are only counted.
     fn pass(&mut self, now_us: u64, flights: Vec<FlightView>, edges: Vec<EdgeView>) {
         self.now_us = now_us;
         self.flights = Rc::new(flights);
         self.edges = Rc::new(edges);
     }
 
-    /// Whether the visitor has done anything in this world.
+    /// Tells whether the user has done anything in the current simulation.
     pub(super) fn has_acted(&self) -> bool {
         self.kept.as_ref().is_some_and(|kept| kept.inputs.len() > self.setup_inputs)
     }

@@ -113,8 +113,8 @@ pub(in crate::record) fn with_valid_header(frame: &Bytes) -> Bytes {
     frame.into()
 }
 
-/// Tells whether all of Kafka's clients read this framing: one frame of independent blocks, none of
-/// them empty or too long, and no reserved bit.
+/// Tells whether all of Kafka's clients can read this lz4 data. It must be a single frame with no
+/// reserved bit set, whose blocks are independent and neither empty nor too long.
 pub(in crate::record) fn is_portable(input: &[u8]) -> bool {
     after_portable_frame(&mut Cursor::new(input)).is_some_and(|rest| !begins_frame(rest))
 }
@@ -290,8 +290,8 @@ fn hash_chains(input: &[u8]) -> Vec<Option<u16>> {
     (0..input.len()).map(|at| last.get_mut(hash(word_at(input, at)?))?.replace(at as u16)).collect()
 }
 
-/// Writes one lz4 sequence: the literals, then the match, if any. `found` is its distance, and its
-/// length beyond the minimum.
+/// Writes one lz4 sequence: the literals, then the match, if any. `found` holds the match's
+/// distance, and its length minus the minimum match length.
 fn put_sequence(literals: &[u8], found: Option<(usize, usize)>, output: &mut Vec<u8>) {
     let length = found.map_or(0, |(_, length)| length);
     output.push((literals.len().min(0xf) << 4 | length.min(0xf)) as u8);
@@ -313,10 +313,12 @@ fn put_long_length(length: usize, output: &mut Vec<u8>) {
     output.push(rest as u8);
 }
 
+/// Reads the four bytes at `at` as a little-endian number, or returns `None` past the end.
 fn word_at(input: &[u8], at: usize) -> Option<u32> {
     input.get(at..)?.first_chunk().copied().map(u32::from_le_bytes)
 }
 
+/// Hashes four bytes of input to an index into the table that finds matches.
 fn hash(word: u32) -> usize {
     (word.wrapping_mul(2_654_435_761) >> (32 - HASH_BITS)) as usize
 }

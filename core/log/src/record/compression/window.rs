@@ -44,8 +44,9 @@ impl Bound {
         }
     }
 
-    /// Runs the decoder of one block, whose format allows at most `block_max` bytes. More output is
-    /// corruption, unless this bound is reached first.
+    /// Runs `decode` to append one block to `output`, with matches reaching back no further than
+    /// `start`. A block that exceeds `block_max`, the format's limit, is corrupt. If this bound is
+    /// reached first, the error is `Stop::Full` instead.
     pub fn block(
         &self,
         output: &mut Vec<u8>,
@@ -86,7 +87,8 @@ impl Window<'_> {
         Ok(())
     }
 
-    /// Appends the first `length` bytes of `step`, using a fixed-size copy.
+    /// Appends the first `length` bytes of `step`. It copies the whole array and cuts off the
+    /// excess, since a fixed-size copy is faster.
     #[inline]
     fn part_of_step(&mut self, step: &[u8; STEP_BYTES], length: usize) -> Result<(), Stop> {
         self.check(length)?;
@@ -111,6 +113,7 @@ impl Window<'_> {
         filled.map(drop)
     }
 
+    /// Appends `length` copies of `byte`, if they fit.
     pub fn fill(&mut self, byte: u8, length: usize) -> Result<(), Stop> {
         self.check(length)?;
         self.output.resize(self.output.len().saturating_add(length), byte);

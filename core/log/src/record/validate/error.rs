@@ -74,6 +74,8 @@ impl RejectedRecord {
     }
 }
 
+/// The reason why a single record of a produced batch is refused: a missing key or an invalid
+/// timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejectionReason {
     /// A compacted topic needs keys.

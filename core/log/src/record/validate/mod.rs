@@ -34,7 +34,8 @@ const LEGACY_OVERHEAD: usize = 22;
 /// The error for a record above the size limit. Kafka reports it as malformed, without its index.
 const RECORD_TOO_LARGE: ValidationError = ValidationError::Records(RecordError::Malformed { index: 0 });
 
-/// The topic's configuration, as far as batches are concerned.
+/// The topic settings that produced batches are validated against: size limit, compression,
+/// timestamps and compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchRules {
     /// `max.message.bytes`: the largest batch, header included.
@@ -239,8 +240,8 @@ impl Walk {
 }
 
 impl Validation<'_> {
-    /// Validates a batch's records and keeps its bytes, unless it must be recompressed. `ahead` is
-    /// the result of an earlier scan.
+    /// Validates a batch's records, and keeps their bytes unless they must be recompressed. `ahead`
+    /// is a summary of the records made in advance, which can save decompressing them here.
     fn in_place(&self, batch: &Batch, ahead: Option<Walk>) -> Result<ValidatedBatch, ValidationError> {
         let header = batch.header();
         let source = header.compression().ok_or(ValidationError::UnknownCompression)?;
@@ -441,6 +442,8 @@ impl Validation<'_> {
         })
     }
 
+    /// Returns the maximum timestamp to store in the batch header: the records' largest under
+    /// `CreateTime`, or the current time under `LogAppendTime`.
     fn max_timestamp(&self, walk: &Walk) -> i64 {
         match self.rules.timestamp_type {
             TimestampType::CreateTime => walk.max_timestamp,
@@ -448,6 +451,8 @@ impl Validation<'_> {
         }
     }
 
+    /// Returns the offset delta of the record with the largest timestamp. Under `LogAppendTime`
+    /// that is the batch's last record.
     fn max_timestamp_offset_delta(&self, header: &BatchHeader, walk: &Walk) -> i32 {
         match self.rules.timestamp_type {
             TimestampType::CreateTime => walk.max_timestamp_offset_delta,

@@ -84,7 +84,8 @@ impl PartitionCoordinators<GroupCoordinator> {
             .sum()
     }
 
-    /// Traces the state of the first `max` groups, for a new subscriber.
+    /// Emits trace events with the state and committed offsets of up to `max` groups, for a new
+    /// subscriber to the trace stream.
     pub fn trace<S: LogStore>(&self, cx: &mut Cx<'_, S>, max: usize) {
         let groups = self.active().flat_map(|(_, runtime)| {
             let state = runtime.committed();

@@ -56,13 +56,13 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
     }
     /// Passes new metadata to the coordinator.
     fn metadata_changed(&mut self, _now: Instant, _published: &Arc<Published>) {}
-    /// Tells whether a write that begins with this record is acknowledged without being appended,
-    /// by a bug that a simulation has deliberately enabled.
+    /// Tells whether to simulate a bug that acknowledges a write without appending it, given the
+    /// write's first record. It is false unless a simulation has enabled that bug.
     fn is_lost(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
-    /// Tells whether loading skips this record, by a bug that a simulation has deliberately
-    /// enabled.
+    /// Tells whether to simulate a bug that skips this record when the coordinator loads its log.
+    /// It is false unless a simulation has enabled that bug.
     fn is_overlooked(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
@@ -70,7 +70,8 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
 
 /// The shard's interface to the coordinators of one internal topic, whatever their kind.
 pub trait TopicCoordinators<S: LogStore> {
-    /// Notes that this shard leads the partition, and will [load](Self::load) it once it is open.
+    /// Notes that this shard now leads partition `index` of the internal topic, whose log is not
+    /// open yet. Once it is, [load](Self::load) starts the coordinator.
     fn expect(&mut self, index: i32, id: TopicIdPartition);
     /// Starts replaying the log of a partition that this shard now leads, a step at a time.
     fn load(&mut self, cx: &mut Cx<'_, S>, index: i32, partition: &mut Partition<S>, rng: Rng);
@@ -91,7 +92,8 @@ pub trait TopicCoordinators<S: LogStore> {
     fn deadline(&self) -> Option<Instant>;
     /// Takes the responses that are ready to be sent.
     fn take_answers(&mut self) -> Vec<Message<S>>;
-    /// Takes the actions that are due, each with the partition of its coordinator.
+    /// Takes the work that coordinators want their shard to do, such as writing transaction
+    /// markers. Each action comes with its coordinator's partition.
     fn take_actions(&mut self) -> Vec<(TopicIdPartition, Action)>;
     /// Takes the partitions that were appended to since the last call.
     fn take_grown(&mut self) -> Vec<TopicIdPartition>;

@@ -17,8 +17,8 @@ pub fn needs<M: Request>(operation: Operation) -> impl FnOnce(&mut Check<'_, M::
     move |check, _| check.access.need(operation, Cluster).map_err(Denied::spoken)
 }
 
-/// Returns the rule of an API that needs one permission on the cluster, and whose error message
-/// names that permission, as Kafka's does.
+/// Returns the authorisation check for an API that requires permission for `operation` on the
+/// cluster. Its error message names the missing permission, as Kafka's does.
 pub fn needs_and_says<M: Request>(
     operation: Operation,
 ) -> impl FnOnce(&mut Check<'_, M::Response>, &mut M) -> Ruling {
@@ -77,9 +77,9 @@ pub fn describe_configs(
     Ok(())
 }
 
-/// Checks the permission to change configuration keys. A user who chooses a listener's users or
-/// certificate authorities can log in as anybody, so those keys also need Alter on the cluster,
-/// which allows changing users and ACLs anyway.
+/// Requires AlterConfigs permission to change a resource's configuration `keys`. Keys that set a
+/// listener's users or certificate authorities would let the client log in as anybody. They
+/// therefore also need Alter on the cluster, which already allows changing users and ACLs.
 fn may_alter<'a>(
     access: Access<'_>,
     resource_type: i8,
@@ -159,8 +159,8 @@ pub fn elect_leaders(check: &mut Check<'_, ElectLeadersResponse>, asked: &mut El
     })
 }
 
-/// Requires Alter permission on the cluster, or ClusterAction if a broker uses the request to add
-/// an ownership token for the cluster's remote store.
+/// Requires Alter permission on the cluster. Brokers also use this API to add an ownership token
+/// for the cluster's remote store; such a request requires ClusterAction instead.
 pub fn alter_partition_reassignments(
     check: &mut Check<'_, AlterPartitionReassignmentsResponse>,
     asked: &mut AlterPartitionReassignmentsRequest,

@@ -105,8 +105,9 @@ impl Denied {
         asked.iter().map(|part| self.part(part, version)).collect()
     }
 
-    /// Writes the error into a response, mirroring the request's lists down to the first level with
-    /// an error code.
+    /// Writes this error into the response structure `answer`. If that has no error code field, it
+    /// gets an entry for each topic, partition or other item listed in `asked`. Those entries are
+    /// filled in the same way.
     fn fill(&self, answer: &mut dyn Struct, asked: Ref<'_>, version: i16) {
         let has_error = fields(answer, version).any(|(_, name)| ERRORS.contains(&name));
         let mut parts = match asked {
@@ -150,8 +151,9 @@ pub fn has_failed(answer: &dyn Struct) -> bool {
     at.is_some_and(|at| !matches!(answer.get(at), Ref::Int16(0)))
 }
 
-/// Copies the fields that identify a request's part into its response entry. A bare name or number
-/// goes to the first field of its type.
+/// Copies identifying fields, such as a topic name or partition index, from an item of a request
+/// into its response entry. If the item is just a string or number, it goes into the entry's first
+/// field of that type.
 fn name(answer: &mut dyn Struct, asked: Ref<'_>, version: i16) {
     for (at, field) in fields(answer, version).filter(|(_, field)| *field != MESSAGE) {
         if let Ref::Struct(asked) = asked {

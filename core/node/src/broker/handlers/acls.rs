@@ -80,7 +80,8 @@ pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     }))
 }
 
-/// Tells whether any of the codes is UNKNOWN (0). An unassigned code does not count.
+/// Tells whether any of an ACL's four codes is UNKNOWN (0). Other values that Kafka does not define
+/// do not count as unknown here.
 fn is_unknown(resource_type: i8, pattern_type: i8, operation: i8, permission_type: i8) -> bool {
     [resource_type, pattern_type, operation, permission_type].contains(&0)
 }

@@ -90,8 +90,9 @@ pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body
     Ok(ask(env, request, own, ControllerRequest::AlterConfigs(asked)))
 }
 
-/// Removes from `resources` those that `decide` settles on this broker, and returns their outcomes.
-/// A resource named twice is always left to the controller.
+/// Removes from a configuration change the resources for which `decide` returns an outcome, and
+/// returns those outcomes. The rest stay in `resources` for the controller, as does any resource
+/// that is named twice.
 fn part<R>(
     resources: &mut Vec<R>,
     name: fn(&R) -> (i8, Str),

@@ -55,6 +55,7 @@ pub fn refuse_version<S: LogStore>(apis: &[Supported], request: &Request) -> Han
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
+/// Builds the ApiVersions response entry for a supported API.
 fn entry(api: &Supported) -> ApiVersion {
     ApiVersion { api_key: api.key.key(), min_version: api.min, max_version: api.max }
 }

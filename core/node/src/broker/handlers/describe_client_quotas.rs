@@ -55,6 +55,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
+/// Converts an entity's quotas into the key-value entries of a DescribeClientQuotas response.
 fn values(quotas: &ottla_base::tree::RedBlackTreeMapSync<Str, f64>) -> Vec<ValueData> {
     quotas.iter().map(|(key, value)| ValueData { key: key.clone(), value: *value }).collect()
 }

@@ -177,8 +177,9 @@ pub fn answer<S: LogStore>(
     Outcome::Reply(request.respond(&response, []))
 }
 
-/// Returns the configuration of one resource. `defaults` counts the request's groups and client
-/// metrics resources that have no settings of their own; those beyond [`DEFAULTS_MAX`] are refused.
+/// Returns the configuration of one resource. A request may describe at most [`DEFAULTS_MAX`]
+/// groups and client metrics resources that have only default settings. `defaults` counts them, and
+/// further ones are refused.
 fn describe<S: LogStore>(
     env: &Env<'_, '_, S>,
     broker: &BrokerConfig,
@@ -250,9 +251,9 @@ fn describe<S: LogStore>(
     }
 }
 
-/// Describes a resource as ZooKeeper would store it, on the listener for ZooKeeper-based tools: the
-/// dynamic settings of any broker, running or not, and nothing for groups, loggers and client
-/// metrics. `None` means that the resource is described as usual.
+/// Describes a resource as ZooKeeper would store it, if the request came on the listener for
+/// ZooKeeper-based tools. Any broker, running or not, shows only its dynamic settings. Groups,
+/// loggers and client metrics show nothing. Returns `None` if the usual description applies.
 fn as_in_znode<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -290,6 +291,7 @@ fn logger((name, level): (&'static str, Level)) -> DescribedConfig {
     }
 }
 
+/// Iterates over the configuration keys and values as string slices.
 fn borrowed(configs: &BTreeMap<Str, Str>) -> impl Iterator<Item = (&str, &str)> {
     configs.iter().map(|(name, value)| (name.as_str(), value.as_str()))
 }

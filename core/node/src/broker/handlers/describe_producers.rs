@@ -72,6 +72,7 @@ pub fn resume<S: LogStore>(
     partial.answered(request, parts, fill, Pending::DescribeProducers)
 }
 
+/// Converts an active producer into its DescribeProducers response entry.
 fn state(producer: ActiveProducer) -> ProducerState {
     ProducerState {
         producer_id: producer.producer_id,

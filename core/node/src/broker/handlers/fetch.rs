@@ -195,6 +195,8 @@ impl<S: LogStore> PartState<S> {
         })
     }
 
+    /// Returns the readable bytes that the partition's shard last reported, or 0 after an error or
+    /// without a report.
     fn available_bytes(&self) -> u64 {
         self.seen.and_then(Result::ok).map_or(0, |readable| readable.bytes)
     }
@@ -301,6 +303,8 @@ impl<S: LogStore> PendingFetch<S> {
         seen().any(|it| it.is_loading) && seen().all(|it| it.bytes == 0)
     }
 
+    /// Finds the partition with this request or session `index` in the fetch's list of partitions.
+    /// Returns its position, or as `Err` the position at which to insert it.
     fn position_of(&self, index: usize) -> Result<usize, usize> {
         self.parts.binary_search_by_key(&index, |part| part.index)
     }
@@ -316,8 +320,8 @@ impl<S: LogStore> PendingFetch<S> {
         self.parts.iter().map(PartState::allowed_bytes).fold(0, u64::saturating_add)
     }
 
-    /// Records a shard's report of readable bytes, and adds any idle session partitions that it
-    /// names.
+    /// Records a shard's report of the readable bytes in each partition. If it names a partition of
+    /// the fetch session that was being skipped as idle, that partition is added to this fetch.
     fn take_report(&mut self, env: &Env<'_, '_, S>, request: &Request, report: Report) {
         let FetchStage::Watching { .. } = self.phase else { return };
         let mut woken = Vec::new();
@@ -337,6 +341,8 @@ impl<S: LogStore> PendingFetch<S> {
         }
     }
 
+    /// Starts reading if enough bytes are available or the deadline has passed, and otherwise keeps
+    /// the fetch waiting.
     fn read_or_wait(self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
         match self.deadline() {
             Some(deadline) if env.cx.now.monotonic >= deadline || self.enough() => {
@@ -404,8 +410,9 @@ impl<S: LogStore> PendingFetch<S> {
         env.cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
     }
 
-    /// Requests the next consecutive unread partitions that belong to one shard, within the
-    /// remaining byte limit, or responds if none is left.
+    /// Continues a fetch that reads its partitions in request order. It asks one shard to read the
+    /// next run of partitions that it owns, within the remaining byte limit. Responds once no
+    /// partition is left.
     fn go_on_in_order(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
         let FetchStage::ReadingInOrder { next, left } = self.phase else { return self.finish(env, request) };
         let mut run: Vec<WatchPart> = Vec::new();

@@ -66,8 +66,8 @@ pub fn resume<S: LogStore>(request: &Request, response: ControllerResponse) -> H
     Ok(Outcome::Throttled(frame, throttle_ms))
 }
 
-/// Responds to a request that the controller failed as a whole, or closes the connection, so that
-/// the client retries, if the response cannot carry the error.
+/// Responds with `error` to a request that the controller has failed as a whole. If the response
+/// cannot carry the error, the connection is closed instead, so that the client retries.
 fn failed<S: LogStore>(request: &Request, error: ErrorCode) -> Handled<S> {
     let error_code = error.code();
     Ok(Outcome::Reply(match request.api {

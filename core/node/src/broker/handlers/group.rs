@@ -177,7 +177,8 @@ pub(super) fn coordinator_of<S: LogStore>(env: &Env<'_, '_, S>, group: &str) -> 
     partition_for(group, coordinators(env).max(1))
 }
 
-/// Sends a request to the coordinator of `group`, whose response is the whole response.
+/// Sends a request about a single group to that group's coordinator. Its response goes to the
+/// client without being merged with others.
 pub(super) fn whole<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,

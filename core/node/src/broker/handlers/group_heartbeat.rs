@@ -25,6 +25,8 @@ use crate::metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 /// The longest time that a heartbeat waits for the controller to create internal topics, in ms.
 const CREATION_WAIT_MS: i32 = 1_000;
 
+/// Validates a ConsumerGroupHeartbeat, ShareGroupHeartbeat or StreamsGroupHeartbeat request, as
+/// `kind` says, and sends it to the group's coordinator.
 pub fn handle<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -75,8 +77,8 @@ pub(super) fn check_enabled<S: LogStore>(env: &Env<'_, '_, S>, kind: GroupKind) 
     }
 }
 
-/// Refuses StreamsGroupTopologyDescriptionUpdate (KIP-1331). It needs a plugin in Java, so no
-/// member is asked for a description.
+/// Refuses StreamsGroupTopologyDescriptionUpdate (KIP-1331) with `UnsupportedVersion`. The feature
+/// needs a Java plugin on the broker, so Ottla never asks members to send this request.
 pub(super) fn refuse_description<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -128,9 +130,9 @@ pub struct PendingHeartbeat {
     pub until: Instant,
 }
 
-/// Asks the controller for a streams group's internal topics as the member's principal, regardless
-/// of `auto.create.topics.enable`. Unless the member may create them all, none is created, and its
-/// status says so.
+/// Asks the controller to create a streams group's internal topics, regardless of
+/// `auto.create.topics.enable`. The request is made as the member's principal. If that lacks
+/// permission for any of them, none is created, and the heartbeat response's status says so.
 pub(super) fn create_internal_topics<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,

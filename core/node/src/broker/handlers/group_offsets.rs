@@ -33,6 +33,7 @@ pub struct PendingCommit {
     refused: Vec<OffsetCommitResponseTopic>,
 }
 
+/// Handles OffsetCommit: refuses unknown partitions, and sends the rest to the group's coordinator.
 pub fn commit<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: OffsetCommitRequest = request.decode(body)?;
     let nothing_asked = asked.topics.is_empty();
@@ -49,7 +50,9 @@ pub fn commit<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 }
 
 impl PendingCommit {
-    /// Takes the partitions that do not exist out of a commit, and completes names and ids.
+    /// Removes the partitions that do not exist from an OffsetCommit request, and returns their
+    /// errors. Fills in both the name and the id of each remaining topic. `by_id` says that the
+    /// request names topics by id.
     pub fn without_unknown<S: LogStore>(
         env: &Env<'_, '_, S>,
         by_id: bool,
@@ -126,6 +129,7 @@ pub struct DeleteJoin {
     refused: Vec<OffsetDeleteResponseTopic>,
 }
 
+/// Handles OffsetDelete: refuses unknown partitions, and sends the rest to the group's coordinator.
 pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: OffsetDeleteRequest = request.decode(body)?;
     let mut partial = DeleteJoin { refused: Vec::new() };
@@ -154,8 +158,8 @@ pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
 }
 
-/// Adds the partitions of each topic in `more` to the first topic of the same key, or the topic to
-/// the end.
+/// Merges the topic entries of `more` into `topics`. If a topic with the same `key` is already
+/// there, the partitions are added to its first entry. Otherwise the topic is appended.
 fn merge<T, K: Ord, P>(
     mut topics: Vec<T>,
     more: Vec<T>,

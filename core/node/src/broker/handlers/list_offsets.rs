@@ -115,7 +115,8 @@ fn fail(asked: &ListOffsetsRequest) -> ListOffsetsResponse {
     }
 }
 
-/// Refuses a negative timestamp that has no meaning in this version.
+/// Checks that a negative timestamp is a special value, such as latest or earliest, that this
+/// ListOffsets version defines. Fails with `UnsupportedVersion` otherwise.
 fn known_name(asked: &ListOffsetsPartition, version: i16) -> Result<(), ErrorCode> {
     let timestamp = asked.timestamp;
     match NAMED.iter().find(|(name, _)| *name == timestamp) {

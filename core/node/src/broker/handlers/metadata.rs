@@ -31,9 +31,9 @@ pub(super) const CREATE_TOPICS_VERSION: i16 = 7;
 /// The first version that reports LISTENER_NOT_FOUND when the leader lacks the client's listener.
 const LISTENER_VERSION: i16 = 6;
 
-/// A Metadata request that waits for new leaders after this node lost contact with a broker. A
-/// client that is given the lost leader tries it and asks again up to a second later, while the new
-/// metadata takes a tenth of that.
+/// A Metadata request that waits for new leaders after this node lost contact with a broker. The
+/// new leaders are known in about 100 ms. An immediate response would send the client to the lost
+/// leader, and it would take up to a second to ask again.
 #[derive(Clone, Debug)]
 pub struct PendingMetadata {
     /// The undecoded request body, which is handled again after the wait.
@@ -133,9 +133,9 @@ pub fn answer<S: LogStore>(
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// Returns the unfenced brokers on a listener. For librdkafka a broker that has just died is still
-/// listed: if one response both replaces a leader and drops it from the list, that client forgets
-/// the new leader for up to a second.
+/// Returns the unfenced brokers on a listener. For librdkafka clients it also lists a broker that
+/// has just died. If one response both replaced a leader and dropped it from the list, librdkafka
+/// would forget the new leader for up to a second.
 fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataResponseBroker> {
     let (software, now) = (&env.telemetry.software.0, env.cx.now.monotonic);
     let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka");
@@ -238,8 +238,9 @@ pub fn create_internal<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request,
     auto_create(env, RequestContext::anonymous(listener, host), None, &[topic.into()]);
 }
 
-/// Asks the controller to create missing topics: with a `version` as the principal of `context`,
-/// without as this broker. The client retries.
+/// Asks the controller to create missing topics, without waiting for the result, since the client
+/// retries. If a CreateTopics `version` is given, the request is made as the principal of
+/// `context`. Otherwise it is made as this broker.
 fn auto_create<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     context: RequestContext,

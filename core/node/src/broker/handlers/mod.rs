@@ -101,7 +101,8 @@ pub enum Outcome<S: LogStore> {
     Wait(Box<Pending<S>>),
 }
 
-/// The state of a request that waits for other machines.
+/// The state of a client's request while it waits for another part of the node, such as a shard or
+/// the controller.
 #[derive(Clone, Debug)]
 pub enum Pending<S: LogStore> {
     /// A Produce that waits for shards to append.

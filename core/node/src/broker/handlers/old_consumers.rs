@@ -19,8 +19,9 @@ const TIMESTAMPS_VERSION: i16 = 2;
 /// (KIP-74).
 const WHOLE_VERSION: i16 = 3;
 
-/// Replaces the `slices` of a response with message sets of at most `bytes_max` in total. Before
-/// version 3 a message is cut off at its partition's limit, which the consumer reports.
+/// Converts the records of a Fetch response, including its log `slices`, to v0 or v1 message sets
+/// within `bytes_max` in total. Before Fetch version 3, a message beyond its partition's limit is
+/// truncated, and the consumer reports it as too large.
 pub fn down_convert_all<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     version: i16,
@@ -60,8 +61,9 @@ fn cut_off(set: Bytes, limit: usize) -> Bytes {
     if set.len() > limit { Bytes::copy_from_slice(&set.slice(..limit)) } else { set }
 }
 
-/// Down-converts batches from `offset` into a message set, aiming at the smaller of the partition's
-/// limit and its share of the response.
+/// Converts the batches in `log`, from `offset` on, into a message set of the legacy format
+/// `magic`. Its target size is the smaller of the partition's `limit` and its `share` of the
+/// response. A large first record may exceed that.
 fn message_set<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     log: Chunk<S::Slice>,

@@ -21,7 +21,8 @@ pub struct PartialAnswer<R, P = (usize, usize)> {
     waiting: usize,
 }
 
-/// The position of each part in a response, by the part's index.
+/// A table that maps the index of each partition sent to a shard to the position of its result in
+/// the response.
 #[derive(Clone, Debug)]
 pub struct Places<P>(Vec<P>);
 
@@ -39,8 +40,9 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         Self { response: R::default(), places: Places(Vec::new()), waiting: 0 }
     }
 
-    /// Sends each shard the request that `ask` builds from its partitions, and suspends the
-    /// client's request as `wait` wraps it. Responds at once if no shard is involved.
+    /// Sends each shard a request, which `ask` builds from that shard's partitions. The client's
+    /// request then waits in the state that `wait` builds. Responds at once if no shard is
+    /// involved.
     pub fn ask<S: LogStore, Part>(
         mut self,
         env: &mut Env<'_, '_, S>,

@@ -54,7 +54,8 @@ pub struct PendingProduce {
 /// One partition of the request: its id and the records to append, or its error.
 type Decided = Result<(TopicIdPartition, Bytes), ErrorCode>;
 
-/// The position of each topic and partition in the response. A duplicate is answered once.
+/// The index of each topic's and partition's entry in a Produce response. A partition that the
+/// request names twice gets only one entry.
 #[derive(Debug, Default)]
 struct Slots {
     topics: BTreeMap<(Str, Uuid), usize>,

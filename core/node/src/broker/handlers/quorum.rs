@@ -11,6 +11,8 @@ use crate::broker::request::Request;
 use crate::controller::ControllerEvent;
 use crate::quorum::raft::rpc;
 
+/// Decodes a request to the KRaft quorum, passes it to the node's controller state machine, and
+/// waits for the response.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let (api, version) = (request.api, request.version);
     let asked = rpc::Request::decode(api, version, body)

@@ -10,7 +10,8 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use super::{Handled, Outcome};
 use crate::broker::request::Request;
 
-/// Rejects the SASL request with `IllegalSaslState`.
+/// Rejects with `IllegalSaslState` a SaslHandshake or SaslAuthenticate request that arrives outside
+/// a SASL login.
 pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     let error_code = ErrorCode::IllegalSaslState.code();
     Ok(Outcome::Reply(match request.api {

@@ -43,6 +43,8 @@ pub fn subscriptions<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, b
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
+/// Handles a PushTelemetry request: validates the client's metrics, and passes them on if client
+/// telemetry is enabled.
 pub fn push<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let pushed: PushTelemetryRequest = request.decode(body)?;
     let bytes_max = usize::try_from(env.config.telemetry_max_bytes).unwrap_or(0);

@@ -56,6 +56,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Wait(Box::new(Pending::TxnOffsetCommit(partial))))
 }
 
+/// Converts a TxnOffsetCommit request into an OffsetCommit request with the same group, member and
+/// offsets.
 fn as_commit(asked: TxnOffsetCommitRequest) -> OffsetCommitRequest {
     let topics = asked.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|it| OffsetCommitRequestPartition {

@@ -13,8 +13,8 @@ use crate::replication::fetcher::{FETCH_VERSIONS, PEER_REPLICA_ID};
 
 const READ_COMMITTED: i8 = 1;
 
-/// A replica's Fetch from another replica of its partition. Apache Kafka and earlier releases serve
-/// it as a consumer's fetch.
+/// A Fetch that one replica sends to another replica of the same partition. Apache Kafka and
+/// earlier Ottla releases serve it as if it came from a consumer.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct PeerFetch {
     pub partition: TopicIdPartition,

@@ -13,7 +13,8 @@ use crate::broker::Answer;
 use crate::coordinator::share::{StateApi, StateRequest, StateResponse};
 use crate::request::ApiError;
 
-/// A request to a share coordinator, by the API `R`.
+/// A call to a share coordinator on another broker. `R` is the share group state API that carries
+/// it.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct StateCall<R>(StateRequest, PhantomData<R>);
 
@@ -82,6 +83,7 @@ impl Call for EndCall {
     }
 }
 
+/// Extracts the offset of partition `index` from a ListOffsets response, or returns its error.
 pub(super) fn listed_offset(response: &ListOffsetsResponse, index: i32) -> Result<i64, ErrorCode> {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     match partitions.find(|it| it.partition_index == index) {

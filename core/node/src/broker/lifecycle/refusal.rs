@@ -9,8 +9,8 @@ use crate::config::BrokerConfig;
 use crate::machine::{Cx, Effect};
 use crate::metadata::MetadataImage;
 
-/// The current run of refused registrations. An unavailable controller does not count, and is
-/// waited for indefinitely.
+/// A record of how long the controller has kept refusing this broker's registration. An unavailable
+/// controller is no refusal: the broker waits for it indefinitely.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Refusals {
     since: Option<Instant>,

@@ -52,6 +52,7 @@ struct StalledDirectory {
 }
 
 impl Stalls {
+    /// Returns when the stalled log directories are next due to be checked, if at all.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.due
     }

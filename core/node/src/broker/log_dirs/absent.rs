@@ -50,8 +50,9 @@ impl Checkpoints {
         self.absent.checkpointed.contains_key(name)
     }
 
-    /// Returns how a replica without a folder was lost; `None` if the directories show no trace of
-    /// it, so that it is new here.
+    /// Explains why a replica has no folder: its log directory is missing, it was renamed to
+    /// `-stray`, or its files are gone. Returns `None` if there is no trace of it, which means that
+    /// it is new on this broker.
     pub(in crate::broker) fn loss(
         &self,
         config: &BrokerConfig,

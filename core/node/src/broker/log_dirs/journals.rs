@@ -40,7 +40,8 @@ pub(crate) fn remove_journal<S: LogStore>(store: &mut S, dir: &str) -> Result<()
 }
 
 impl<S: LogStore> LogDirs<S> {
-    /// Tells whether a journal is still on the disk, so that no log may change yet.
+    /// Tells whether the startup replay of any log directory's journal is unfinished. No log may
+    /// change until that journal has been removed.
     pub(crate) fn is_replaying(&self) -> bool {
         !self.replays.is_empty()
     }

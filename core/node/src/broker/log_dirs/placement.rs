@@ -74,8 +74,9 @@ impl Checkpoints {
         self.partitions.iter().map(|(partition, (topic_id, _))| (partition, *topic_id))
     }
 
-    /// Chooses the log directory of a new partition: `assigned` if it is online, and `None` if it
-    /// may be offline. Otherwise consecutive partitions of a topic go to consecutive directories.
+    /// Chooses the log directory for a new replica. It uses `assigned`, the directory id in the
+    /// metadata, if that is online, and returns `None` if it may be offline. Otherwise a topic's
+    /// partitions are spread over the directories in turn.
     fn place(&self, partition: TopicIdPartition, assigned: Option<Uuid>) -> Option<LogDirId> {
         let online = || (0..).zip(&self.directories).filter_map(|(id, found)| Some((id, (*found)?)));
         if let Some((id, _)) = online().find(|(_, found)| assigned.is_some() && found.id == assigned) {
@@ -90,7 +91,8 @@ impl Checkpoints {
         Some(striped.unwrap_or(LogDirId(nth.and_then(|nth| online.get(nth)).copied().unwrap_or(0))))
     }
 
-    /// Decides which shard serves each partition, from where the start has found them.
+    /// Builds the map of which shard serves each partition, based on the log directory in which the
+    /// partition was found at startup.
     pub(in crate::broker) fn map_shards(&mut self, config: &BrokerConfig) -> ShardMap {
         let all = (0..).map(LogDirId).zip(&self.directories).zip(&config.log_dirs);
         let online = all

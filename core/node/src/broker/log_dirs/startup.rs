@@ -171,9 +171,10 @@ impl<S: LogStore> LogDirs<S> {
         Ok((log_dirs, checkpoints))
     }
 
-    /// Renames the directories of stray replicas, whose topic was deleted (and perhaps recreated)
-    /// while the node went down, so that they are not mistaken for current ones. Removing them is
-    /// left to the operator, as in Apache Kafka.
+    /// Renames the folders of stray replicas to `-stray`, so that they are not mistaken for current
+    /// ones. A replica is stray if the metadata no longer assigns it here, as when its topic was
+    /// deleted or recreated while the node was down. Removing the folders is left to the operator,
+    /// as in Apache Kafka.
     pub fn set_strays_aside(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -229,8 +230,8 @@ impl<S: LogStore> LogDirs<S> {
         Ok(())
     }
 
-    /// Holds the checkpoints back from the shards until the metadata has this incarnation's
-    /// registration. The broker may have lost data that its previous incarnation was trusted with.
+    /// Keeps the checkpoints found at startup from the shards until the metadata shows the broker's
+    /// new registration. Older metadata may count on data that the broker lost in the restart.
     pub fn hold(&mut self, checkpoints: Checkpoints, rng: Rng, is_broker: bool) {
         self.held = Some(Held { checkpoints, rng, is_broker, published: None });
     }

@@ -49,6 +49,7 @@ impl<S: LogStore> Node<S> {
         }
     }
 
+    /// Tells whether any shard is blocked on a simulated slow disk.
     #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
         !self.stalled.is_empty()
@@ -64,8 +65,8 @@ impl<S: LogStore> Node<S> {
         }
     }
 
-    /// Ends the simulated disk stalls that are over, and returns the messages to deliver: their
-    /// shards' queued events, and the reports due for stalls that continue.
+    /// Advances the simulated disk stalls, and returns the messages to deliver. A stall that is
+    /// over releases its shard's queued events. One that continues is reported periodically.
     pub(super) fn tick_stalls(&mut self, now: Instant) -> VecDeque<Message<S>> {
         let mut messages = VecDeque::new();
         for (id, stalled) in self.stalled.take_if(|_, stalled| stalled.until <= now) {

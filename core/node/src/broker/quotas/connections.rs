@@ -69,8 +69,9 @@ impl ConnectionRates {
         }
     }
 
-    /// Counts an accepted connection. Returns how long the listener must wait before it serves that
-    /// one and accepts another, in ms.
+    /// Counts a new connection against the broker's and the listener's connection rate limits.
+    /// Returns the throttle time in ms. The listener must wait that long before serving this
+    /// connection or accepting another.
     pub fn accept(&mut self, now: Instant, listener: &str, limits: ConnectionLimits) -> i64 {
         let windows = self.windows;
         let of_broker = limits.broker.map(|limit| count(&mut self.broker, windows, now, limit));
@@ -81,8 +82,9 @@ impl ConnectionRates {
         of_broker.max(of_listener).unwrap_or(0)
     }
 
-    /// Checks a connection against its address's limit. An error is the time to hold the connection
-    /// before closing it, in ms; such a connection is not counted.
+    /// Counts a new connection against the rate limit of its client's IP address. If that is
+    /// exceeded, the error is how long to hold the connection before closing it, in ms. A rejected
+    /// connection counts towards no rate.
     pub fn admit(
         &mut self,
         now: Instant,

@@ -17,9 +17,9 @@ use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 use crate::quorum::is_given_up;
 
 impl<S: LogStore> Shard<S> {
-    /// Tells whether a replica that was not found on disk may be created empty. One that had
-    /// records may only if another broker leads, or the operator has given them up. Otherwise its
-    /// offsets would be reused, and its followers would truncate their logs.
+    /// Tells whether a replica that was not found on disk may be created empty. If it had records,
+    /// that is allowed only when another broker leads or the operator has accepted their loss.
+    /// Otherwise its offsets would be reused, and its followers would truncate their logs.
     pub(super) fn may_create(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -131,8 +131,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Reports the log directory of each replica in `log_dir`, and of those still opening, where
-    /// the metadata differs.
+    /// Tells the controller which log directory holds each replica, if the metadata says otherwise.
+    /// It covers the replicas in `log_dir` and all that are still opening.
     pub(super) fn report_directories_in(&mut self, cx: &mut Cx<'_, S>, log_dir: LogDirId) {
         let open = self.partitions.iter().filter(|(_, partition)| partition.log_dir() == log_dir);
         let ids: Vec<_> = open.map(|(id, _)| *id).chain(self.openings.ids()).collect();

@@ -36,8 +36,8 @@ pub(super) struct InternalRequests {
     next: u64,
 }
 
-/// The context for handling an internal request's response. `coordinator` is a partition of
-/// `__transaction_state`.
+/// The purpose of a request made by a shard rather than a client, with the context needed to handle
+/// the response. A `coordinator` field is a partition of `__transaction_state`.
 #[derive(Clone, Debug)]
 pub(super) enum InternalRequest {
     Markers {
@@ -105,7 +105,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Appends a batch with `acks=all`, on whichever broker. The answer is [`Answer::Produced`].
+    /// Produces a batch with `acks=all` to its partition's leader, which may be this broker or
+    /// another. The response arrives as [`Answer::Produced`].
     pub(super) fn send_records(&mut self, cx: &mut Cx<'_, S>, token: Token, call: ProduceCall) {
         match leader_of(&self.published.image, &call.topic, call.index) {
             Some((partition, leader)) if leader == self.config.node_id => {

@@ -11,8 +11,8 @@ use crate::machine::Cx;
 use crate::partition::Partition;
 
 impl<S: LogStore> Shard<S> {
-    /// Queues a request for the log directory's journal to make `append` durable or, with `None`,
-    /// to void the partition's earlier entries.
+    /// Queues a request for the log directory's journal to make `append` durable. If `append` is
+    /// `None`, the request invalidates the partition's earlier journal entries instead.
     pub(super) fn journal(
         &mut self,
         log_dir: LogDirId,
@@ -24,7 +24,8 @@ impl<S: LogStore> Shard<S> {
         self.journal_requests.or_default(log_dir).push(JournalRequest { partition, append, then });
     }
 
-    /// Sends the requests of the current event together, so that they share a sync.
+    /// Sends the journal requests that were queued while handling the current event. They go
+    /// together, so that they share one sync to disk.
     pub(super) fn send_journal_requests(&mut self, cx: &mut Cx<'_, S>) {
         for (log_dir, requests) in std::mem::take(&mut self.journal_requests) {
             cx.effects.tell(Message::Journal(log_dir, JournalEvent::Requests(requests)));

@@ -76,7 +76,8 @@ impl<S: LogStore> Moves<S> {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Starts moving a replica to another log directory, and abandons its move to a different one.
+    /// Starts moving a replica to `log_dir`. If the replica is already being moved to a different
+    /// log directory, that move is cancelled first.
     pub(super) fn move_replica(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -162,7 +163,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Continues a move after its copy was synced, or abandons it if the sync failed.
+    /// Handles the outcome of syncing a replica's copy in the log directory that it is moving to.
+    /// The move continues on success, and is abandoned on failure.
     pub(super) fn copy_synced(
         &mut self,
         cx: &mut Cx<'_, S>,

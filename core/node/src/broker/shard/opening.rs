@@ -9,8 +9,9 @@ use crate::broker::openings::{OpenWith, Opened, STEP_BYTES, STEP_PARTITIONS, nam
 use crate::machine::Cx;
 
 impl<S: LogStore> Shard<S> {
-    /// Moves the partitions that a client asks for to the front of the opening queue. Opens those
-    /// that were shut down cleanly at once, within one step's budget.
+    /// Moves the partitions that a client asks for to the front of the queue of partitions to open.
+    /// Any that were shut down cleanly are opened at once, until a budget of `STEP_BYTES` is used
+    /// up.
     pub(super) fn open_first(&mut self, cx: &mut Cx<'_, S>, asked: &[TopicIdPartition]) {
         let mut budget = STEP_BYTES;
         for id in asked {

@@ -60,6 +60,7 @@ impl ForwardedBatches {
         self.batches.values().filter_map(|batches| batches.front()?.due).min()
     }
 
+    /// Removes and returns the partition's oldest batch queued for forwarding.
     fn take_front(&mut self, id: TopicIdPartition) -> Option<Batch> {
         let batches = self.batches.get_mut(&id)?;
         let batch = batches.pop_front();
@@ -181,9 +182,10 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Settles a former leader's appends as its high watermark advances: those still in its log are
-    /// acknowledged, the rest are lost. Appends below the log start are refused, because the log
-    /// may have restarted at the start of a new leader that never had them.
+    /// Responds to the appends that still wait for a commit after this broker has become a
+    /// follower. Committed ones succeed, and truncated ones fail. Appends below the log start fail
+    /// too, because the log may have restarted at the log start of a new leader that never had
+    /// them.
     pub(super) fn acknowledge_handed_over(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if !self.acknowledgements.awaits(id, AckCondition::Committed) {
             return;

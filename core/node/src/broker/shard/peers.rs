@@ -68,7 +68,7 @@ impl<S: LogStore> Shard<S> {
         self.mark_changed(id);
     }
 
-    /// Schedules the repair of damage that a read has just met.
+    /// Schedules the partition's repair if a read has just found damaged records in its log.
     pub(super) fn notice_damage(&mut self, id: TopicIdPartition) {
         if self.partitions.get(&id).is_some_and(|partition| partition.is_being_repaired()) {
             self.mark_changed(id);
@@ -86,6 +86,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Sends a one-off fetch to the replica on `broker`. It fails with `BROKER_NOT_AVAILABLE` if
+    /// that broker is unknown or fenced.
     fn fetch_from_peer(
         &mut self,
         cx: &mut Cx<'_, S>,

@@ -212,6 +212,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Applies a log directory's new state (online, full or offline) to its partitions, and retries
+    /// the work that lacked disk space.
     pub(super) fn log_dir_changed(&mut self, cx: &mut Cx<'_, S>, log_dir: LogDirId, state: LogDirState) {
         self.log_dirs.insert(log_dir, state);
         match state {

@@ -52,8 +52,9 @@ impl Source {
         })
     }
 
-    /// Returns the connection's number: each directory of the leader has a normal and a bulk
-    /// connection.
+    /// Returns the index of the connection to the leader that this source uses. Each log directory
+    /// of the leader has two: a normal one, and a bulk one for partitions with large fetch
+    /// responses.
     fn link(self) -> usize {
         2 * self.directory + usize::from(self.is_bulk)
     }
@@ -115,8 +116,9 @@ impl Replicas {
         }
     }
 
-    /// Records that a follower has fetched `bytes`, and moves it between its leader's normal and
-    /// bulk fetchers if the size of its responses calls for that.
+    /// Records that `bytes` were fetched for a partition. Depending on the size of its responses,
+    /// the partition then moves to the leader's separate fetcher for bulk data, or back to the
+    /// normal one.
     fn sort_by_size(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) {
         if self.bulk.record(now, id, bytes) {
             let is_bulk = self.bulk.contains(id);
@@ -168,7 +170,8 @@ impl<S: LogStore> Shard<S> {
         Ok(has_committed)
     }
 
-    /// Responds to the DeleteRecords requests that the low watermark has reached.
+    /// Responds to each waiting DeleteRecords request whose offset the partition's low watermark
+    /// has reached.
     pub(super) fn acknowledge_deletions(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if self.acknowledgements.awaits(id, AckCondition::Deleted) {
             let low_watermark = self.low_watermark(id);
@@ -180,8 +183,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Returns the lowest log start offset of the replicas that are alive or may be elected. Apache
-    /// Kafka leaves out a fenced eligible replica, whose election brings deleted records back.
+    /// Returns the lowest log start offset of the replicas that are alive or may be elected. Unlike
+    /// Apache Kafka, it counts fenced eligible leader replicas too, since electing one would bring
+    /// deleted records back.
     pub(super) fn low_watermark(&self, id: TopicIdPartition) -> i64 {
         let image = &self.published.image;
         let registration = image.partition(id.topic_id, id.partition);
@@ -328,7 +332,8 @@ impl<S: LogStore> Shard<S> {
         self.replicas.copy(id, None);
     }
 
-    /// Tells the fetchers and the leaders that the registrations of brokers have changed.
+    /// Notifies the shard's fetchers and the partitions that it leads of changed broker
+    /// registrations. This may advance high watermarks.
     pub(super) fn brokers_changed(
         &mut self,
         cx: &mut Cx<'_, S>,

@@ -318,8 +318,8 @@ impl<S: LogStore> Shard<S> {
         self.notify_waiters(cx, id, false);
     }
 
-    /// Wakes the requests that wait on a partition, and starts a sync if one is due. An append that
-    /// leaves nothing uncommitted counts as a commit.
+    /// Wakes the requests that wait on a partition, and starts a sync if one is due. Share fetches
+    /// are woken only if `has_committed` is set or the partition has no uncommitted records.
     fn notify_waiters(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, has_committed: bool) {
         let Some(partition) = self.partitions.get(&id) else { return };
         let has_committed = has_committed || partition.uncommitted().is_none();
@@ -371,9 +371,9 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// Converts `response` into the answer to a request that a shard made, not a client; `None` for a
-/// kind that shards do not request. Such requests name one partition each, except for transaction
-/// markers.
+/// Converts `response` into the answer to an internal request, which a shard made rather than a
+/// client. Returns `None` for a kind of response that shards never ask for. An internal request
+/// names one partition, unless it writes transaction markers.
 fn answer_to_shard<S: LogStore>(cx: &mut Cx<'_, S>, response: &DataResponse<S>) -> Option<Answer> {
     Some(match response {
         DataResponse::Marked(parts) => {

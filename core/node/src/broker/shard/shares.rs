@@ -39,6 +39,7 @@ use crate::request::ApiError;
 /// The delay between waking the member whose turn it is and waking the others, in ms.
 const HEAD_START_MS: i64 = 5;
 
+/// The identity of a share group member: its group id and member id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShareMember {
     pub group: Str,
@@ -163,9 +164,9 @@ impl Shares {
 }
 
 impl SharePartition {
-    /// Tells whether the share-partition must stay loaded. An unsaved start offset is kept for the
-    /// next member: resolving `latest` again would skip the records written between the two
-    /// members.
+    /// Tells whether the share-partition must stay loaded: it has members, pending dead letters, or
+    /// an unsaved start offset while the group has sessions. That offset is kept for the next
+    /// member, since resolving `latest` again would skip the records written in between.
     fn is_needed(&self) -> bool {
         !self.members.is_empty()
             || self.is_archiving()
@@ -179,7 +180,7 @@ impl SharePartition {
         self.asked.is_none() && !self.is_archiving() && self.window.iter().flatten().any(is_at_rest)
     }
 
-    /// Returns whether any record waits for its dead letter to be written.
+    /// Tells whether any undeliverable record is waiting to be written to the dead-letter topic.
     fn is_archiving(&self) -> bool {
         self.window.iter().flatten().any(|window| window.archiving_offsets().next().is_some())
     }

@@ -38,6 +38,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Stores which log directories have stalled disks, and reports to the controller each replica
+    /// whose directory assignment changes as a result.
     pub(super) fn stalled_directories_changed(&mut self, cx: &mut Cx<'_, S>, stalled: Vec<LogDirId>) {
         self.stalled = stalled;
         for id in Vec::from_iter(self.partitions.keys().copied().chain(self.openings.ids())) {

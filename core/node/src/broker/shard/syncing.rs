@@ -25,7 +25,8 @@ pub(super) struct Flush {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Starts the sync that a partition has just planned.
+    /// Starts syncing a partition's `targets` to disk. `reached` holds the recovery point that the
+    /// sync will establish, and the log's generation.
     pub(super) fn begin_flush(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -182,6 +183,8 @@ impl<S: LogStore> Shard<S> {
         self.mark_changed(id);
     }
 
+    /// Handles a partition's failed sync to disk: reports the fault, and fails the requests that
+    /// wait on the partition with `KAFKA_STORAGE_ERROR`.
     pub(super) fn sync_failed(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, reason: &str) {
         if cx.traces.planted().is(Mutation::FailedSyncRetried) {
             return;

@@ -89,9 +89,9 @@ impl<S: LogStore> Tiering<S> {
         self.schedule(now, id);
     }
 
-    /// Applies new cluster metadata: forgets all remote segments and jobs if
-    /// `__remote_log_metadata` is a different topic now, and brings the periodic tiering work
-    /// forward if the change may affect it.
+    /// Applies new cluster metadata. If `__remote_log_metadata` is a different topic now, all
+    /// remote segments and jobs are forgotten. If the change may affect tiering, the next periodic
+    /// round runs sooner.
     pub fn metadata_changed(&mut self, now: Instant, Published { image, delta, .. }: &Published) {
         let topic = image.topic(METADATA_TOPIC).map(|it| (it.id, it.partitions.size() as i32));
         if self.metadata.set_topic(topic) {
@@ -190,7 +190,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Sends the cache's pending loads to the remote store. Runs at the end of each event.
+    /// Asks the remote store for the downloads that the cache of remote segments has queued. Runs
+    /// at the end of each event.
     pub(super) fn send_loads(&mut self, cx: &mut Cx<'_, S>) {
         for load in std::mem::take(&mut self.tiering.cache.loads) {
             self.ask_store(cx, StoreRequest::Load(load));

@@ -78,8 +78,9 @@ struct Queue {
 }
 
 impl Verifications {
-    /// Notes that a marker was appended. A verification in flight may refer to the transaction that
-    /// it ended, and then no longer counts.
+    /// Notes that a transaction marker was appended to `partition`. A verification in flight may
+    /// concern the transaction that has just ended, so it no longer counts for that partition,
+    /// unless the marker bumped the producer's epoch.
     pub(super) fn ended(&mut self, partition: TopicIdPartition, end: TxnEnd) {
         // The log knows the producer now. Once it has forgotten it, any sequence is a first one.
         let producer = Producer { id: end.producer_id, epoch: end.producer_epoch };
@@ -135,8 +136,8 @@ impl<S: LogStore> Shard<S> {
         self.work_off(cx, writes);
     }
 
-    /// Appends writes up to the first that needs verification, and asks the coordinator about that
-    /// one.
+    /// Appends a producer's transactional writes in order, until one needs verification. Asks the
+    /// transaction coordinator to verify that one, and keeps it queued with the rest.
     fn work_off(&mut self, cx: &mut Cx<'_, S>, mut writes: VecDeque<TransactionalWrite>) {
         while let Some(write) = writes.pop_front_if(|write| self.unverified(write).is_empty()) {
             self.append_transactional(cx, write, &PartitionErrors::new());
@@ -224,9 +225,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Checks that a transactional batch neither has a fenced epoch nor overtakes its producer's
-    /// first batch. Returns the error to refuse it with, if any; an existing `refusal` takes
-    /// precedence.
+    /// Returns the error to refuse a transactional batch with, if any. A batch is refused if its
+    /// producer epoch is fenced, or if it would be appended before its producer's first batch. An
+    /// existing `refusal` takes precedence.
     fn keep_order(
         &mut self,
         producer: Producer,
@@ -260,8 +261,8 @@ impl<S: LogStore> Shard<S> {
 }
 
 impl Dialect {
-    /// Returns the level of KIP-890 support that a request at `version` implies, in an API that has
-    /// TRANSACTION_ABORTABLE from version `abortable` on.
+    /// Returns the level of KIP-890 support that a request's `version` implies. `abortable` is the
+    /// first version of that API with the TRANSACTION_ABORTABLE error.
     pub fn of(version: i16, abortable: i16) -> Self {
         match version.cmp(&abortable) {
             std::cmp::Ordering::Less => Self::Original,

@@ -69,7 +69,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Stores how much a fetch can read from the partition, or removes the watch on an error.
+    /// Records how much a waiting fetch can read from the partition. If `seen` is an error, the
+    /// fetch stops waiting on that partition.
     fn update_watch(
         &mut self,
         token: Token,

@@ -49,6 +49,7 @@ pub(super) struct Plan {
     pub partitions: usize,
 }
 
+/// A broker's availability as the balancer sees it. Only a broker that is `Up` is given replicas.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum BrokerStatus {
     /// Only such a broker gets replicas.
@@ -82,7 +83,8 @@ pub(super) struct Broker {
     pub total_bytes: i64,
 }
 
-/// A partition's current state, and the position of its target replicas in the layout.
+/// A partition as the balancer sees it: its current state, and where its planned replicas are
+/// stored in `Layout::slots`.
 pub(super) struct Partition<'a> {
     pub topic: &'a TopicImage,
     pub index: i32,
@@ -113,6 +115,8 @@ impl Plan {
 }
 
 impl Broker {
+    /// Tells whether the broker may be given replicas: it is running and reachable, and neither
+    /// cordoned nor leaving.
     pub(super) fn is_up(&self) -> bool {
         self.standing == BrokerStatus::Up
     }
@@ -275,8 +279,9 @@ impl<'a> Layout<'a> {
         self.plan.note(cause, || format!("{}-{index}", topic.name));
     }
 
-    /// Plans to add, drop or replace one replica, or to swap the places of two. The move begins now
-    /// unless its target broker is copying too many replicas already.
+    /// Plans to move a replica of partition `at` between the brokers `from` and `to`. Without
+    /// `from` it adds a replica, without `to` it drops one, and if both have one they swap places
+    /// in the replica list. The move begins now, unless `to` is already copying too many replicas.
     pub(super) fn shift(&mut self, cause: Cause, at: usize, from: Option<usize>, to: Option<usize>) {
         let (bytes, added) = (self.size(at), to.filter(|it| !self.replicas(at).contains(it)));
         let swapped = |it: &usize| {

@@ -25,7 +25,8 @@ pub(super) struct Counts {
     last: (usize, Vec<usize>),
 }
 
-/// One stage of levelling: of replicas or preferred leaders, within each topic or over all topics.
+/// One stage of evening out the brokers' load. It balances either replicas or preferred leaders,
+/// and does so either per topic or across all topics.
 #[derive(Clone, Copy)]
 struct Stage {
     is_of_leaders: bool,
@@ -53,8 +54,8 @@ impl Counts {
         self.topic = topic;
     }
 
-    /// Returns how many replicas each broker has of the topic that partition `at` belongs to. The
-    /// counts are cached, so only that partition may change until the next call.
+    /// Returns each broker's number of replicas in the topic of partition `at`. The counts are
+    /// cached, so the caller must move no other partition before the next call.
     pub(super) fn of_topic_with(&mut self, layout: &Layout<'_>, at: usize) -> &[i64] {
         let (last, before) = std::mem::replace(&mut self.last, (at, layout.replicas(at).to_vec()));
         if self.topic.contains(&at) {
@@ -80,8 +81,8 @@ impl Stage {
 }
 
 impl Layout<'_> {
-    /// Plans moves that even out replicas and then preferred leaders. Starts no further stage once
-    /// any move is planned.
+    /// Plans moves that even out the brokers' numbers of replicas, and then of preferred leaders.
+    /// It works in stages, and skips the remaining ones once any move is planned.
     pub(super) fn level(&mut self) {
         let (mut topics, mut counts, mut budget) = (self.topics.clone(), Counts::default(), REREAD_MAX);
         for (is_of_leaders, is_of_topic) in [(false, true), (false, false), (true, true), (true, false)] {
@@ -108,9 +109,9 @@ impl Layout<'_> {
         2 - i64::from(stage.is_of_leaders && self.facts.cluster.planted.is(Mutation::LevelsGapOfOne))
     }
 
-    /// Plans moves that even out the brokers' replicas or preferred leaders of `topics`, until none
-    /// helps or `budget` partitions have been examined. Each move is between the brokers whose
-    /// counts differ most, or the first found to differ by `enough`.
+    /// Plans moves that even out the brokers' replicas or preferred leaders of `topics`. Each move
+    /// is between the two brokers whose counts differ most, but the search ends early at a
+    /// difference of `enough`. Stops when no move helps, or `budget` partitions have been examined.
     fn narrow(
         &mut self,
         stage: Stage,
@@ -199,6 +200,8 @@ impl Layout<'_> {
         }
     }
 
+    /// Tells whether partition `at` has exactly one planned replica in every rack, all on brokers
+    /// that are up.
     fn is_in_each_rack_once(&self, at: usize) -> bool {
         self.replicas(at).len() == self.racks
             && self
@@ -207,8 +210,9 @@ impl Layout<'_> {
                 .all(|it| self.plan.brokers[*it].is_up() && !self.shares_rack(at, *it, None))
     }
 
-    /// Tells whether racks and disks allow a move. It may fill a disk only if the source is as
-    /// full, since nodes on one machine share their disk.
+    /// Tells whether a replica move keeps the partition's spread over racks and fits on the
+    /// target's disks. The target may exceed `FULL_PERCENT` only if the source is about as full,
+    /// since nodes on one machine share a disk.
     fn allows(&self, &Move { at, from, to, .. }: &Move) -> bool {
         let (source, target) = (self.plan.brokers[from].percent(0), &self.plan.brokers[to]);
         let are_alike = source + 1 >= FULL_PERCENT.max(target.percent(0));

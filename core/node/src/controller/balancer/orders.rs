@@ -84,8 +84,8 @@ fn offline_at(image: &MetadataImage, broker: i32) -> Option<String> {
     })
 }
 
-/// Adds a node's removal to the goals. Returns a warning, which may be empty, or the reason for
-/// refusing.
+/// Adds the removal of node `id` to the balancer's goals. Returns a warning for the operator, which
+/// may be empty. The error says why the node cannot be removed.
 fn remove<S: LogStore>(
     facts: &mut Facts<'_>,
     quorum: &Quorum<S>,
@@ -117,7 +117,8 @@ fn remove<S: LogStore>(
         .unwrap_or_default())
 }
 
-/// Adds a topic's new replication factor to the goals, or returns the reason for refusing.
+/// Adds a topic's new replication factor to the balancer's goals. Returns an empty message on
+/// success. The error says why the factor is refused.
 fn replicate(facts: &mut Facts<'_>, name: &str, factor: i32) -> Result<String, String> {
     let Facts { cluster, goals, .. } = facts;
     let topic = cluster.image.topic(name).ok_or_else(|| format!("There is no topic {name}."))?;

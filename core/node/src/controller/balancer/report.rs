@@ -11,7 +11,8 @@ use crate::metadata::features::SOFTWARE_PREFIX;
 use crate::metadata::goals::{self, ENABLE, Goals};
 use crate::quorum::raft::{Quorum, QuorumEvent};
 
-/// A reason in the balancer's report. The variants are ordered: work, obstacles, then warnings.
+/// A reason that the balancer's report gives for its status. The variants for work in progress come
+/// first, then those for obstacles, then warnings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Copying,
@@ -131,7 +132,8 @@ pub(super) fn of<S: LogStore>(
     }
 }
 
-/// Marks the report as blocked if the balancer is off and would otherwise move something.
+/// Marks the report as blocked if automatic balancing is disabled but would move replicas or
+/// leaders if it were enabled.
 pub(super) fn if_off(facts: &Facts<'_>, mut report: Report) -> Report {
     let goals = Goals { is_automatic: true, ..facts.goals.clone() };
     if !facts.goals.is_automatic

@@ -100,9 +100,9 @@ impl Sizes {
         }
     }
 
-    /// Returns the unfenced brokers, other than `me`, that this controller cannot reach; none if it
-    /// reaches no broker at all. Returns `None` while a new broker has neither responded nor timed
-    /// out.
+    /// Lists the unfenced brokers, other than `me`, that this controller cannot reach. The list is
+    /// empty if it reaches no broker at all, since the fault may then be its own. Returns `None`
+    /// while a new broker has neither responded nor timed out.
     pub(super) fn unreachable(&self, now: Instant, image: &MetadataImage, me: i32) -> Option<Vec<i32>> {
         let mut silent = Vec::new();
         // Many nodes cannot reach their own advertised address.
@@ -195,7 +195,8 @@ impl Disk {
         ));
     }
 
-    /// Returns the used bytes of replicas that have moved away, or are about to.
+    /// Returns the disk space, in bytes, still taken by replicas that have left the broker or are
+    /// being removed from it.
     pub(super) fn going_bytes(&self, image: &MetadataImage, broker: i32) -> i64 {
         let stays = |&(topic, index): &(Uuid, i32)| {
             image

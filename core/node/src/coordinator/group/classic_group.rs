@@ -43,8 +43,8 @@ impl ClassicGroupState {
     }
 }
 
-/// A group of the classic protocol. This is soft state: the log holds only the last settled
-/// generation.
+/// The in-memory state of a group that uses the classic rebalance protocol. The log holds only its
+/// last completed generation.
 #[derive(Clone, Debug)]
 pub(super) struct ClassicGroup {
     state: ClassicGroupState,
@@ -167,8 +167,9 @@ impl ClassicGroup {
         self.members.get(member_id)
     }
 
-    /// Returns a member, for changes that do not affect the group's counts (its assignment, its
-    /// parked SyncGroup).
+    /// Returns a member for changing, such as its assignment or its waiting SyncGroup request. The
+    /// caller must not change its protocols or its waiting JoinGroup request, of which the group
+    /// keeps counts.
     pub fn member_mut(&mut self, member_id: &str) -> Option<&mut ClassicGroupMember> {
         self.members.get_mut(member_id)
     }
@@ -217,7 +218,8 @@ impl ClassicGroup {
         self.pending_join.insert(member_id);
     }
 
-    /// Tells whether every member is parked in its JoinGroup and no pending member is expected.
+    /// Tells whether every member has sent its JoinGroup request for this rebalance, and no member
+    /// id that was handed out is still unused.
     pub fn has_all_members_joined(&self) -> bool {
         self.members.len() == self.awaiting_join_count && self.pending_join.is_empty()
     }
@@ -231,7 +233,8 @@ impl ClassicGroup {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
 
-    /// Adds a member whose protocols were checked; the first one leads.
+    /// Adds a member, whose protocols the caller must have validated. The first member becomes the
+    /// group's leader.
     pub fn insert(&mut self, member: ClassicGroupMember) {
         if let Some(instance_id) = &member.group_instance_id {
             self.static_members.insert(instance_id.clone(), member.member_id.clone());
@@ -247,7 +250,8 @@ impl ClassicGroup {
         self.members.insert(member.member_id.clone(), member);
     }
 
-    /// Removes a member or a pending one. Its parked requests are the caller's to answer.
+    /// Removes a member, or a member id that was handed out but not yet used. The caller must
+    /// respond to the returned member's waiting requests.
     pub fn remove(&mut self, member_id: &str) -> Option<ClassicGroupMember> {
         let removed = self.members.remove(member_id);
         if let Some(member) = &removed {
@@ -381,8 +385,8 @@ impl ClassicGroup {
             })
     }
 
-    /// Keeps the leader if it has rejoined, or elects a member that has. False if none has, or if
-    /// the group has no leader.
+    /// Makes sure that the group's leader is a member that has rejoined, electing another if
+    /// necessary. Returns false if no member has rejoined, or if the group has no leader.
     pub fn maybe_elect_new_joined_leader(&mut self) -> bool {
         let Some(leader_id) = &self.leader_id else { return false };
         if self.members.get(leader_id).is_some_and(ClassicGroupMember::is_awaiting_join) {
@@ -421,7 +425,8 @@ impl ClassicGroup {
 
     // ---- generations ----
 
-    /// Begins the next generation: with members in CompletingRebalance, without in Empty.
+    /// Raises the generation id and selects the group's protocol. The group moves to
+    /// CompletingRebalance, or to Empty if it has no members.
     pub fn init_next_generation(&mut self, now: Timestamp) {
         self.generation_id = self.generation_id.checked_add(1).unwrap_or(1);
         self.protocol_name = self.select_protocol();
@@ -449,7 +454,7 @@ impl ClassicGroup {
 
     // ---- topics ----
 
-    /// Tells whether Kafka's consumers make up the group.
+    /// Tells whether this classic group's protocol type is `consumer`.
     pub fn uses_consumer_group_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
@@ -459,8 +464,8 @@ impl ClassicGroup {
         self.subscribed_topics.as_ref()
     }
 
-    /// Tells whether offsets of `topic` must stay: unknown subscriptions of consumers count as all
-    /// topics.
+    /// Tells whether the group subscribes to `topic`, so that its offsets must be kept. Consumers
+    /// whose subscriptions are unknown count as subscribed to every topic.
     pub fn is_subscribed_to_topic(&self, topic: &Str) -> bool {
         self.subscribed_topics
             .as_ref()

@@ -39,8 +39,9 @@ impl GroupCoordinator {
         }
     }
 
-    /// Looks for topics that were deleted while the partition had no active coordinator. A topic
-    /// that the log names cannot be newer than the metadata that has made this broker the leader.
+    /// Schedules a clean-up if any group has state for a topic that was deleted while no
+    /// coordinator was active. A topic missing from the metadata must have been deleted, not just
+    /// created: the metadata that made this broker the leader is at least as new as the log.
     pub(super) fn find_missed_deletions(&mut self, now: Instant, state: &GroupState) {
         let published = &self.cluster.published;
         let groups =
@@ -83,7 +84,7 @@ impl GroupCoordinator {
         self.swept(records)
     }
 
-    /// Sets when expired offsets are looked for next.
+    /// Schedules the next scan for expired offsets.
     pub(super) fn set_expiry(&mut self, now: Instant) {
         self.timers.set(Timer::Expiry, now.plus_ms(self.config.offsets_retention_check_interval_ms.max(1)));
     }
@@ -179,8 +180,9 @@ impl GroupCoordinator {
         all_expired.is_some()
     }
 
-    /// Adds tombstones for expired offsets. Returns whether the group is left without offsets, or
-    /// `None` if the write is full first.
+    /// Adds tombstones for a group's expired offsets, skipping the topics for which `is_read` is
+    /// true. Returns whether the group is left without offsets, or `None` if `records` reaches the
+    /// limit of one write first.
     fn expire_offsets(
         &self,
         cx: &Cx<'_>,
@@ -250,8 +252,9 @@ impl Base {
     }
 }
 
-/// Adds tombstones for a group's offsets of deleted topics. An offset without a topic id counts as
-/// such if `topics` names it. Returns false when the write is full before the group is finished.
+/// Adds tombstones for a group's offsets of deleted topics. An offset stored without a topic id is
+/// deleted if `topics` names its topic. Returns false if `records` reaches the limit of one write
+/// before the group is finished.
 fn delete_topics(
     state: &GroupState,
     published: &Published,

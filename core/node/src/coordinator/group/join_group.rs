@@ -204,6 +204,8 @@ impl Turn<'_> {
         }
     }
 
+    /// Adds a joining member to the classic group, with its JoinGroup request waiting. Then starts
+    /// a rebalance, or ends the join phase if all members have joined.
     fn add_member(&mut self, client: &Client, waiting: Waiting, request: &JoinGroupRequest, member_id: Str) {
         if self.group.is_initial_rebalance() {
             self.group.new_member_added = true;
@@ -216,6 +218,7 @@ impl Turn<'_> {
         self.rebalance_or_complete_join();
     }
 
+    /// Stores a rejoining member's protocols and timeouts, and keeps its JoinGroup request waiting.
     fn update_member(&mut self, member_id: &Str, request: &JoinGroupRequest, waiting: Waiting) {
         self.group.update_member(
             member_id,

@@ -54,6 +54,8 @@ impl GroupCoordinator {
 }
 
 impl Turn<'_> {
+    /// Removes one member that a LeaveGroup request names by member id or instance id. Returns the
+    /// error code for its entry in the response.
     fn leave(&mut self, member: &MemberIdentity) -> ErrorCode {
         let MemberIdentity { member_id, group_instance_id, .. } = member;
         if member_id.is_empty() {

@@ -195,6 +195,8 @@ impl GroupCoordinator {
         replies
     }
 
+    /// Tells whether a classic group with this id exists, in memory or in the state replayed from
+    /// the log.
     fn exists(&self, state: &GroupState, id: &Str) -> bool {
         self.groups.contains_key(id) || state.has_group(id)
     }
@@ -216,8 +218,8 @@ impl GroupCoordinator {
         if cx.committed.has_group(id) { self.view(cx.committed, id) } else { None }
     }
 
-    /// Borrows a classic group for changing, restoring it from `tip` if needed; `None` if there is
-    /// no such classic group.
+    /// Borrows a classic group and its timers to handle one event; `None` if there is no such
+    /// group. If it is not in memory yet, it is restored from `tip`, the newest state of the log.
     fn turn<'a>(&'a mut self, tip: &GroupState, now: Now, id: &'a Str) -> Option<Turn<'a>> {
         if !self.groups.contains_key(id) {
             if !tip.has_group(id) || tip.is_other_group(id) {
@@ -230,7 +232,8 @@ impl GroupCoordinator {
         Some(Turn { id, group, timers, config, now, decided: Decided::none(), undo, traces })
     }
 
-    /// Takes a group from the log into soft state, its members' sessions beginning now.
+    /// Loads a classic group into memory from the state replayed from the log, and starts its
+    /// members' session timers.
     fn restore(&mut self, state: &GroupState, now: Now, id: &Str) {
         let group = from_state(state, id);
         for member in group.members() {

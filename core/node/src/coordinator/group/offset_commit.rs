@@ -44,6 +44,7 @@ impl Committer<'_> {
 }
 
 impl GroupCoordinator {
+    /// Handles OffsetCommit or, if `producer` is given, TxnOffsetCommit.
     pub(super) fn offset_commit(
         &mut self,
         cx: &Cx<'_>,
@@ -135,8 +136,9 @@ impl GroupCoordinator {
 }
 
 impl Turn<'_> {
-    /// Checks a commit to a classic group: members commit in their generation, and any client into
-    /// an empty group. A commit outside a transaction extends the member's session.
+    /// Checks that the sender may commit offsets for a classic group. A member must be in the
+    /// current generation, but an empty group accepts commits from non-members. A commit outside a
+    /// transaction extends the member's session.
     fn validate_commit(&mut self, by: &Committer<'_>, is_transactional: bool) -> Result<(), ErrorCode> {
         if by.epoch < 0 && self.group.is(ClassicGroupState::Empty) || is_transactional && by.is_anonymous() {
             return Ok(());

@@ -40,8 +40,9 @@ pub fn groups_of(request: OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRe
     vec![OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() }]
 }
 
-/// Builds the response of any version from the groups' results, in their order. `asked` is the
-/// result of [`groups_of`]: before version 2, a group's error is repeated for each partition in it.
+/// Builds the OffsetFetch response for `version` from the groups' results, in their order. `asked`
+/// is the result of [`groups_of`]. It is needed before version 2, where a group's error is repeated
+/// for each requested partition.
 pub fn response_of(
     groups: Vec<OffsetFetchResponseGroup>,
     asked: &[OffsetFetchRequestGroup],

@@ -40,14 +40,14 @@ impl OffsetAndMetadata {
         }
     }
 
-    /// Tells whether the topic that it was committed for is known to be deleted.
+    /// Tells whether the metadata shows that this offset's topic has been deleted.
     pub(super) fn is_of_deleted_topic(&self, published: &Published) -> bool {
         let has_metadata = published.offset >= 0;
         has_metadata && self.topic_id != Uuid::ZERO && published.image.topic_by_id(self.topic_id).is_none()
     }
 
-    /// Tells whether it was committed for another topic of the same name. Ids that are not known
-    /// match.
+    /// Tells whether this offset was committed for a topic with the same name but an id other than
+    /// `topic_id`. Returns false if either id is unknown.
     pub fn is_of_other_topic(&self, topic_id: &Uuid) -> bool {
         *topic_id != Uuid::ZERO && self.topic_id != Uuid::ZERO && self.topic_id != *topic_id
     }

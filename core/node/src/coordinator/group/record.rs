@@ -65,7 +65,8 @@ impl GroupRecord {
         Self::OffsetCommit { key, value: None }
     }
 
-    /// Reads key and value as they stand in the log.
+    /// Decodes a record of `__consumer_offsets` from its key and value. A `value` of `None` is a
+    /// tombstone.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         let key_bytes = Bytes::copy_from_slice(key);
         let value = value.map(Bytes::copy_from_slice);

@@ -167,8 +167,8 @@ pub enum GroupResponse {
 }
 
 impl GroupRequest {
-    /// Returns the error of a request that is invalid at any coordinator. An offset commit may use
-    /// the empty group id.
+    /// Returns the error for a request that is invalid whatever the group's state, such as one with
+    /// an empty group id. An offset commit may use the empty group id.
     pub fn fault(&self) -> Option<ErrorCode> {
         let group_id = match self {
             Self::SyncGroup { version, request } if !super::sync_group::names_protocol(*version, request) => {

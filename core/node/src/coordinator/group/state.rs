@@ -25,7 +25,8 @@ pub struct GroupState {
 }
 
 impl GroupState {
-    /// Tells whether the group exists, as a classic or simple one.
+    /// Tells whether a classic group with this id exists. That includes a simple group, which has
+    /// only committed offsets.
     pub fn has_group(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
@@ -57,12 +58,14 @@ impl GroupState {
         self.groups.get(group)?.as_ref()
     }
 
-    /// Returns all classic groups in the order of their names; `None` stands for a simple one.
+    /// Iterates over all classic groups in order of name, each with its stored metadata. That is
+    /// `None` for a simple group, which has only committed offsets.
     pub fn groups(&self) -> impl Iterator<Item = (&Str, Option<&Arc<GroupMetadataValue>>)> {
         self.groups.iter().map(|(group, value)| (group, value.as_ref()))
     }
 
-    /// Returns the first group of any kind past `after`.
+    /// Returns the id of the group, of any kind, that follows `after` in order of name. With
+    /// `None`, returns the first.
     pub fn next_group(&self, after: Option<&Str>) -> Option<&Str> {
         use std::ops::Bound::{Excluded, Unbounded};
         let range = (after.map_or(Unbounded, Excluded), Unbounded);

@@ -17,7 +17,8 @@ use crate::coordinator::Token;
 /// The first version in which the request must name its protocol (KIP-559).
 const MANDATORY_PROTOCOL_VERSION: i16 = 5;
 
-/// Tells whether the request names its protocol type and name, if its version requires them.
+/// Tells whether a SyncGroup request includes its protocol type and name. Always true for versions
+/// that do not require them.
 pub(super) fn names_protocol(version: i16, request: &SyncGroupRequest) -> bool {
     version < MANDATORY_PROTOCOL_VERSION
         || (request.protocol_type.is_some() && request.protocol_name.is_some())
@@ -124,6 +125,7 @@ impl Turn<'_> {
         *self.undo = Some(Undo::Assignment { group: self.id.clone() });
     }
 
+    /// Records that a member has sent its SyncGroup request in this generation.
     fn member_has_synced(&mut self, member_id: &Str) {
         self.group.pending_sync.remove(member_id);
     }

@@ -23,7 +23,8 @@ pub enum Timer {
     FirstAssignment { group: Str },
 }
 
-/// What the join phase does when its deadline passes.
+/// The action to take when a rebalance's join phase times out: complete it or, in an empty group's
+/// first rebalance, extend it while new members keep arriving.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum JoinPhase {
     /// Complete with the members that have joined.

@@ -34,6 +34,7 @@ pub struct StateRequest {
     pub state: ShareState,
 }
 
+/// An operation that the share coordinator performs on one share-partition's stored state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// Begins anew with a state epoch and a start offset.
@@ -47,6 +48,8 @@ pub enum Operation {
     Summary,
 }
 
+/// The share coordinator's result for one share-partition: an error, or success with the state if
+/// it was read.
 #[derive(Clone, Debug)]
 pub struct StateResponse {
     pub key: ShareKey,
@@ -55,6 +58,7 @@ pub struct StateResponse {
 }
 
 impl StateResponse {
+    /// Builds the error response for the share-partition `key`.
     pub fn refusal(key: ShareKey, error: ErrorCode) -> Self {
         Self { key, outcome: Err(ApiError::standard(error)) }
     }

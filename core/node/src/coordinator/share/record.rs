@@ -11,7 +11,8 @@ use ottla_protocol::{DecodeError, EncodeError};
 use super::state::{Stored, batches};
 use super::{ShareKey, ShareState, StateBatch};
 
-/// A snapshot of a share-partition, an update of it, or without a value its deletion.
+/// A record of `__share_group_state`: a snapshot of a share-partition's state, an update to it, or
+/// a tombstone that deletes it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ShareRecord {
     pub key: ShareKey,
@@ -53,8 +54,9 @@ impl ShareRecord {
         Self { key, value: Some(value.into()) }
     }
 
-    /// Returns the share-partition after this record at `offset`. Returns `None` for a deletion,
-    /// and for an update whose snapshot was pruned: a newer snapshot or a deletion follows that.
+    /// Applies this record, found at `offset`, to a share-partition's state `before`, and returns
+    /// the new state. Returns `None` for a tombstone, and for an update whose snapshot was pruned
+    /// from the log. Such an update is always followed by a newer snapshot or a tombstone.
     pub(super) fn applied(&self, before: Option<&Stored>, offset: i64) -> Option<Stored> {
         Some(match self.value.as_ref()? {
             ShareValue::ShareSnapshot(value) => Stored {
@@ -84,7 +86,8 @@ impl ShareRecord {
         })
     }
 
-    /// Reads key and value as they stand in the log.
+    /// Decodes a record of `__share_group_state` from its key and value. A `value` of `None` is a
+    /// tombstone.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         let key = log::ShareKey::decode(Bytes::copy_from_slice(key))?;
         let value = value.map(|value| key.decode_value(Bytes::copy_from_slice(value))).transpose()?;

@@ -5,7 +5,7 @@ use ottla_base::time::Timestamp;
 use ottla_base::tree::BTreeSet;
 use ottla_protocol::Str;
 
-/// A share group in one partition: a share-partition.
+/// The identity of a share-partition: a share group and one topic partition that it consumes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShareKey {
     pub partition: TopicIdPartition,
@@ -43,7 +43,8 @@ pub struct ShareState {
     pub batches: Vec<StateBatch>,
 }
 
-/// Consecutive records that were delivered equally often, with the same outcome.
+/// A range of consecutive offsets in a share-partition that have the same delivery count and
+/// delivery state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateBatch {
     pub first_offset: i64,

@@ -137,9 +137,9 @@ impl TransactionCoordinator {
         advanced.unwrap_or_else(|_| Decided::none())
     }
 
-    /// Handles the oldest waiting producer request of a transactional id. While markers are being
-    /// written, the request waits briefly; Apache Kafka refuses it at once, which costs most
-    /// transactions a client's retry backoff.
+    /// Handles the oldest waiting producer request of a transactional id. While transaction markers
+    /// are being written, the request waits briefly. Apache Kafka refuses it at once instead, which
+    /// delays most transactions by the client's retry backoff.
     fn answer_first(&mut self, now: Instant, turn: &mut Turn<'_>) -> Advanced {
         let first = turn.session.waiting.pop_front().ok_or(None)?;
         let (wait_ms, error, obstacle) = match turn.take(&first.step, first.token.connection) {

@@ -24,7 +24,8 @@ pub struct TransactionRecord {
 }
 
 impl TransactionRecord {
-    /// Reads key and value as they stand in the log.
+    /// Decodes a record of `__transaction_state` from its key and value. A `value` of `None` is a
+    /// tombstone.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         let key = TransactionKey::decode(Bytes::copy_from_slice(key))?;
         let value = value.map(|value| key.decode_value(Bytes::copy_from_slice(value))).transpose()?;

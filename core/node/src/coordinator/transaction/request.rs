@@ -71,6 +71,7 @@ pub enum AddMode {
 /// An outcome for each partition; [`ErrorCode::None`] is success.
 pub type PartitionErrors = BTreeMap<TopicPartition, ErrorCode>;
 
+/// The transaction coordinator's response to a `TransactionRequest`.
 #[derive(Clone, Debug)]
 pub enum TransactionResponse {
     /// The response to `Init` and `End`: the id and epoch that the producer uses from now on.
@@ -103,7 +104,8 @@ impl Step {
 }
 
 impl AddPartitions {
-    /// Builds the response, with the result of `error` for each partition.
+    /// Builds the response for the transactional id `id`, calling `error` to get each partition's
+    /// error code.
     pub fn answer(&self, id: &Str, error: impl Fn(&TopicPartition) -> ErrorCode) -> TransactionResponse {
         let errors = self.partitions.iter().map(|partition| (partition.clone(), error(partition)));
         TransactionResponse::Added(id.clone(), errors.collect())

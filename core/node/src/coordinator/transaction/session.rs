@@ -55,7 +55,8 @@ impl MarkerRound {
     }
 }
 
-/// The connection that a producer from before KIP-890 uses, tracked to detect a late EndTxn.
+/// The newest known connection of a producer that predates KIP-890. It is tracked to detect a
+/// delayed EndTxn that belongs to an earlier transaction.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum ProducerConnection {
     #[default]
@@ -75,7 +76,9 @@ impl ProducerConnection {
         }
     }
 
-    /// Refuses an EndTxn that may have been on its way since an earlier transaction.
+    /// Checks that an EndTxn is not a delayed request from an earlier transaction. It is refused if
+    /// the producer has since used a newer connection. If the transaction began at another
+    /// coordinator, the producer must repeat the request once on the same connection.
     pub fn may_end(&mut self, producer: Producer, connection: ConnectionId) -> Result<(), ErrorCode> {
         match self {
             // A producer that waits for the answer asks again; an abandoned connection does not.

@@ -121,7 +121,8 @@ impl Transaction {
         self.next_producer_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
-    /// Returns a copy in `state`. If no transaction was open, a new one starts at `now`.
+    /// Returns a copy of the transaction, moved to `state` and updated at `now`. If it was not
+    /// open, its start time becomes `now` too.
     pub(super) fn step(&self, state: TransactionState, version: i16, now: Timestamp) -> Self {
         Self {
             previous_producer_id: self.producer.id,
@@ -133,7 +134,8 @@ impl Transaction {
         }
     }
 
-    /// Checks the invariants of a step to `next`, which is `None` when the id expires.
+    /// Asserts in debug builds that `next` is a valid successor of this transaction state. `None`
+    /// means that the transactional id expires.
     pub(super) fn debug_assert_followed_by(&self, next: Option<&Self>) {
         let Some(next) = next else {
             // An open transaction times out and gets its markers before its id can expire.

@@ -159,8 +159,9 @@ impl Turn<'_> {
         goes_on(self.prepare(known, is_commit, EPOCH_BUMP_VERSION)?)
     }
 
-    /// Handles EndTxn from before KIP-890. All transactions of a producer share an epoch, so only
-    /// the connection tells a late request of the last transaction from one of the current.
+    /// Handles EndTxn from a producer that predates KIP-890. All of its transactions share one
+    /// epoch. So only the connection can show that a request is a delayed one from the previous
+    /// transaction.
     fn end_within_epoch(&mut self, producer: Producer, is_commit: bool, connection: ConnectionId) -> Taken {
         let known = self.transaction.ok_or(UNKNOWN_PRODUCER)?;
         check_owner(known, producer)?;
@@ -216,7 +217,8 @@ fn check_owner(known: &Transaction, producer: Producer) -> Result<(), Obstacle> 
     if producer.epoch == known.producer.epoch { Ok(()) } else { Err(FENCED) }
 }
 
-/// Writes `next`, and responds with the id and epoch that the producer uses from then on.
+/// Builds the outcome of a successful request: `next` as the state to write, and a response with
+/// the id and epoch that the producer is to use next.
 fn goes_on(next: Transaction) -> Taken {
     let answer = TransactionResponse::Producer(Ok(next.next_producer()));
     Ok((Some(next), answer))

@@ -18,7 +18,7 @@ const BATCH_BYTES_MAX: usize = 256 << 10;
 /// The most log batches read for one batch of dead letters, since the reads block the shard.
 const READS_MAX: usize = 64;
 
-/// The settings that shape a group's dead letters.
+/// The settings for building the records that are written to a share group's dead-letter topic.
 pub(crate) struct LetterFormat<'a> {
     pub group: &'a str,
     pub delivery_count_limit: i32,
@@ -28,9 +28,9 @@ pub(crate) struct LetterFormat<'a> {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Returns a batch of dead letters for the first records that need one, and the offsets of
-    /// those records. A record that is gone, unreadable or too large for the topic gets only the
-    /// headers.
+    /// Builds a batch for the dead-letter topic from the first undeliverable records, and returns
+    /// it with their offsets. If an original record is gone, unreadable or too large for the topic,
+    /// only the headers are written.
     pub(crate) fn dead_letters(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

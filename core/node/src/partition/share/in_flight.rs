@@ -31,6 +31,7 @@ struct Run {
     is_changed: bool,
 }
 
+/// The delivery state of a record in a share-partition (KIP-932).
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum RecordState {
     Available,
@@ -45,7 +46,8 @@ enum RecordState {
     Archived,
 }
 
-/// Why a record gets a dead letter.
+/// The reason why a record goes to the dead-letter topic: a consumer rejected it, or it reached the
+/// delivery limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     Rejected,
@@ -90,8 +92,8 @@ impl InFlight {
     }
 
     /// Returns the first range of offsets at or after `from` that may be acquired, and its delivery
-    /// count so far. Records that were never delivered count up to
-    /// `share.partition.max.record.locks` past the start offset.
+    /// count so far. Records that were never delivered are available only within
+    /// `share.partition.max.record.locks` offsets of the start offset.
     pub(super) fn available(&self, from: i64, config: &ShareGroupConfig) -> Option<(Range<i64>, i16)> {
         let later = self.runs.iter().skip(self.runs.partition_point(|run| run.offsets.end <= from));
         let again = later
@@ -109,6 +111,8 @@ impl InFlight {
         offset >= self.end_offset()
     }
 
+    /// Locks the records at `offsets` for `member` until the given time, and raises their delivery
+    /// count.
     pub(super) fn acquire(&mut self, offsets: Range<i64>, member: &Str, until: Instant) {
         for run in self.runs_of(offsets) {
             run.state = RecordState::Acquired { member: member.clone(), until };
@@ -187,8 +191,9 @@ impl InFlight {
         }
     }
 
-    /// Lists the offset, delivery count and cause of each record that needs a dead letter. While no
-    /// write is under way, the coordinator knows of them all.
+    /// Lists the offset, delivery count and cause of each record that waits to be written to the
+    /// dead-letter topic. Unless a state write is in flight, the share coordinator has stored that
+    /// state for all of them.
     pub(super) fn archiving(&self) -> impl Iterator<Item = (i64, i16, Option<Cause>)> {
         self.runs.iter().flat_map(|run| {
             let (offsets, cause) = match run.state {
@@ -221,8 +226,8 @@ impl InFlight {
     }
 
     /// Takes the changes of delivery state since the last call, if any, for a write to the share
-    /// coordinator; the caller fills in the epochs. The first acquisition counts as a change, so
-    /// that a later leader does not begin at a later log end.
+    /// coordinator. The caller fills in the epochs. The first acquisition counts as a change, so
+    /// that the start offset is stored and a later leader does not begin at a later log end.
     pub fn take_changes(&mut self) -> Option<ShareState> {
         self.runs.dedup_by(|next, run| {
             let is_alike = (&run.state, run.deliveries, run.is_changed)
@@ -304,8 +309,8 @@ impl Run {
         matches!(self.state, RecordState::Acknowledged | RecordState::Archived)
     }
 
-    /// Makes the records available again, or at the delivery limit archives them, by way of the
-    /// dead-letter queue if there is one.
+    /// Makes the records available for delivery again. If they have reached the delivery limit they
+    /// are archived instead, after being written to the dead-letter topic if the group has one.
     fn release(&mut self, config: &ShareGroupConfig) {
         let may_return = i32::from(self.deliveries) < config.delivery_count_limit;
         self.state = match may_return {
@@ -316,8 +321,9 @@ impl Run {
         self.is_changed = true;
     }
 
-    /// Returns the run as it is persisted. Locks are not: a new leader sees acquired records as
-    /// available, with their previous delivery count.
+    /// Converts this range of records to the form that the share coordinator stores. Acquisition
+    /// locks are not stored, so a new leader sees acquired records as available, with their
+    /// previous delivery count.
     fn stored(&self) -> StateBatch {
         let (delivery_state, delivery_count) = match self.state {
             RecordState::Available => (StateBatch::AVAILABLE, self.deliveries),

@@ -22,7 +22,7 @@ use crate::quorum::{METADATA_DIR, OpenError, Voter, join, log_dirs};
 /// The most partitions that an error message names.
 const NAMED_MAX: usize = 3;
 
-/// The operation that the directories are checked for.
+/// The operation for which a node's log directories are checked: a start or formatting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose<'a> {
     Start,
@@ -98,6 +98,8 @@ pub(crate) fn check<S: LogStore>(
 }
 
 impl<'a> Directories<'a> {
+    /// Lists the contents of each configured log directory. One with an I/O error is only counted
+    /// as unreadable, unless it is the metadata log's directory.
     fn read<S: LogStore>(
         store: &mut S,
         config: &'a BrokerConfig,
@@ -146,8 +148,9 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// Finds the directory with the metadata log. The log may have moved within `log.dirs`, whose
-    /// order and mount points may change, but not to or from a directory of its own.
+    /// Finds the directory that holds the metadata log. It may be another entry of `log.dirs` than
+    /// expected, since their order and mount points may change. A move to or from a dedicated
+    /// `metadata.log.dir` is refused.
     fn metadata_directory<S: LogStore>(&self, store: &mut S) -> Result<&Listing, String> {
         let wanted = &self.config.metadata_log_dir;
         let configured = self.listings.iter().find(|listing| listing.path == *wanted);
@@ -231,8 +234,9 @@ impl<'a> Directories<'a> {
         }
     }
 
-    /// Returns an offset up to which the metadata was committed. A replica's folder proves that its
-    /// topic's record was, since a broker creates folders only for committed topics.
+    /// Returns an offset up to which the stored metadata log is known to be committed. A broker
+    /// creates folders only for committed topics, so a replica's folder proves that its topic's
+    /// record was committed.
     fn committed_end<S: LogStore>(&self, store: &mut S, stored: &StoredMetadata) -> i64 {
         let newest = stored.created.iter().rev().find(|(_, topic_id)| {
             stored.image.topic_by_id(*topic_id).is_some_and(|topic| {
@@ -328,8 +332,9 @@ impl<'a> Directories<'a> {
         }
     }
 
-    /// Refuses a directory that was absent and brings back a partition which has begun again in
-    /// another directory. Only the operator knows which of the two logs is wanted.
+    /// Checks the log directories that were absent at the last start and are back. Fails if one
+    /// holds a partition's only replica, which has since been recreated in another directory. Only
+    /// the operator knows which of the two logs is wanted.
     fn check_returned<S: LogStore>(
         &self,
         store: &mut S,
@@ -360,9 +365,10 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// Refuses an outdated log directory: one that holds a partition's only replica and has missed
-    /// a run of the broker. Returns those that only may be outdated, each with a reason, since a
-    /// power loss, a failed partition or a run without them would explain them too.
+    /// Fails if a log directory that holds a partition's only replica is an old copy, which has
+    /// missed a run of the broker. Returns the path and a reason for each directory that is only
+    /// suspected of being one. These are not refused, since a power loss, a failed partition or a
+    /// run without them leaves the same signs.
     fn check_ages(
         &self,
         replicas: &[Replica],

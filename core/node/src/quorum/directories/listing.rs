@@ -73,6 +73,7 @@ impl Listing {
     }
 }
 
+/// Parses the contents of a `meta.properties` file. `file` is its path, for the error message.
 fn parse(file: &str, bytes: &[u8]) -> Result<MetaProperties, OpenError> {
     let parsed = match std::str::from_utf8(bytes) {
         _ if bytes.iter().all(|byte| *byte == 0) => Err("it is empty".to_owned()),

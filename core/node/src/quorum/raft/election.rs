@@ -72,9 +72,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Tells whether this replica may stand for election. A removed voter may until it knows that
-    /// its removal is committed: the others may still count it, and it votes for none of them while
-    /// only its log has that record.
+    /// Tells whether this replica may stand for election. A removed voter still may, until it knows
+    /// that its removal is committed. The others may need its vote meanwhile, and it grants them
+    /// none while only its own log has the removal record.
     pub(super) fn may_stand(&self) -> bool {
         if self.is_voter() {
             return true;
@@ -182,6 +182,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
+    /// Advances to `epoch`, and clears this replica's vote if the epoch is new.
     fn set_epoch(&mut self, epoch: i32) {
         // A message of an older epoch is refused or dropped before it can cause a transition.
         debug_assert!(epoch >= self.epoch, "epoch {epoch} follows epoch {}", self.epoch);
@@ -220,6 +221,7 @@ impl<S: LogStore> Quorum<S> {
         self.set_role(cx, Role::Follower(follower));
     }
 
+    /// Builds the state for following this leader, with the fetch timeout starting at `now`.
     fn new_follower(&self, now: Instant, leader_id: i32, endpoints: Endpoints) -> Follower {
         Follower {
             leader_id,
@@ -474,7 +476,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Tells whether a request is addressed to this replica. One that names no voter is.
+    /// Tells whether a request addressed to `voter` is meant for this replica. Returns true if the
+    /// request names no voter.
     fn is_meant(&self, voter: Option<ReplicaKey>) -> bool {
         voter.is_none_or(|key| key.stands_for(self.key()))
     }

@@ -72,6 +72,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
+    /// Returns a follower's earliest timer: its fetch timeout, the next update of its voter entry,
+    /// or its planned candidacy.
     pub(super) fn follower_deadline(&self, role: &Follower, now: Instant) -> Option<Instant> {
         let fetch = self.may_stand().then_some(role.fetch_timeout_at);
         let update = (role.update_voter_at > now).then_some(role.update_voter_at);

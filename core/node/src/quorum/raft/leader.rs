@@ -54,6 +54,8 @@ struct Parked {
     until: Instant,
 }
 
+/// The state of the Raft leader in one epoch: the replicas' progress, the high watermark, waiting
+/// fetches and any pending voter change.
 #[derive(Clone, Debug)]
 pub(super) struct Leader {
     /// The offset of the leader change record that began this epoch.
@@ -272,8 +274,8 @@ impl Leader {
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// Follows up on an append by the leader. Waiting fetches get the records at once; the leader
-    /// itself counts for them only after its sync.
+    /// Sends the records that the leader has just appended to the waiting fetches. The leader's own
+    /// copy counts towards their commit only after it is synced.
     pub(super) fn appended(&mut self, cx: &mut QuorumCx<'_, S>) {
         let voters = self.log.voters().last().clone();
         if let Role::Leader(leader) = &mut self.role {
@@ -299,8 +301,9 @@ impl<S: LogStore> Quorum<S> {
         self.maybe_commit(cx);
     }
 
-    /// Advances the high watermark to the majority's offset, if that covers a record of this epoch.
-    /// Older records alone could still be replaced.
+    /// Advances the high watermark to the offset that a majority has synced, if that includes a
+    /// record of the current epoch. Until then, another leader could still overwrite the records of
+    /// earlier epochs.
     fn maybe_commit(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(offset) = leader.majority_offset() else { return };
@@ -425,7 +428,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(Some(fetch::response(&self.config, version, self.log.start_offset(), fetched)))
     }
 
-    /// Records a replica's fetch offset as synced there, which may advance the high watermark.
+    /// Records that a replica has synced its log up to its fetch offset, which may advance the high
+    /// watermark.
     fn follower_is_at(&mut self, cx: &mut QuorumCx<'_, S>, asked: &fetch::Fetch) {
         let (own, now) = (self.key(), cx.now);
         let is_valid = self.validate(asked) == Validity::Valid;

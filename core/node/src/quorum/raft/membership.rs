@@ -282,6 +282,7 @@ impl<S: LogStore> Quorum<S> {
         is_supported.then_some(()).ok_or(ErrorCode::InvalidRequest)
     }
 
+    /// Appends a control record with the new voter set, and returns its offset.
     fn append_voters(&mut self, cx: &mut QuorumCx<'_, S>, voters: &VoterSet) -> Result<i64, QuorumError> {
         let mut batch = BatchBuilder::control(self.log.end_offset(), self.epoch);
         let record = control::voters(&voters.to_vec());
@@ -289,6 +290,8 @@ impl<S: LogStore> Quorum<S> {
         self.append_control(cx, &batch)
     }
 
+    /// Fails with INCONSISTENT_CLUSTER_ID if a request names another cluster. A request without a
+    /// cluster id passes.
     fn check_cluster(&self, cluster_id: Option<&str>) -> Result<(), (ErrorCode, Option<String>)> {
         match cluster_id {
             Some(id) if *id != *self.config.cluster_id => Err((
@@ -366,14 +369,17 @@ impl<S: LogStore> Quorum<S> {
     }
 }
 
+/// Builds an INVALID_REQUEST error with this message.
 fn invalid(sentence: String) -> (ErrorCode, Option<String>) {
     (ErrorCode::InvalidRequest, Some(sentence))
 }
 
+/// Formats a voter's node id and directory id for an error message.
 fn describe(voter: &Voter) -> String {
     describe_key(key_of(voter))
 }
 
+/// Formats a replica's key for an error message, as `ReplicaKey(id=…, directoryId=…)`.
 fn describe_key(key: ReplicaKey) -> String {
     if key.directory_id.is_zero() {
         return format!("ReplicaKey(id={}, directoryId=<undefined>)", key.id);

@@ -202,7 +202,7 @@ pub enum QuorumError {
     Broken(String),
 }
 
-/// Why nothing was appended.
+/// The reason why a batch could not be appended to the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppendError {
     /// The replica is not the leader of the given epoch.
@@ -584,8 +584,9 @@ impl<S: LogStore> Quorum<S> {
     }
 
     /// Applies the error code, leader and epoch that every Raft response carries, which may change
-    /// this replica's role. Returns `None` if the caller has to handle the rest of the response,
-    /// and otherwise whether the peer may be asked again without a backoff.
+    /// this replica's role. Returns `None` if the caller has to handle the rest of the response.
+    /// Otherwise the response is fully handled, and `Some(false)` means that the next request to
+    /// the peer needs a backoff.
     fn handle_answer(&mut self, cx: &mut QuorumCx<'_, S>, answer: &Answer) -> Option<bool> {
         let Answer { error, leader } = answer;
         let mut leader = leader.clone();
@@ -743,16 +744,20 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
+    /// Queues a Raft request to a peer, and records it as in flight. It is sent once `quorum-state`
+    /// is durable.
     fn send(&mut self, cx: &QuorumCx<'_, S>, to: Peer, request: Request) {
         let correlation = self.links.sent(to.id, cx.now.monotonic);
         self.outbox.push_back((u64::MAX, Outgoing::Send(self.moved.locate(to), correlation, request)));
     }
 
+    /// Queues the response to a Raft request. It is sent once `quorum-state` is durable.
     fn reply(&mut self, to: RequestId, response: Response) {
         self.outbox.push_back((u64::MAX, Outgoing::Reply(to, response)));
     }
 
-    /// Sends the messages in the outbox whose `quorum-state` write is durable.
+    /// Sends the queued Raft requests and responses that were waiting for a write of `quorum-state`
+    /// which is now durable.
     fn release(&mut self, cx: &mut QuorumCx<'_, S>) {
         let durable = self.state_file.durable();
         while let Some((_, outgoing)) = self.outbox.pop_front_if(|(waits_for, _)| *waits_for <= durable) {

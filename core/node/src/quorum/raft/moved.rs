@@ -58,6 +58,8 @@ impl MovedVoters {
         self.moves.iter().find(|(old, _)| *old == peer).map_or(peer, |(_, new)| new.clone())
     }
 
+    /// Parses the file that `ottla recover` leaves: a minimum producer id, then one line per moved
+    /// voter or topic setting. Returns `None` if it is malformed.
     fn parse(text: &str) -> Option<Self> {
         let peer = |id: &str, host: &str, port: &str| {
             Some(Peer { id: id.parse().ok()?, host: host.into(), port: port.parse().ok()? })

@@ -24,8 +24,9 @@ impl Peer {
         Some(Self { id, host: host.clone(), port: *port })
     }
 
-    /// Returns the peer for a leader. A lone controller that is bound to every interface advertises
-    /// `localhost`, so the host of the one bootstrap server with the same port is used instead.
+    /// Returns the address at which to reach the leader. A lone controller that is bound to every
+    /// interface advertises `localhost`. Such a host is replaced by that of the bootstrap server
+    /// with the same port, if there is exactly one.
     pub(super) fn leader(id: i32, endpoints: &Endpoints, config: &QuorumConfig) -> Option<Self> {
         let told = Self::at(id, endpoints, &config.listener)?;
         let is_nameless = |host: &str| is_loopback(host) || is_wildcard(host);

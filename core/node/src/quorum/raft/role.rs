@@ -25,6 +25,7 @@ pub enum RoleName {
     Resigned,
 }
 
+/// A Raft replica's current role, such as follower or leader, with that role's state.
 #[derive(Clone, Debug)]
 pub(super) enum Role {
     Unattached(Unattached),
@@ -53,12 +54,14 @@ pub(super) struct Prospective {
     pub timeout_at: Instant,
 }
 
+/// The state of a voter that stands for election: its tally of votes and its election timeout.
 #[derive(Clone, Debug)]
 pub(super) struct Candidate {
     pub election: Election,
     pub timeout_at: Instant,
 }
 
+/// The state of a Raft replica that fetches from a known leader.
 #[derive(Clone, Debug)]
 pub(super) struct Follower {
     pub leader_id: i32,
@@ -116,6 +119,7 @@ impl Election {
         }
     }
 
+    /// Tells whether a majority of the voters has granted its vote.
     pub fn is_granted(&self) -> bool {
         self.granted.len() >= majority(self.voters.len())
     }
@@ -155,6 +159,8 @@ impl Role {
         }
     }
 
+    /// Returns the leader's id, if this role knows one. That is `own`, this replica's id, if it
+    /// leads or has just resigned.
     pub fn leader_id(&self, own: i32) -> Option<i32> {
         match self {
             Self::Unattached(role) => role.leader_id,

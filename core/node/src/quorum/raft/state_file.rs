@@ -97,8 +97,8 @@ impl StateFile {
         self.static_voters = if voters.kraft_version() == 0 { voters.last().ids() } else { Vec::new() };
     }
 
-    /// Returns the number of the latest write. A message that relies on that write leaves once
-    /// [`StateFile::durable`] has reached the number.
+    /// Returns the sequence number of the latest write of `quorum-state`. A message that depends on
+    /// that write may be sent once [`StateFile::durable`] has reached this number.
     pub fn number(&self) -> u64 {
         self.number
     }
@@ -169,8 +169,10 @@ impl StateFile {
     }
 }
 
-/// Checks that the epoch does not fall, and that an epoch keeps its vote and its leader. The
-/// largest epoch, which any peer can name, has no successor and so may see several elections.
+/// Tells whether `after` is a valid successor of the quorum state `before`. The epoch must not
+/// fall, and within one epoch the vote and the leader must not switch to another node. Epoch
+/// `i32::MAX` is exempt from the second rule: any peer can name it and it has no successor, so it
+/// may see several elections.
 fn may_follow(before: &QuorumState, after: &QuorumState) -> bool {
     let is_kept = |old_id: i32, new_id: i32| old_id == new_id || old_id < 0 || new_id < 0;
     if before.leader_epoch != after.leader_epoch {

@@ -165,8 +165,8 @@ impl VoterHistory {
         self.voters.values().chain([self.last()]).any(|voters| voters.get(id).is_some())
     }
 
-    /// Returns the offset of the latest voter set: −1 for that of the snapshot which formatting
-    /// wrote, `None` if the log has no voter set.
+    /// Returns the offset of the record with the latest voter set, or `None` if the log has none.
+    /// It is −1 for the initial set, from the snapshot written at formatting.
     pub fn last_offset(&self) -> Option<i64> {
         self.voters.keys().next_back().copied()
     }

@@ -87,6 +87,7 @@ impl Resource {
         Some(requests)
     }
 
+    /// Returns the resource pattern to which a Kafka ACL applies.
     fn of(acl: &Acl) -> Self {
         Self {
             resource_type: acl.resource_type,
@@ -153,8 +154,8 @@ impl Resource {
 }
 
 impl Entry {
-    /// Parses an entry with all of the controller's checks, since the controller would refuse only
-    /// the invalid entries and create the rest.
+    /// Parses an ACL entry from JSON, or returns `None` if the controller would refuse it. It is
+    /// checked here because the controller would still create the valid entries of the same write.
     fn parse(json: &Json) -> Option<Self> {
         Some(Self {
             principal: json.text("principal").filter(|principal| principal.contains(':'))?.into(),

@@ -55,8 +55,9 @@ pub fn credential_text(credential: &ScramCredential) -> String {
     format!("salt={salt},stored_key={stored},server_key={server},iterations={}", credential.iterations)
 }
 
-/// Parses a stored credential into an upsertion. The salted password cannot be derived from the
-/// keys, so the keys are sent in its place, which a negative iteration count signals.
+/// Parses a SCRAM credential from a user's znode into an AlterUserScramCredentials upsertion. The
+/// salted password cannot be recovered, so its field carries the stored key and the server key. A
+/// negative iteration count signals this.
 pub fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentialUpsertion> {
     let part = |name: &str| text.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
     let bytes = |name: &str| part(name).and_then(from_base64);

@@ -101,7 +101,8 @@ fn is_of_brokers(path: &str) -> bool {
     OF_BROKERS.iter().any(|root| is_below(path, root)) || [FEATURE, PRODUCER_ID_BLOCK].contains(&path)
 }
 
-/// Tells whether Kafka's tools create this znode without data, to write below it or set its ACL.
+/// Tells whether the path is a znode that Kafka's tools create empty, only to add children to it or
+/// to set its ACL.
 fn is_parent(path: &str) -> bool {
     let others =
         [IPS, FEATURE, PRODUCER_ID_BLOCK, "/delegation_token/tokens", "/delegation_token/token_changes"];

@@ -12,9 +12,9 @@ pub const MARK: &str = "/zookeeper/kafka_mirror";
 /// The subtrees that earlier releases did not mirror.
 pub const MIRRORED_LATER: [&str; 3] = [acls::LITERAL_ROOT, acls::EXTENDED_ROOT, IPS];
 
-/// Returns the changes that move below `UNAPPLIED` the znodes that an earlier release stored
-/// without effect, such as ACLs, IP quotas and tokens. Applying them could grant rights or lock
-/// clients out.
+/// Returns the changes that move never-applied znodes under the path `UNAPPLIED`. An earlier
+/// release stored znodes such as ACLs, IP quotas and tokens without acting on them. Applying them
+/// now could grant rights or lock clients out.
 pub fn set_aside(tree: &Tree) -> Vec<Change> {
     if tree.get(MARK).is_some() {
         return Vec::new();
@@ -27,8 +27,8 @@ pub fn set_aside(tree: &Tree) -> Vec<Change> {
     stored.map(|path| Change::Move { to: format!("{UNAPPLIED}{path}"), path }).collect()
 }
 
-/// Prepends the creation of a marker znode if the changes write ACL or IP quota znodes, so that
-/// these are not later moved aside as an earlier release's.
+/// Prepends the creation of a marker znode if the changes write ACL or IP quota znodes. Without it,
+/// they would later be mistaken for an earlier release's unapplied znodes and moved away.
 pub fn mark(changes: &mut Vec<Change>) {
     let is_later = |path: &str| MIRRORED_LATER.iter().any(|root| is_below(path, root));
     if changes.iter().any(|change| matches!(change, Change::Put { path, .. } if is_later(path))) {

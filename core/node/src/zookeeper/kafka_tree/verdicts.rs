@@ -37,8 +37,9 @@ use crate::zookeeper::error::Code;
 /// How long the controller may take, in ms.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Decides how to handle a write to one of Kafka's znodes. `znode` reads the current tree, since a
-/// topic's settings are written before the topic.
+/// Decides how to handle a write to one of Kafka's znodes. `znode` returns the current data at a
+/// path. Creating a topic needs it, since clients write the topic's settings to another znode
+/// first.
 pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) -> Option<Bytes>) -> Verdict {
     let (path, data) = match *write {
         Write::Create { path, data } | Write::SetData { path, data } => (path, data),
@@ -102,20 +103,24 @@ fn ask(request: ControllerRequest) -> Verdict {
     Verdict::Ask(vec![request])
 }
 
+/// Parses a znode's data as JSON; `None` if it is malformed.
 fn json(data: &[u8]) -> Option<Json> {
     Json::parse(std::str::from_utf8(data).ok()?)
 }
 
+/// Parses a JSON number as `N`; `None` if the value is not such a number.
 fn number<N: std::str::FromStr>(value: &Json) -> Option<N> {
     let Json::Word(word) = value else { return None };
     word.parse().ok()
 }
 
+/// Returns the contents of a JSON string; `None` for any other value.
 fn text(value: &Json) -> Option<Str> {
     let Json::Text(text) = value else { return None };
     Some(text.as_str().into())
 }
 
+/// Returns the elements of a JSON array; `None` for any other value.
 fn items(value: &Json) -> Option<&[Json]> {
     let Json::List(items) = value else { return None };
     Some(items)
@@ -214,7 +219,9 @@ fn configs(kind: ConfigResourceType, name: &str, data: &[u8]) -> Option<Verdict>
     Some(ask(ControllerRequest::AlterConfigs(request)))
 }
 
-/// Replaces all quotas of a user, client or address, and a user's SCRAM credentials.
+/// Turns a write to the config znode of a user, client id or IP address into controller requests.
+/// They replace all its quotas, and a user's SCRAM credentials. `parts` holds the entity's types
+/// and percent-encoded names.
 fn client_settings<'a>(
     image: &MetadataImage,
     parts: impl Iterator<Item = (&'a str, &'a str)>,
@@ -245,8 +252,9 @@ fn client_settings<'a>(
     Some(Verdict::Ask(requests))
 }
 
-/// Takes the SCRAM credentials out of the settings in `wanted`, and returns one request per changed
-/// credential, as the controller requires. Returns `None` if one is malformed or is not for a user.
+/// Removes the SCRAM credentials from the settings in `wanted`, and returns the requests that apply
+/// them. The controller requires a separate request for each changed credential. Returns `None` if
+/// a credential is malformed or is not for a user.
 fn credentials(
     image: &MetadataImage,
     entity: &QuotaEntity,
@@ -276,7 +284,8 @@ fn credentials(
     Some(requests)
 }
 
-/// Parses `{"partitions":[{"topic":…,"partition":…}]}` into each topic's indexes and whole items.
+/// Parses `{"partitions":[{"topic":…,"partition":…}]}` and groups the entries by topic. Each is
+/// returned as its partition index and its whole JSON object.
 fn partitions(data: &[u8]) -> Option<BTreeMap<Str, Vec<(i32, Json)>>> {
     let mut topics: BTreeMap<Str, Vec<(i32, Json)>> = BTreeMap::new();
     for item in items(json(data)?.get("partitions")?)? {

@@ -29,8 +29,8 @@ const ROOTS: [&str; 12] = [
 /// Names of the security protocols, by their numbers.
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-/// Returns the changes that take Kafka's znodes from `before` to `after`. Without `before` it puts
-/// every znode.
+/// Returns the changes that update Kafka's znodes from the metadata `before` to `after`. If
+/// `before` is `None`, the changes write every znode.
 pub fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change> {
     let image = &after.image;
     let (empty, everything) = (MetadataImage::default(), MetadataDelta::everything(image));
@@ -173,7 +173,8 @@ fn list(ids: &[i32]) -> String {
     format!("[{}]", ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
 }
 
-/// Returns the change to a topic's or broker's config znode. Other resources never had one.
+/// Returns the change that updates a topic's or broker's config znode from the metadata. Returns
+/// `None` for a deleted topic, and for other resource types, which never had such a znode.
 fn settings(image: &MetadataImage, resource: &ConfigResource) -> Option<Change> {
     let has_any = image.configs.resources.contains_key(resource);
     match ConfigResourceType::from_code(resource.kind)? {

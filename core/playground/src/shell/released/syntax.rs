@@ -13,6 +13,7 @@ const STDERR_SIGNS: [&str; 2] = ["2>&1", "2>"];
 const RELEASED_SIGNS: [&str; 3] = [">>", "<", ">"];
 const KEYWORDS: [&str; 8] = ["for", "while", "until", "if", "case", "function", "export", "{"];
 
+/// A token in the shell syntax of earlier releases: a word, an operator or a here-document.
 enum Token {
     Word(String),
     Sign(&'static str),
@@ -126,7 +127,8 @@ fn tokens(mut rest: &str, dialect: Dialect) -> Result<Vec<Token>, SyntaxError> {
     Ok(tokens)
 }
 
-/// The text of a here-document, and the rest of the line that begins it. `after` follows `<<`.
+/// Parses a here-document from `after`, the text following `<<`. Returns its body and the rest of
+/// the command line.
 fn document(after: &str) -> Result<(String, &str), SyntaxError> {
     let (line, lines) = after.split_once('\n').unwrap_or((after, ""));
     let line = line.trim_start();

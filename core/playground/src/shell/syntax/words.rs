@@ -11,6 +11,7 @@ pub const CONTINUATIONS: [char; 4] = ['\\', '^', '`', '₩'];
 /// A blog's editor makes one of these out of two hyphens.
 const DASHES: [char; 2] = ['–', '—'];
 
+/// A shell word before expansion: a sequence of literal texts and expansions such as `$NAME`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Word(pub Vec<Part>);
 
@@ -56,6 +57,7 @@ impl Word {
 }
 
 impl Part {
+    /// Returns the literal text of this part of a shell word; `None` if it is an expansion.
     pub fn text(&self) -> Option<&str> {
         if let Self::Bare(text) | Self::Quoted(text) = self { Some(text) } else { None }
     }
@@ -228,8 +230,8 @@ pub fn is_option(text: &str) -> bool {
     name.is_some_and(|name| name.starts_with(|it: char| it.is_ascii_lowercase()))
 }
 
-/// Returns the inside of a leading placeholder such as `<topic>`; `None` if there is none, or it
-/// could be meant as two redirections.
+/// Returns the name in a placeholder such as `<topic>` at the start of the text. Returns `None` if
+/// there is none, or if the `<` and `>` may be shell redirections.
 pub fn bracketed(text: &str) -> Option<&str> {
     let (inside, after) = text.strip_prefix('<')?.split_once('>')?;
     let is_tight = inside.trim() == inside && !inside.is_empty() && !inside.contains(['<', '\n', '(']);
@@ -238,7 +240,8 @@ pub fn bracketed(text: &str) -> Option<&str> {
     (is_tight && (ends_word || is_no_file)).then_some(inside)
 }
 
-/// The name of a variable at the start, and the rest.
+/// Splits the text into its leading variable name and the rest; `None` if it does not begin with a
+/// name.
 pub fn split_name(text: &str) -> Option<(&str, &str)> {
     let (name, rest) = text.split_at(text.find(|it| !is_of_name(it)).unwrap_or(text.len()));
     name.starts_with(|it: char| !it.is_ascii_digit()).then_some((name, rest))

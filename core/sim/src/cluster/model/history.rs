@@ -54,6 +54,7 @@ pub struct Entry {
     batch_bytes: u64,
 }
 
+/// The kind of a log record: a value, a tombstone or a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Value,
@@ -118,11 +119,13 @@ impl History {
         self.entries.len() as i64
     }
 
+    /// Returns the committed records in this range of offsets.
     pub fn between(&self, offsets: Range<i64>) -> &[Entry] {
         let end = offsets.end.clamp(0, self.end());
         &self.entries[offsets.start.clamp(0, end) as usize..end as usize]
     }
 
+    /// Returns the total size of the committed batches from `offset` on.
     pub fn bytes_from(&self, offset: i64) -> u64 {
         self.between(offset..self.end()).iter().map(|entry| entry.batch_bytes).sum()
     }
@@ -143,9 +146,9 @@ impl History {
             .min()
     }
 
-    /// Notes the markers of open transactions among a replica's records. As in Apache Kafka, a log
-    /// that is opened acts on them before they are committed. That is safe even if they are
-    /// truncated later, since the coordinator has stored its decision before.
+    /// Records the outcome of each open transaction that has a marker among `records`. As in Apache
+    /// Kafka, a reopened log applies markers even above the high watermark. That is safe even if
+    /// they are truncated later, since the coordinator stored its decision first.
     pub fn learn_verdicts(&mut self, records: impl Iterator<Item = Entry>) {
         for entry in records {
             let first = self.open.get(&entry.producer_id).and_then(|offsets| offsets.first());
@@ -225,8 +228,9 @@ impl History {
         self.between(offsets).iter().filter(move |entry| is_data(entry) && !self.may_lack(entry, now))
     }
 
-    /// Finds the first offset that retention must keep. A replica also counts its uncommitted
-    /// bytes, and its `local_bytes` may exceed the model's, as compaction can lengthen a batch.
+    /// Returns the first offset that retention must not delete. The replica's `uncommitted_bytes`
+    /// count towards the size limit too. `local_bytes` is its actual size, which may exceed the
+    /// model's because compaction can enlarge a batch.
     pub fn first_retained(&self, now: Timestamp, uncommitted_bytes: u64, local_bytes: u64) -> i64 {
         let mut bytes_after = self.bytes_from(self.removable_below) + uncommitted_bytes;
         for entry in self.between(self.removable_below..self.end()) {

@@ -57,6 +57,8 @@ impl Copiers {
         Self { workers, copies: Copies::new(), started_at: run.world.now().wall }
     }
 
+    /// Lets each copy worker take its next step, and drops those that have exited. Their
+    /// transactions are recorded in `attempts`.
     pub fn poll(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>) {
         self.workers.retain_mut(|worker| worker.work(run, attempts, &mut self.copies));
     }
@@ -79,8 +81,8 @@ impl Copiers {
         }
     }
 
-    /// Checks that no record is copied twice, unless the group's position was void: it had expired,
-    /// was of a deleted topic, or lay below some leader's log start.
+    /// Checks that no record was copied twice. Duplicates are allowed if the group's offset may
+    /// have expired, belonged to a deleted topic, or lay below a leader's log start offset.
     pub fn inspect(&self, run: &mut Scenario) {
         if run.may_offsets_expire(self.started_at) || run.model.was_deleted(INPUT) {
             return;
@@ -129,8 +131,8 @@ fn is_committed(model: &Model, number: usize) -> bool {
 }
 
 impl Worker {
-    /// Starts a copy worker's consumer and its producer with transactional id `id`. `slot` names
-    /// the worker's position, from which its group instance id is derived.
+    /// Starts a copy worker's consumer, and its producer with transactional id `id`. The consumer's
+    /// `group.instance.id` is derived from the worker's name, `slot`.
     fn start(run: &mut Scenario, slot: &'static str, id: Str) -> Self {
         Self {
             slot,

@@ -31,6 +31,8 @@ pub struct Group {
     deletion_at_us: Option<u64>,
 }
 
+/// A member of a simulated consumer group, with its consumer and the last generation that it has
+/// seen.
 #[derive(Clone, Debug)]
 struct Member {
     reader: Reader,
@@ -39,6 +41,8 @@ struct Member {
 }
 
 impl Group {
+    /// Creates the consumer groups that the run's features call for. Their members are started by
+    /// later polls.
     pub fn start_all(run: &Scenario) -> Vec<Self> {
         let protocols = match (run.plan.has(Feature::ClassicGroups), run.plan.has(Feature::ConsumerGroups)) {
             (false, false) => return Vec::new(),
@@ -215,8 +219,9 @@ impl Group {
         })
     }
 
-    /// Finds a record below `end` that the group has missed. A lookup of offsets names its topic,
-    /// so a late response may carry a position over from a deleted topic.
+    /// Returns the first offset below `end` that the group should have read but has not. Offsets
+    /// that a deleted topic of the same name had are exempt. Offset lookups go by topic name, so a
+    /// late response may give a member a position from that topic.
     fn first_unread(&self, run: &Scenario, history: &History, end: i64) -> Option<i64> {
         let start = run.model.inherited_position_max(history);
         let mut owed = history.owed(start..end, run.model.latest_time).map(|entry| entry.offset);

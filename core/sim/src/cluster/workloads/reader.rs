@@ -24,6 +24,8 @@ pub struct Reader {
 }
 
 impl Reader {
+    /// Builds the settings of a simulated consumer, which resets to the earliest offset and does
+    /// not auto-commit. Its fetch size is chosen at random.
     pub fn config(run: &mut Scenario, read_committed: bool) -> ConsumerConfig {
         ConsumerConfig {
             session: run.session(),
@@ -77,6 +79,7 @@ impl Reader {
         records.into_iter().filter_map(|record| Some((self.check(run, &record)?, record))).collect()
     }
 
+    /// Returns the consumer's next offset in the partition that `history` describes, if it has one.
     pub fn position(&self, run: &Scenario, history: &History) -> Option<i64> {
         let Some(Client::Consumer(consumer)) = run.world.program(self.process) else { return None };
         consumer.position(&client_name(history))
@@ -141,6 +144,8 @@ impl Auditor {
         *self = Self::start(run);
     }
 
+    /// Consumes and checks the available records. Under load it occasionally restarts the consumer,
+    /// to read everything again.
     pub fn poll(&mut self, run: &mut Scenario) {
         self.0.take_events(run);
         self.0.poll(run, usize::MAX);

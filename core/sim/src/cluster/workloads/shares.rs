@@ -60,6 +60,8 @@ impl Queue {
         Self { workers: std::array::from_fn(|_| Worker::start(run)), jobs: BTreeMap::new() }
     }
 
+    /// Polls each share consumer for events and records, and at random lets it acknowledge the
+    /// records that it holds.
     pub fn poll(&mut self, run: &mut Scenario) {
         for worker in &mut self.workers {
             worker.take_events(run, &mut self.jobs);
@@ -129,13 +131,15 @@ fn dead_letters(model: &Model) -> BTreeSet<usize> {
         .collect()
 }
 
-/// Tells whether every worker releases this record, until it reaches the delivery limit.
+/// Tells whether the record at `offset` is a simulated poison message. Share consumers always
+/// release it, so it reaches the delivery limit.
 fn is_poison(offset: i64) -> bool {
     offset % 50 == 7
 }
 
-/// Tells whether the share partition's start may have passed a record before its acknowledgement
-/// came, by a deletion or by another worker. As in Apache Kafka, any acknowledgement succeeds then.
+/// Tells whether a record may have been below the share partition's start offset when its
+/// acknowledgement arrived. A deletion or another consumer's acknowledgement can cause that. As in
+/// Apache Kafka, any acknowledgement of such a record succeeds.
 fn may_be_below_start(model: &Model, jobs: &BTreeMap<Place, Job>, receipt: Receipt) -> bool {
     let history = &model.histories[&receipt.partition];
     let verdicts = |offset| jobs.get(&(receipt.partition, offset)).map_or(0, |job| job.verdicts);

@@ -44,6 +44,8 @@ impl Transactions {
         Self { producers: producers.collect(), attempts: Vec::new() }
     }
 
+    /// Lets each transactional producer take its next step: begin a transaction, send a record,
+    /// commit or abort. A failed producer is restarted.
     pub fn poll(&mut self, run: &mut Scenario) {
         for producer in &mut self.producers {
             match (producer.status(run), producer.open) {
@@ -131,8 +133,8 @@ impl Transactor {
         *self = Self::start(run, id);
     }
 
-    /// Picks the transactional id of this producer's replacement at random: the same or a new one.
-    /// Under a new one, only a time-out ends the open transaction.
+    /// Picks the transactional id for this producer's replacement: at random the same id or a new
+    /// one. With a new id, this producer's open transaction stays open until it times out.
     pub fn draw_successor(&self, run: &mut Scenario) -> Str {
         if run.rng.chance(1, 2) { self.id.clone() } else { format!("after-{}", self.sender.process.0).into() }
     }

@@ -67,6 +67,8 @@ impl Writer {
         *self = Self::start(run, self.kind);
     }
 
+    /// Checks the producer's delivery reports. Under load it also sometimes writes to a random
+    /// partition.
     pub fn poll(&mut self, run: &mut Scenario) {
         self.sender.check_deliveries(run);
         let is_due = run.is_loaded && self.sender.under_way.len() < OUTSTANDING_MAX && run.rng.chance(1, 12);

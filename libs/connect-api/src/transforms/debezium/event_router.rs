@@ -112,7 +112,8 @@ struct Row {
 }
 
 impl Row {
-    /// Returns the column `name`. An error blames the configuration key `key`.
+    /// Returns the schema and value of the outbox row's column `name`. If it is missing, the error
+    /// names `key` as the setting to change.
     fn column(&self, name: &str, key: &str) -> Result<SchemaAndValue> {
         let field = field(&self.schema, name, key)?;
         Ok(SchemaAndValue::new(field.schema().clone(), self.values[field.index()].clone()))
@@ -182,7 +183,8 @@ impl EventRouter {
         Ok(of_envelope)
     }
 
-    /// Builds the output struct from the columns, with a schema named after the route.
+    /// Builds an outbox message's struct value from `columns`. Its schema is named like the row's,
+    /// with the routing column's value `route` inserted before the last part.
     fn envelope(
         &mut self,
         row: &Row,

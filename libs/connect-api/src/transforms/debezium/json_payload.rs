@@ -52,8 +52,9 @@ impl Expansion {
         Some(SchemaAndValue::new(schema, value))
     }
 
-    /// Infers a schema, or returns `None` for a value that is omitted. A struct is named by its
-    /// path.
+    /// Infers the Connect schema of a JSON value. Returns `None` for a null or an empty array that
+    /// the options leave out. An object becomes a struct named `path`, its dotted path of field
+    /// names.
     fn schema(self, path: &str, json: &Json) -> Result<Option<Schema>, Mixed> {
         let schema = match json {
             Json::Null => self.keeps_nulls.then(Schema::bytes),
@@ -96,8 +97,8 @@ impl Expansion {
     }
 }
 
-/// Merges the fields of two structs. A bytes field stands for a null, so any other type replaces
-/// it.
+/// Merges the fields of two struct schemas inferred from JSON. For a field in both, the type in
+/// `left` wins unless it is bytes, the placeholder type for a JSON null.
 fn merged(left: Schema, right: Schema) -> Schema {
     let mut fields: Vec<_> = left.fields().iter().map(named).collect();
     for (name, schema) in right.fields().iter().map(named) {

@@ -57,8 +57,8 @@ enum Mode {
     DeleteToTombstone,
 }
 
-/// Returns how deletes are handled, and whether tombstones are kept. Also reads Debezium 2's
-/// separate keys for the two.
+/// Reads from the configuration how delete events are handled, and whether tombstones are kept.
+/// Debezium 2's `delete.handling.mode` and `drop.tombstones` are accepted too.
 fn mode(config: &Config) -> Result<(Mode, bool)> {
     let old = ConfigDef::new()
         .define(
@@ -84,6 +84,7 @@ fn mode(config: &Config) -> Result<(Mode, bool)> {
     Ok((mode, keeps_tombstones))
 }
 
+/// Debezium's transform that replaces a change event's envelope with the changed row itself.
 pub(super) struct ExtractNewRecordState {
     mode: Mode,
     keeps_tombstones: bool,
@@ -262,7 +263,8 @@ impl Reference {
         Self { parent: parent.map(str::to_owned), field: field.to_owned(), name }
     }
 
-    /// Looks up the field and its value in the parent struct, or else in the envelope.
+    /// Looks up the referenced field and its value in a change event. It searches the reference's
+    /// parent struct first, such as `source`, and then the envelope's top level.
     fn find<'a>(&self, envelope: &'a Schema, values: &'a [Value]) -> Option<(&'a Field, &'a Value)> {
         let parent = self.parent.as_ref().and_then(|name| envelope.field(name));
         let nested = parent.and_then(|parent| {

@@ -91,8 +91,9 @@ impl Comparison {
         Outcome { undecided: self.suspects.len(), ..self.outcome.clone() }
     }
 
-    /// Begins a round of the comparison by reading the source's rows for the keys that have
-    /// differed so far. The copy must then catch up with the source, before `end_round`.
+    /// Begins a round of comparing a table with its copy, by reading the source's rows for the keys
+    /// that have differed so far. Let the copy catch up with the source before calling `end_round`.
+    /// `is_in_lake` says that the copy is in the lake rather than in a database.
     pub fn begin_round(&mut self, source: &mut Source, is_in_lake: bool) -> Result<()> {
         self.before = None;
         if self.structure.is_some() {
@@ -146,8 +147,8 @@ impl Comparison {
     }
 
     /// Begins a read transaction on the source table, and returns the table with the digest of its
-    /// structure. Returns `None` if it is locked, or if a migration has changed it, which restarts
-    /// the comparison.
+    /// structure. Returns `None` if the table is locked or a migration has changed it. A migration
+    /// also restarts the comparison.
     fn open(&mut self, Source { connection, settings }: &mut Source) -> Result<Option<(ExactTable, String)>> {
         let locked = copy::lock(&self.table.structure, connection, settings).map_err(sentence)?;
         if let Some(structure) = locked {

@@ -42,8 +42,9 @@ pub(super) struct Visibility {
 
 impl Copy {
     /// Starts reading a table's rows in a new snapshot, and returns the copy with the table's
-    /// structure in that snapshot. `None` asks for a later attempt: the table is being changed, or
-    /// a transaction that the stream has passed is not visible yet.
+    /// structure in that snapshot. Returns `None` if the caller must try again later. That happens
+    /// while the table is being changed, or while a streamed transaction in `recent` is not yet
+    /// visible.
     pub(super) fn begin(
         checked: &Structure,
         recent: &VecDeque<u32>,
@@ -107,8 +108,9 @@ pub(super) fn lock(
 }
 
 impl Visibility {
-    /// Parses PostgreSQL's text of a snapshot, `xmin:xmax:running`, such as `10:20:10,14`. The
-    /// transactions that it sees have committed before `end_lsn`.
+    /// Parses PostgreSQL's text of a snapshot, `xmin:xmax:running`, such as `10:20:10,14`.
+    /// `end_lsn` is a log position after the commits of all transactions that the snapshot
+    /// includes.
     fn parse(text: &str, end_lsn: u64) -> Option<Self> {
         let xid = |text: &str| text.parse::<u64>().ok().map(|wide| wide as u32);
         let (next, running) = text.split_once(':')?.1.split_once(':')?;

@@ -60,8 +60,8 @@ fn trigger(name: &str, filter: &str, options: &str, body: &str) -> String {
     )
 }
 
-/// Runs the body of the event trigger that adjusts the replica identities of published tables once,
-/// for a change that has not fired the trigger.
+/// Adjusts the replica identities of published tables, by running the code of Ottla's event trigger
+/// directly. This is needed after a change that did not fire the trigger.
 pub(super) fn run(connection: &mut Connection) -> Result<()> {
     connection.command(&format!(
         "SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; SET LOCAL search_path = pg_catalog, pg_temp; \

@@ -220,8 +220,8 @@ impl Source {
         }
     }
 
-    /// Returns the name shared by the event trigger that keeps published tables updatable and its
-    /// schema, or `None` if it is not installed.
+    /// Returns the name of the event trigger that keeps published tables updatable, or `None` if it
+    /// is not installed. Its schema has the same name.
     pub fn guard(&mut self) -> Result<Option<&'static str>> {
         Ok(guard::exists(&mut self.connection).map_err(sentence)?.then_some(guard::NAME))
     }
@@ -415,8 +415,8 @@ impl Target {
         }
     }
 
-    /// Forgets the copies of the topics with this prefix, so that another capture may use their
-    /// tables once those are empty.
+    /// Deletes this capture's stored copy state for the topics that begin with `prefix`. Another
+    /// capture may then use their target tables, once those are empty.
     pub fn release(&mut self, prefix: &str) -> Result<()> {
         let sql = format!(
             "DELETE FROM {} WHERE starts_with(topic, $1) AND state ->> 'capture_id' = $2",

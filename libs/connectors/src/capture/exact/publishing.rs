@@ -69,8 +69,8 @@ pub(super) fn is_published(table: &Structure) -> bool {
     table.leaves().iter().all(|leaf| leaf.membership.is_some() && identifies_rows(leaf, table))
 }
 
-/// Why the table cannot be captured, with the remedy. A table that only has yet to be published has
-/// no obstacle.
+/// Returns why the table cannot be captured, with the remedy if there is one. Returns `None` if it
+/// can be, even if it is not in the publication yet.
 pub(super) fn obstacle(table: &Structure, settings: &Settings) -> Option<String> {
     let find = |is_so: &dyn Fn(&Structure) -> bool| table.leaves().iter().find(|leaf| is_so(leaf));
     let user = escape_identifier(&settings.server.user);
@@ -126,7 +126,8 @@ pub(super) fn statements(leaf: &Structure, table: &Structure, settings: &Setting
     }
 }
 
-/// Brings the publication in line with the captured tables, as far as their locks are free.
+/// Adds the captured tables to the publication, and drops the others from it. A table that cannot
+/// be locked in time is skipped.
 pub(super) fn publish(
     all: &[Structure],
     connection: &mut Connection,

@@ -218,8 +218,9 @@ impl ExactTable {
         self.push("t", None, transaction.details(0), events);
     }
 
-    /// Writes the events of a change, or returns false if the log does not say enough for them.
-    /// A row that is too large is an error with [`Cause::Data`].
+    /// Emits the events for a changed row. Returns `false` if the row or its key cannot be
+    /// reconstructed from the write-ahead log. A row that is too large is an error with
+    /// [`Cause::Data`].
     pub(super) fn write(&self, change: &Change<'_>, parts: &mut Parts<'_>) -> Result<bool> {
         if change.operation != "c" && !change.places.identifies_rows {
             return Ok(false);
@@ -251,8 +252,9 @@ impl ExactTable {
         Ok(true)
     }
 
-    /// Adds the generated and the unchanged large values to a tuple. Of an old row, only the key
-    /// is needed if there is one.
+    /// Completes a replicated row with the values that the log omits: generated columns and
+    /// unchanged large (TOAST) values. `is_new` is false for the row before the change, of which
+    /// only the key is completed if the table has one.
     fn whole_row<'a>(
         &self,
         tuple: &[Datum<'a>],
@@ -320,7 +322,7 @@ impl ExactTable {
     }
 
     /// Fills in the columns at the indexes `wanted` by querying the table's current row by its key.
-    /// If they have changed since, a later event says so.
+    /// The values may be newer than this change, in which case a later event reports them too.
     fn look_up(&self, row: &mut Row<'_>, wanted: &[usize], connection: &mut Connection) -> Result<()> {
         let name = |place: &usize| escape_identifier(&self.columns[*place].attribute.name);
         let conditions = self.key.iter().zip(1..).map(|(place, number)| {
@@ -460,7 +462,8 @@ impl Column {
     }
 }
 
-/// Tells whether all dates in a value are in the years 1 to 9999, and all numbers short enough.
+/// Returns whether a PostgreSQL value's dates are in the years 1 to 9999, and its `numeric` values
+/// have at most `NUMBER_CHARS_MAX` characters. Array elements are checked too.
 fn is_in_range(form: &Form, text: &str) -> bool {
     match form {
         Form::Date(_) | Form::Timestamp(_) | Form::ZonedTimestamp(_) => {

@@ -64,8 +64,9 @@ impl EarlierWriters {
         Ok(())
     }
 
-    /// Returns whether the table's earlier writers have ended and the stream started late enough
-    /// for a copy.
+    /// Returns whether a copy of the table may begin. The transactions that wrote to it before it
+    /// was published must have ended. The replication stream must also have started at or after the
+    /// LSN that the table waits for.
     pub(super) fn allow_copy(&self, table: &Structure) -> bool {
         self.waits(table)
             .all(|wait| matches!(wait, Some(Wait::StreamFrom(lsn)) if *lsn <= self.stream_start_lsn))
@@ -98,9 +99,9 @@ impl EarlierWriters {
     }
 }
 
-/// Tells whether the server predates the fixes of May 2025. Once its stream has decoded a
-/// transaction that wrote to a table before that was published, it omits all of the table's later
-/// changes too.
+/// Returns whether this PostgreSQL version has a publication cache bug that was fixed in May 2025.
+/// The bug is triggered by decoding a transaction that wrote to a table before the table was
+/// published. The stream then omits all later changes to that table too.
 fn caches_stale_publications(version: u32) -> bool {
     matches!(version, ..140_018 | 150_000..150_013 | 160_000..160_009 | 170_000..170_005)
 }

@@ -33,6 +33,7 @@ pub(super) struct Settings {
     placeholder: Placeholder,
 }
 
+/// The SQL operation with which the sink writes a record, such as an insert, an upsert or a delete.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
     Insert,
@@ -300,9 +301,9 @@ fn refusal(key: &str, message: impl std::fmt::Display) -> Error {
     Error::record(message).with_key(key)
 }
 
-/// Builds the error for the setting `key` not fitting a schema. It is a configuration error, since
-/// skipping would lose all records of that schema, unless the schema was inferred from a single
-/// record.
+/// Builds the error for a record's schema that conflicts with the setting `key`. It is a
+/// configuration error, since skipping would lose all records of that schema. If the schema was
+/// inferred from a single record, it is only an error of that record.
 fn misfit(schema: &Schema, key: &str, message: impl std::fmt::Display) -> Error {
     if schema.name() == Some(INFERRED) { refusal(key, message) } else { Error::setting(key, message) }
 }
@@ -455,9 +456,10 @@ impl Layout {
         self.statements.borrow_mut().entry(rows).or_insert_with(sql).clone()
     }
 
-    /// Returns an extra assignment that makes a MySQL upsert fail, by setting a key column to null,
-    /// if it meets a row with another key. MySQL would otherwise update the row that has any unique
-    /// value of the record. Empty for other databases.
+    /// Returns an extra SQL assignment that keeps a MySQL upsert from updating a row with a
+    /// different primary key. MySQL would otherwise update a row that matches on any unique index.
+    /// The assignment fails the statement by setting a key column to null. Empty for other
+    /// databases.
     fn same_key_check(&self, keys: &[String]) -> String {
         let required = self.columns.iter().find(|column| column.is_key && !column.target.is_nullable);
         let Some(required) = required.filter(|_| self.dialect == Dialect::MySql) else {
@@ -467,6 +469,7 @@ impl Layout {
         format!(", {0} = IF({is_same}, {0}, NULL)", self.dialect.quote(&required.name))
     }
 
+    /// Builds the SQL statement for this layout's operation, with placeholders for `rows` rows.
     fn sql(&self, rows: usize) -> String {
         let (dialect, table) = (self.dialect, self.dialect.table(&self.table));
         let names: Vec<String> = self.columns.iter().map(|column| dialect.quote(&column.name)).collect();

@@ -177,7 +177,8 @@ impl Tables {
         Ok(Some(layout))
     }
 
-    /// Remembers the field written to a column, and warns if the previous one differed in case.
+    /// Warns if fields whose names differ only in case are written to the same column. Remembers
+    /// `field` as the last name seen for `column`.
     fn note_spelling(&mut self, column: String, field: &str) {
         if self.spellings.len() == 100 * LAYOUTS_MAX {
             self.spellings.clear();
@@ -200,8 +201,9 @@ impl Tables {
         }
     }
 
-    /// Names a topic's table. As in Confluent's connector, every dot is a separator, also in the
-    /// topic.
+    /// Returns the table for a topic, as `table.name.format` names it. As in Confluent's connector,
+    /// dots separate database, schema and table, even dots from the topic's name. SQLite's names
+    /// are not split.
     fn table(&self, driver: &mut dyn Driver, topic: &str) -> Result<TableId> {
         let (dialect, full) = (self.database.dialect, self.settings.table_format.replace("${topic}", topic));
         let parts: Vec<&str> = full.splitn(if dialect == Dialect::Sqlite { 1 } else { 4 }, '.').collect();
@@ -226,8 +228,8 @@ impl Tables {
     }
 
     /// Runs a `CREATE TABLE` or `ALTER TABLE` statement, and returns the table's columns
-    /// afterwards. Its error is ignored if their number differs from `before`, since another task
-    /// may have made the change first.
+    /// afterwards. `before` holds its earlier columns. A failure is ignored if the number of
+    /// columns has changed anyway, since another task may have made the change first.
     fn change(
         &self,
         driver: &mut dyn Driver,
@@ -296,9 +298,9 @@ impl Tables {
         ))
     }
 
-    /// Builds the SQL definition of a new column, with its schema's default only if
-    /// `takes_default`, and `NOT NULL` only if `may_require`. A captured table's default is of no
-    /// use in a copy, and would stand in for a dropped column.
+    /// Builds the SQL definition of a new column. It can be `NOT NULL` only if `may_require`, and
+    /// gets its schema's default only if `takes_default`. A copy of a captured table needs no
+    /// default, which would keep filling a column that the source has dropped.
     fn definition(&self, column: &Column, takes_default: bool, may_require: bool) -> Result<String> {
         let dialect = self.database.dialect;
         // The field does not tell `jsonb` from `json`, whose text only `JSON` keeps. A masked value
@@ -339,8 +341,9 @@ fn has_default(column: &Column) -> bool {
     column.schema.default_value().is_some()
 }
 
-/// Whether the older rows of a captured table may have another value than the field's default.
-/// Debezium gives a zero for a function such as `now()`, and our capture marks such a field.
+/// Returns whether a field's default may be wrong for the rows that existed before its column was
+/// added. Debezium reports a function such as `now()` as a default of zero, and Ottla's capture
+/// marks such a field with `NO_BACKFILL`.
 fn has_doubtful_default(schema: &Schema) -> bool {
     let is_zero = |value: &Value| match value.as_str() {
         Some(text) => {

@@ -14,9 +14,9 @@ pub(super) fn is_truncate(record: &SinkRecord) -> bool {
         && record.value.get("op").and_then(Value::as_str) == Some("t")
 }
 
-/// Returns whether `TRUNCATE` events must reach the sink's task, which by default follows
-/// `delete.enabled`. A sink that deletes rows is a copy, and must not miss one unless it is told
-/// to.
+/// Returns whether `TRUNCATE` events must reach the sink's task. By default they must if
+/// `delete.enabled` is set. Such a sink mirrors its source, so it must not miss a `TRUNCATE` unless
+/// it is told to.
 pub(super) fn are_wanted(config: &Config) -> bool {
     config.boolean(if config.has(ENABLED) { ENABLED } else { "delete.enabled" })
 }
@@ -54,8 +54,9 @@ pub(super) fn check(
     ))
 }
 
-/// Returns whether the `RegexRouter` transforms send no other of `topics` to the record's topic.
-/// This can hold only with a single task, since only that knows all topics.
+/// Returns whether the record's original topic is the only one of `topics` that the `RegexRouter`
+/// transforms send to its destination. Returns `false` if `tasks.max` is above 1, since a task may
+/// then not know all topics.
 fn is_routed_alone(record: &SinkRecord, topics: &BTreeSet<Arc<str>>, config: &Config) -> bool {
     let given = |key: &str| config.originals().get(key).map_or("", |value| value.trim());
     let route = |topic: &str| {

@@ -13,8 +13,8 @@ use crate::jdbc::driver::{Kind, TableColumn};
 const INTEGERS: [&str; 5] = ["tinyint", "smallint", "mediumint", "int", "bigint"];
 
 /// Returns the `ALTER TABLE` statements that widen columns or make them nullable, so that the table
-/// accepts every record of the layout's schema. `lacks_fields` says that this schema has no field
-/// for the table's other columns.
+/// accepts every record of the layout's schema. With `lacks_fields`, required columns for which
+/// that schema has no field are made nullable too.
 pub(super) fn statements(layout: &Layout, lacks_fields: bool, database: &Database) -> Vec<String> {
     let mut statements = Vec::new();
     for column in layout.columns.iter().filter(|_| layout.operation != Operation::Delete) {

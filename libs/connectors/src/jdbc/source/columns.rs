@@ -40,8 +40,9 @@ enum Numeric {
     EagerDouble,
 }
 
-/// The value of `timestamp.granularity`: a timestamp becomes Connect's logical type, a long, a
-/// numeric string or an ISO string. The last three hold their number of fractional digits, 6 or 9.
+/// The value of `timestamp.granularity`, which selects how timestamps are represented: as Connect's
+/// logical type, a long, a numeric string or an ISO string. The last three variants hold the number
+/// of fractional digits, 6 or 9.
 #[derive(Clone, Copy)]
 enum Granularity {
     Logical,

@@ -84,9 +84,9 @@ impl Selection {
         Ok(tables.into_values().collect())
     }
 
-    /// Returns whether the filters select the table known by these names. `is_near` is false for a
-    /// table in a MySQL database that neither the URL nor a setting names, which an include list
-    /// then has to match.
+    /// Returns whether the filters select a table, which may match by any of its `names`. `is_near`
+    /// is false for a table in a MySQL database that neither the URL nor a setting names. Such a
+    /// table is selected only if an include list matches it.
     fn takes(&self, names: &[String], is_near: bool) -> bool {
         let is_in = |list: &[String], patterns: &Patterns| {
             names.iter().any(|name| list.contains(name) || patterns.matches(name))

@@ -46,7 +46,8 @@ impl Latest {
         Ok(())
     }
 
-    /// Adds the deletes since the last commit to a change. A file without rows leaves the table.
+    /// Writes position delete files for the rows deleted since the last commit, and adds them to
+    /// `change`. A data file with no live rows is removed from the table instead.
     pub(in crate::table) async fn write_deletes(&mut self, table: &Table, change: &mut Change) -> Result {
         change.added.iter().for_each(|(spec, file)| self.describe(*spec, file));
         for file in self.files.values_mut() {

@@ -40,7 +40,8 @@ struct Store {
     directory: Directory,
 }
 
-/// A locked directory, which is deleted unless it has a checkpoint.
+/// The locked directory of an on-disk key index. It is deleted on drop, unless a checkpoint was
+/// saved in it for the next writer.
 struct Directory {
     path: PathBuf,
     _lock: File,
@@ -56,7 +57,8 @@ pub(super) struct Checkpoint {
     pub last_number: u32,
 }
 
-/// A key's last row, which may be deleted, and the partition and time of its last record.
+/// A key's entry in the index: the location of its latest row, and the Kafka partition and
+/// timestamp of its latest record. The row may since have been deleted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
     pub place: Place,
@@ -98,8 +100,8 @@ impl Index {
         Some(checkpoint)
     }
 
-    /// Saves the index on disk for the next writer, unless it is small or has far more keys than
-    /// the table's `rows` live rows.
+    /// Saves the key index on disk for the next writer. It is not saved if it is small, or has far
+    /// more keys than `rows`, the table's count of live rows.
     pub(super) fn close(mut self, checkpoint: &Checkpoint, rows: u64) -> fjall::Result<()> {
         let entries = self.recent.len() + self.store.as_ref().map_or(0, |it| it.keyspace.approximate_len());
         if entries < KEPT_MIN || entries as u64 > 4 * rows + 10 * RECENT_MAX as u64 {
@@ -185,8 +187,8 @@ impl Directory {
         }
     }
 
-    /// Locks and clears the index directory `own`, or one beside it if another writer holds that
-    /// lock.
+    /// Locks and clears the index directory `own`. If another writer holds its lock, appends
+    /// `-next` to the path until it finds a free one.
     fn empty(own: &Path) -> io::Result<Self> {
         let state_dir = own.parent().unwrap_or(own);
         DirBuilder::new().recursive(true).mode(0o700).create(state_dir)?;
@@ -235,6 +237,7 @@ impl Entry {
         [place.file, place.position, partition.cast_unsigned(), (timestamp >> 32) as u32, timestamp as u32]
     }
 
+    /// Decodes an entry as stored on disk; `None` if the bytes are too short.
     fn read(bytes: &[u8]) -> Option<Self> {
         let [file, position, partition, high, low] =
             bytes.as_chunks().0.first_chunk()?.map(u32::from_le_bytes);

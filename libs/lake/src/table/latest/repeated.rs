@@ -7,8 +7,9 @@ use super::Latest;
 use crate::error::Result;
 
 impl Latest {
-    /// Returns the id for adding or deleting one of the identical keyless rows with this digest;
-    /// `None` if there is none to delete. The caller must then push the update.
+    /// Returns the id of a row to add or delete in a keyless table, where identical rows share a
+    /// `digest` and are numbered. Adding takes the next number; deleting takes the highest, or
+    /// gives `None` if no such row exists. The caller must then push the update.
     pub(crate) fn id_among_equals(&mut self, digest: Vec<u8>, is_added: bool) -> Result<Option<Vec<u8>>> {
         let count =
             self.equal_rows.get(&digest).copied().map_or_else(|| self.count_equal_rows(&digest), Ok)?;
@@ -20,8 +21,8 @@ impl Latest {
         Ok(Some(id))
     }
 
-    /// Counts the live keyless rows with this digest in the batches already written, probing their
-    /// ids by doubling and then by bisection.
+    /// Counts the identical live rows with this digest that are already written to a keyless table.
+    /// Their ids are numbered consecutively, so an exponential search finds the count.
     fn count_equal_rows(&self, digest: &[u8]) -> Result<u64> {
         let exists = |number| -> Result<bool> {
             let place = self.index.get(&numbered(digest, number))?.map(|entry| entry.place);

@@ -34,8 +34,8 @@ impl Unchanged {
         }
     }
 
-    /// Counts the partial updates in a batch that still lack a value after filling from earlier
-    /// rows, as after a column was renamed.
+    /// Counts the batch's partial updates with an omitted value that no earlier row has supplied.
+    /// This can happen after a column is renamed.
     pub(super) fn count_missing(&self, batch: &RecordBatch) -> u64 {
         let columns = || batch.schema_ref().fields().iter().map(|it| it.name()).zip(batch.columns());
         let has = |field: &str, row: u32| {
@@ -78,8 +78,9 @@ impl Unchanged {
         Ok(RecordBatch::try_new(schema, columns)?)
     }
 
-    /// Reads from data files the earlier rows that hold omitted values, in the columns of `own`.
-    /// Returns the batches, with `own` first, and each earlier row's position in them.
+    /// Reads from data files the earlier rows that hold the values omitted by partial updates. Only
+    /// the columns of the current batch `own` are read. Returns `own` followed by the batches read,
+    /// and a map of where each earlier row is in them.
     async fn read(
         &self,
         own: RecordBatch,

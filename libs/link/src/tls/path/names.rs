@@ -23,8 +23,8 @@ enum GeneralName {
     Other(u8, Vec<u8>),
 }
 
-/// Checks that `authority` may sign for every name of a certificate below it. A server's common
-/// name counts if it serves as the host name.
+/// Checks every name in `certificate` against the name constraints of the CA `authority`. A
+/// server's common name is included if it serves as the host name.
 pub fn check(authority: &Certificate, certificate: &Certificate, is_server: bool) -> Result<(), String> {
     let Some(constraints) = authority.extension(NAME_CONSTRAINTS) else { return Ok(()) };
     let [permitted, excluded] = subtrees(constraints)
@@ -136,8 +136,8 @@ impl GeneralName {
     }
 }
 
-/// Whether a host matches a base. A base with a leading dot matches all hosts below it, and any
-/// other only one host.
+/// Returns whether a host matches the name constraint `base`. With a leading dot, `base` matches
+/// all hosts in that domain; without one, only that exact host.
 fn is_in_domain(host: &str, base: &str) -> bool {
     base.is_empty() || if base.starts_with('.') { host.ends_with(base) } else { host == base }
 }

@@ -14,7 +14,8 @@ const ANY: &str = "2.5.29.32.0";
 const REQUIRE_EXPLICIT: u8 = 0x80;
 const INHIBIT_MAPPING: u8 = 0x81;
 
-/// Checks the policies of a path, which begins with the leaf and ends below the anchor.
+/// Checks the X.509 certificate policies along a chain. `path` begins with the leaf and excludes
+/// the trust anchor.
 pub fn check(path: &[&Certificate]) -> Result<(), String> {
     let mut expected = BTreeSet::from([ANY.to_owned()]);
     // How many more certificates may go without a policy, map policies, and say "any policy".
@@ -57,8 +58,9 @@ fn list<'a>(certificate: &'a Certificate, oid: &str) -> impl Iterator<Item = (St
     std::iter::from_fn(move || all.identified())
 }
 
-/// Reads the `SkipCerts` limit with the tag `wanted` from a policy extension. A missing one gives
-/// `usize::MAX`, and so does one of several bytes, which exceeds any path's length.
+/// Reads the `SkipCerts` limit with the tag `wanted` from a certificate policy extension. Returns
+/// `usize::MAX` if it is missing. A value of several bytes gives that too, since no chain is so
+/// long.
 fn count(fields: Option<Der<'_>>, wanted: u8) -> usize {
     match fields.unwrap_or_default().all().find(|(tag, _)| *tag == wanted) {
         Some((_, Der([count]))) => usize::from(*count),

@@ -58,8 +58,9 @@ fn sized<'a>(rest: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> {
     rest.split_off(..length)
 }
 
-/// Skips a value in Java's serialization. A secret key is such a `SealedObject`, with no length in
-/// front, and its fields are strings and byte arrays. For a class, returns its number of fields.
+/// Skips one Java-serialised value, and returns its number of fields if it is a class descriptor.
+/// Key stores hold a secret key as such a `SealedObject`, without a length prefix. Its fields are
+/// only strings and byte arrays.
 fn skip_serialized(rest: &mut &[u8], depth: usize) -> Option<usize> {
     const NULL: u8 = 0x70;
     const REFERENCE: u8 = 0x71;

@@ -18,6 +18,7 @@ struct Bags {
     certificates: Vec<(Attributes, Certificate)>,
 }
 
+/// The alias, key id and trust mark of a key or certificate in a PKCS #12 file.
 #[derive(Default)]
 struct Attributes {
     /// `friendlyName`, in lower case as Java has it.
@@ -69,8 +70,9 @@ pub fn read(
     Ok(())
 }
 
-/// Turns a failed decryption or integrity check into a message. `what` begins the one for an
-/// unsupported algorithm, and `wrong_password` is the one for a wrong password.
+/// Builds the message for a failed decryption or integrity check. For a wrong password it is
+/// `wrong_password`. For an unsupported algorithm it begins with `what`, followed by the
+/// algorithm's name.
 fn explain(failure: Failure, what: &str, wrong_password: &str) -> String {
     match failure {
         Failure::Password => wrong_password.to_owned(),

@@ -63,6 +63,7 @@ impl<'a> Input<'a> {
         str::from_utf8(self.bytes()?).map_err(|_| invalid("a string is not UTF-8"))
     }
 
+    /// Reads an Avro enum's index, and returns that entry of `symbols`.
     pub(super) fn symbol<'s>(&mut self, symbols: &'s [String]) -> Result<&'s str, DataError> {
         let symbol = &symbols[self.index(symbols.len(), "symbols")?];
         self.budget.spend_text(symbol).map(|()| symbol.as_str())

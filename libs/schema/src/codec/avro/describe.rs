@@ -75,8 +75,8 @@ impl Describing {
         Ok(Json::Object(object))
     }
 
-    /// Returns the full name of a record, an enum, a fixed, or the entries of a map that is an
-    /// array.
+    /// Returns the full Avro name for a schema that becomes a record, enum or fixed type. For a map
+    /// written as an array, it is the name of the entry record. Other schemas give `None`.
     fn type_name(&mut self, schema: &Schema) -> Option<String> {
         let numbered = |seen: &mut Vec<Schema>, name: &str| {
             let schema = schema.clone().with_optional(false);

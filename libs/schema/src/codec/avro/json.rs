@@ -210,8 +210,8 @@ impl Parsing<'_> {
         Err(DataError::new("its default fits no member of the union"))
     }
 
-    /// Writes an untagged value as the union member that fits best. Expects the tagged form if none
-    /// fits, or if an object fits several.
+    /// Encodes a JSON value that does not name its union member, as the member that fits best. The
+    /// form `{"member name": value}` is required if no member fits, or if an object fits several.
     fn shown_member(
         &mut self,
         out: &mut Vec<u8>,

@@ -36,6 +36,8 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
+    /// Decodes the next value of the Avro type `id`. `schema` is that type's Connect schema, if it
+    /// has one.
     fn value(&mut self, id: NodeId, schema: Option<&Schema>, depth: usize) -> Result<Value, DataError> {
         let (node, input) = (&self.avro[id], &mut self.input);
         input.budget.spend(1)?;

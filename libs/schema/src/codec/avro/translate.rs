@@ -25,6 +25,8 @@ struct Translating<'a> {
 }
 
 impl Translating<'_> {
+    /// Translates the Avro type `id` to a Connect schema. A union of null and one other type
+    /// becomes an optional schema.
     fn schema(&mut self, id: NodeId, field_default: Option<&Json>) -> Result<Schema, DataError> {
         let node = &self.avro[id];
         if let Kind::Union(members) = &node.kind

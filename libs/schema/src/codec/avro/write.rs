@@ -188,7 +188,8 @@ impl Writing<'_> {
     }
 }
 
-/// Returns the member that is set if the value is a struct for a union, and otherwise the value.
+/// Unwraps a Connect struct that represents a union, returning the member that is set. Any other
+/// value is returned unchanged.
 fn without_union(data: Typed<'_>) -> Typed<'_> {
     match data {
         (Some(schema), Value::Struct(values)) if schema.name() == Some(UNION) => {
@@ -220,6 +221,8 @@ fn anything_field(value: &Value) -> &'static str {
     }
 }
 
+/// Appends a scalar in the binary encoding of the Avro type `node`. Fails if the value does not fit
+/// that type.
 fn scalar(out: &mut Vec<u8>, node: &Node, value: &Value) -> Result<(), DataError> {
     let refusal = || misfit(node.branch_name(), value);
     match (&node.kind, value) {

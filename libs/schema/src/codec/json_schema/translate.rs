@@ -142,6 +142,8 @@ impl<'a> Translating<'a> {
     }
 }
 
+/// Combines the members' schemas into a Connect struct that represents a `oneOf`. A single member
+/// is not wrapped, and an empty list is an error.
 fn union(is_optional: bool, mut members: Vec<Schema>) -> Result<Schema, DataError> {
     let schema = match members.len() {
         0 => return Err(DataError::new("the type null stands alone")),

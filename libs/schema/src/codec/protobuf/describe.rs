@@ -64,6 +64,8 @@ impl Describing {
         Ok(text + &message)
     }
 
+    /// Generates the `.proto` definition of a message with these fields, including its nested
+    /// types.
     fn message<'a>(
         &mut self,
         name: &str,
@@ -121,6 +123,8 @@ impl Describing {
         Ok(())
     }
 
+    /// Returns a field's Protobuf type name, adding any nested definition that it needs to `body`.
+    /// `is_member` says that the field is inside a `oneof`.
     fn field_type(
         &mut self,
         body: &mut Body,
@@ -184,6 +188,8 @@ impl Describing {
         Ok(name)
     }
 
+    /// Returns the schema's name without its namespace, as a Protobuf identifier. An unnamed schema
+    /// gets `ConnectDefault` and the next number.
     fn simple_name(&mut self, schema: &Schema) -> Result<String, DataError> {
         match schema.name().filter(|name| !name.is_empty()) {
             Some(name) => self.identifier(last_part(name)),
@@ -194,6 +200,8 @@ impl Describing {
         }
     }
 
+    /// Validates a name as a Protobuf identifier, first replacing invalid characters if
+    /// `scrub.invalid.names` is on.
     fn identifier(&self, name: &str) -> Result<String, DataError> {
         checked(&scrubbed(name, self.options)).map(str::to_owned)
     }
@@ -211,6 +219,7 @@ fn checked(name: &str) -> Result<&str, DataError> {
     }
 }
 
+/// Returns the part of a name after its last dot.
 fn last_part(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)
 }

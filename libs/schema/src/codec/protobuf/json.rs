@@ -82,8 +82,8 @@ fn missing_field(message: &DynamicMessage) -> Option<String> {
     })
 }
 
-/// The state of preparing a Protobuf message for printing as JSON, since `prost_reflect` fails at
-/// an `Any` whose type is not in the descriptor pool.
+/// The state of a pass that prepares a Protobuf message for printing as JSON. It resolves `Any`
+/// values first, since `prost_reflect` fails on one whose type is not in the descriptor pool.
 struct Preparation {
     pool: DescriptorPool,
     budget: Budget,

@@ -186,6 +186,8 @@ impl Reading {
     }
 }
 
+/// Converts a well-known message, such as `google.protobuf.Timestamp`, to a value of the logical
+/// type. With `is_exact`, precision below a millisecond is kept.
 fn logical_value(logical: Logical, message: &DynamicMessage, is_exact: bool) -> Result<Value, DataError> {
     let number = |name: &str| {
         let value = message.get_field_by_name(name);

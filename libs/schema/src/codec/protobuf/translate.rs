@@ -55,6 +55,7 @@ impl Translating {
         (format!("{}{suffix}", oneof.name()), Schema::structure(members).with_name(name).optional())
     }
 
+    /// Translates Protobuf fields to pairs of name and Connect schema.
     fn fields(
         &mut self,
         fields: impl Iterator<Item = FieldDescriptor>,

@@ -150,7 +150,8 @@ fn check_presence(
     }
 }
 
-/// Splits a value into the fields of the well-known message that stands for it.
+/// Converts a value to the fields of the well-known `message`, such as a date to `year`, `month`
+/// and `day`. Returns `None` if there is no such conversion.
 fn parts(message: &MessageDescriptor, value: &Value) -> Option<Value> {
     let parts: Vec<(&str, Value)> = match logical_type(message) {
         Some(Logical::Decimal) => {

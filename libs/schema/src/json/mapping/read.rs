@@ -10,9 +10,9 @@ use crate::topic::meaning::JSON_TEXT;
 use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
 
 impl Mapping {
-    /// Reads a record that is only a value. Without a schema, an object becomes a map in the order
-    /// of Java's `HashMap`, and a number an `INT64`, a `FLOAT64`, or a decimal if it is an integer
-    /// too large for those.
+    /// Decodes a JSON record that has no `schema` and `payload` envelope. Without a schema, an
+    /// object becomes a map in the order of Java's `HashMap`. A number then becomes an `INT64` or a
+    /// `FLOAT64`, or a decimal if it is too large an integer.
     pub fn decode(self, schema: Option<&Schema>, bytes: &[u8]) -> Result<Value, DataError> {
         self.read(schema, bytes, false).map(|(value, _)| value)
     }
@@ -104,6 +104,8 @@ impl Reading<'_> {
         }
     }
 
+    /// Reads a JSON object as a map with string keys. `values` is the schema of its values, if
+    /// known.
     fn object(&mut self, values: Option<&Schema>) -> Result<Value, DataError> {
         let mut entries = Vec::new();
         self.json.begin_object()?;
@@ -155,6 +157,8 @@ impl Reading<'_> {
         Ok(entry)
     }
 
+    /// Reads the next value as the best-fitting member of a `oneOf`. Returns a struct in which only
+    /// that member is set.
     fn union(&mut self, schema: &Schema) -> Result<Value, DataError> {
         let json = Json::read(&mut self.json.clone())?;
         self.budget.spend(schema.fields().len())?;

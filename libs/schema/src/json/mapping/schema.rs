@@ -20,7 +20,7 @@ const TYPE_NAMES: [(Type, &str); 12] = [
 ];
 
 impl Mapping {
-    /// Converts a schema to the JSON in a record's field `schema`.
+    /// Converts a Connect schema to the JSON for the `schema` field of a `JsonConverter` envelope.
     pub fn schema_to_json(self, schema: &Schema) -> Result<Json, DataError> {
         self.describe(schema).map(Json::Object)
     }
@@ -71,7 +71,7 @@ impl Mapping {
         Ok(object)
     }
 
-    /// Parses the JSON in a record's field `schema`.
+    /// Parses a Connect schema from the `schema` field of a `JsonConverter` envelope.
     pub fn schema_from_json(self, json: &Json) -> Result<Schema, DataError> {
         let mut schema =
             self.structure_from_json(json)?.with_optional(json["optional"].as_bool() == Some(true));

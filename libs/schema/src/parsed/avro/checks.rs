@@ -72,8 +72,9 @@ impl Defaults<'_> {
         })
     }
 
-    /// Returns whether any default value fits its type, or for a false `verdict` whether any does
-    /// not. A missing value does not fit. Returns `None` at the limit of steps or depth.
+    /// Checks each default value against its type, and returns whether any check gives `verdict`
+    /// (true for a fit). A missing value does not fit. Returns `None` at the limit of steps or
+    /// depth.
     fn any<'v>(
         &mut self,
         verdict: bool,

@@ -264,6 +264,7 @@ impl<'a> Diff<'a> {
         Ok(found)
     }
 
+    /// Reports a reader's field that has no default and is missing from the writer's schema.
     fn missing_field(&mut self, field: &Field, steps: &[Step]) -> Result<Found, TooComplex> {
         let (reading, writing) = self.comparison.direction.roles();
         let description = format!(
@@ -346,7 +347,8 @@ fn merge(found: &mut Found, more: Found) {
     }
 }
 
-/// Whether the kinds are the same, or the writer's is promoted to the reader's.
+/// Returns whether the reader's type can read the writer's: they are of the same kind, or Avro
+/// allows a promotion such as `int` to `long`.
 fn reads(reader: &Kind, writer: &Kind) -> bool {
     use Kind::{Bytes, Double, Float, Int, Long, String};
     reader.name() == writer.name()
@@ -360,8 +362,9 @@ fn reads(reader: &Kind, writer: &Kind) -> bool {
         )
 }
 
-/// Whether two names match by Java's rules. Java ignores namespaces, and misses an alias in the
-/// null namespace if the reader's type has another.
+/// Returns whether the writer's type name matches the reader's name or an alias, by Java's rules.
+/// Names are compared without their namespaces. An alias in the null namespace does not match if
+/// the reader's type has a namespace.
 fn is_named_alike(reader: &Name, writer: &Name) -> bool {
     let sees_alias = writer.namespace().is_some() || reader.namespace().is_none();
     reader.simple() == writer.simple() || (sees_alias && reader.aliases.contains(&writer.full))

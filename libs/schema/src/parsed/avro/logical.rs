@@ -23,6 +23,8 @@ pub enum Logical {
 }
 
 impl Logical {
+    /// Reads the `logicalType` in a type's attributes; `None` if it is missing, unknown or invalid
+    /// for `kind`.
     pub(super) fn of(kind: &Kind, properties: &Object) -> Option<Self> {
         Some(match (properties.get("logicalType")?.as_str()?, kind) {
             ("decimal", Kind::Bytes) => Self::decimal(properties, f64::INFINITY)?,
@@ -45,6 +47,8 @@ impl Logical {
         })
     }
 
+    /// Reads a decimal's precision and scale from its attributes; `None` if they are invalid or the
+    /// precision exceeds `most_digits`.
     fn decimal(properties: &Object, most_digits: f64) -> Option<Self> {
         let number = |key| u32::try_from(i32::try_from(properties.get(key)?.as_i64()?).ok()?).ok();
         let precision =

@@ -240,6 +240,8 @@ impl Parser {
         Ok(Kind::Fixed { name: self.name(json, namespace)?, size })
     }
 
+    /// Parses the full name, doc and aliases of a record, enum or fixed type. `namespace` is that
+    /// of the enclosing type.
     fn name(&self, json: &Json, namespace: Option<&str>) -> Parsed<Name> {
         let full = full_name(text(json, "name")?, json["namespace"].as_str().or(namespace))?;
         full.split('.').try_for_each(|part| self.checked(part).map(drop))?;

@@ -175,6 +175,7 @@ impl Printer<'_> {
         }
     }
 
+    /// Writes the `aliases` attribute unless the list is empty, sorting it when normalising.
     fn aliases(&mut self, mut aliases: Vec<String>) {
         if self.normalize {
             aliases.sort();
@@ -184,6 +185,7 @@ impl Printer<'_> {
         }
     }
 
+    /// Writes the custom attributes of a type or field, sorting them when normalising.
     fn properties(&mut self, properties: &Object) {
         let mut all: Vec<_> = properties.iter().collect();
         if self.normalize {
@@ -206,7 +208,8 @@ impl Printer<'_> {
     }
 }
 
-/// Returns a name as it is written inside a namespace.
+/// Shortens a full name to its simple name if it is in `namespace`, unless that would be an Avro
+/// type keyword.
 fn relative<'a>(full_name: &'a str, namespace: Option<&str>) -> &'a str {
     let (own, simple) = split(full_name);
     let is_keyword = Kind::primitive(simple).is_some()

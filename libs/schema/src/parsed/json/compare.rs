@@ -114,8 +114,9 @@ impl<'a> Diff<'a> {
         }
     }
 
-    /// Whether a plain schema fits one part of a combined one: an alternative of the reader's, or a
-    /// part of the writer's `allOf`.
+    /// Checks compatibility where only one side is an `allOf`, `anyOf` or `oneOf`. Returns true if
+    /// one of the reader's alternatives accepts the writer's schema, or the reader accepts one part
+    /// of the writer's `allOf`.
     fn fits_a_part(&mut self, reader: Id, writer: Id) -> Compared<bool> {
         let pairs: Vec<_> = match (&self.reader[reader].shape, &self.writer[writer].shape) {
             (Shape::Combined(..), Shape::Combined(..)) => Vec::new(),

@@ -37,6 +37,8 @@ pub(super) struct Documents {
     targets: HashMap<usize, Target>,
 }
 
+/// The JSON of one schema, either the main one or a referenced one, with its name and JSON Schema
+/// draft.
 pub(super) struct Document {
     pub(super) name: String,
     pub(super) tree: Arc<Json>,
@@ -137,6 +139,7 @@ impl Draft {
         })
     }
 
+    /// Returns the keyword for a schema's identifier: `id` in draft 4, and `$id` in later drafts.
     pub(super) fn id_keyword(self) -> &'static str {
         if self == Self::V4 { "id" } else { "$id" }
     }
@@ -228,7 +231,8 @@ impl<'a> Index<'a> {
         Ok(())
     }
 
-    /// Notes the `$id` and the anchors of a schema, and gives the base for all inside it.
+    /// Indexes a subschema's location under its `$id` and anchors. Returns the base against which
+    /// the references inside it are resolved.
     fn note_names(
         &mut self,
         json: &Json,

@@ -84,12 +84,15 @@ pub(super) enum Shape<'a> {
     Reference(Id),
 }
 
+/// The subschemas that a JSON Schema applies to an array's items.
 pub(super) struct ArrayShape {
     pub(super) items: Option<Id>,
     pub(super) prefix: Vec<Id>,
     pub(super) rest: Rest,
 }
 
+/// The constraints that a JSON Schema puts on an object's properties: their subschemas, required
+/// names and dependencies.
 pub(super) struct ObjectShape<'a> {
     pub(super) properties: IndexMap<&'a str, Id>,
     pub(super) required: HashSet<&'a str>,
@@ -163,9 +166,9 @@ enum Count {
     Known(usize, usize),
 }
 
-/// Returns how many subschemas validate the same value as schema `id`, through `$ref`, `allOf` and
-/// the like, and their longest chain. Refuses a cycle, or a count or depth that would keep a
-/// validator busy almost forever.
+/// Counts the subschemas that schema `id` applies to a single value through `$ref`, `allOf` and the
+/// like. Returns that count and their greatest nesting depth. Fails on a cycle, or if either is so
+/// large that validation would hardly end.
 fn count_applied(
     nodes: &[Node<'_>],
     id: Id,
@@ -344,6 +347,7 @@ impl<'a> Loader<'a> {
         })
     }
 
+    /// Loads the subschemas of an array's keywords, such as `items` and `prefixItems`.
     fn array(&mut self, node: &Node<'a>) -> Loaded<Box<ArrayShape>> {
         self.one(node, "contains")?;
         let is_newer = node.draft >= Draft::V2019;

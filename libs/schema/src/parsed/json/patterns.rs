@@ -76,17 +76,18 @@ impl Patterns {
         Self { of_strings: Arc::new(compiled(of_strings)), of_names: compiled(of_names) }
     }
 
-    /// Returns the `allOf` members that replace a `pattern` which the validator library `boon`
-    /// cannot compile: custom formats that spell its index in bits, then one that matches it.
-    /// Returns `None` for other patterns.
+    /// Builds `allOf` members to replace a `pattern` that the validator library `boon` cannot
+    /// compile; `None` for other patterns. Custom formats take no parameters, so there is one
+    /// `format` for each bit of the pattern's index. A last one runs the match.
     pub(super) fn as_formats(&self, pattern: &str) -> Option<Vec<Value>> {
         let bits = format!("{:b}", self.of_strings.get_index_of(pattern)?);
         let formats = bits.chars().map(|bit| BIT_FORMATS[usize::from(bit == '1')]).chain([MATCH_FORMAT]);
         Some(formats.map(|format| json!({"format": format})).collect())
     }
 
-    /// Builds a replacement for each unsupported property pattern: a plain pattern that lists the
-    /// names in `value` that it matches.
+    /// Builds a replacement for each `patternProperties` pattern that the validator library `boon`
+    /// cannot compile. The replacement simply lists those property names in `value` that the
+    /// original matches.
     pub(super) fn name_lists(&self, value: &Value) -> Result<NameLists, SchemaError> {
         let mut names = BTreeSet::new();
         let mut values = Vec::from_iter((!self.of_names.is_empty()).then_some(value));
@@ -130,8 +131,9 @@ pub(super) fn register_formats(compiler: &mut Compiler) {
     compiler.register_format(Format { name: REGEX_FORMAT, func: check_regex });
 }
 
-/// Appends `BIT` to the thread-local index of the regular expression to match next. It runs as a
-/// custom format check that always passes, since such checks take no parameters.
+/// Appends `BIT` to the thread-local index that selects the next regular expression to match. It is
+/// registered as a custom `format` check that always passes. The index is passed bit by bit because
+/// such checks take no parameters.
 fn push_bit<const BIT: usize>(_: &Value) -> Result<(), Box<dyn Error>> {
     MATCHING.with_borrow_mut(|matching| matching.index = (matching.index << 1) | BIT);
     Ok(())
@@ -151,6 +153,8 @@ fn check_match(value: &Value) -> Result<(), Box<dyn Error>> {
     })
 }
 
+/// Checks JSON Schema's `regex` format: a string must compile with either the validator library
+/// `boon` or `JavaPattern`.
 fn check_regex(value: &Value) -> Result<(), Box<dyn Error>> {
     if let Some(text) = value.as_str().filter(|text| !boon_takes(text)) {
         JavaPattern::new(&to_java(text))?;

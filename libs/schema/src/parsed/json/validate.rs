@@ -44,8 +44,9 @@ impl Validator {
     }
 }
 
-/// A schema compiled by the validator library `boon`. Each `patternProperties` key that it cannot
-/// compile is replaced by a list of one value's matching property names.
+/// A JSON Schema compiled by the validator library `boon`. A `patternProperties` pattern that
+/// `boon` cannot compile is replaced by a list of matching property names. Those names come from
+/// the value being validated.
 struct Compiled {
     schemas: Schemas,
     root: SchemaIndex,

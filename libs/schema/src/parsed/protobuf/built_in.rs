@@ -110,6 +110,8 @@ const FILES: [(&str, &str); 20] = [
     ),
 ];
 
+/// Returns the built-in `.proto` file with this import path, such as
+/// `google/protobuf/timestamp.proto`; `None` if there is none.
 pub(super) fn file(path: &str) -> Option<FileDescriptorProto> {
     if path.starts_with("google/protobuf/") {
         return Some(DescriptorPool::global().get_file_by_name(path)?.file_descriptor_proto().clone());

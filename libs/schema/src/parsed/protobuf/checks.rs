@@ -69,8 +69,9 @@ fn name(scope_bytes: usize, name: &str) -> Result<usize, SchemaError> {
         .ok_or_else(|| SchemaError::new(name, format!("the full name is longer than {MAX_NAME_BYTES} bytes")))
 }
 
-/// Refuses a message or enum whose reserved and extension ranges overlap or are too many. The
-/// linker would keep an error for each pair of a field and a range that holds it.
+/// Refuses a message or enum whose reserved and extension ranges overlap or are too many. This
+/// bounds the linker's memory, since it stores an error for every range that a field's number falls
+/// in.
 fn ranges(name: &str, inclusive: impl Iterator<Item = (i32, i32)>) -> Checked {
     let mut ranges: Vec<_> = inclusive.collect();
     ranges.sort_unstable();
@@ -99,7 +100,8 @@ fn map_entry(message: &DescriptorProto) -> Checked {
     Ok(())
 }
 
-/// Checks the key types of maps. A hand-written entry may have any, and codecs rely on a scalar.
+/// Checks the key type of every map field. Codecs need scalar keys, but a hand-written map entry
+/// message could declare any type.
 pub(super) fn map_keys(file: &FileDescriptor) -> Checked {
     for entry in file.parent_pool().all_messages().filter(|message| message.is_map_entry()) {
         let key = entry.map_entry_key_field().kind();

@@ -40,6 +40,7 @@ struct Diff {
 }
 
 impl Diff {
+    /// Records an incompatibility, unless `MAX_INCOMPATIBILITIES` have been found already.
     fn add(&mut self, rule: &'static str, path: String, description: String, fix: String) {
         if self.found.len() < MAX_INCOMPATIBILITIES {
             self.found.push(Incompatibility::new(Format::Protobuf, rule, path, description, fix));
@@ -91,6 +92,8 @@ impl Diff {
         }
     }
 
+    /// Compares the reader's and the writer's version of a message, and records the
+    /// incompatibilities.
     fn message(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
         reader.oneofs().filter(|oneof| !oneof.is_synthetic()).for_each(|oneof| self.oneof(&oneof, writer));
         // A oneof may be removed as a whole, but not in part.
@@ -233,6 +236,7 @@ fn label_of(field: &FieldDescriptor) -> Option<&'static str> {
     }
 }
 
+/// Formats a field's type for an error message, with its label or as `map<K, V>`.
 fn type_of(field: &FieldDescriptor) -> String {
     match (entry_of(field), label_of(field)) {
         (Some(entry), _) => {

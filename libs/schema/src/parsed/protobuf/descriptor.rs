@@ -14,6 +14,8 @@ use super::print::{Form, print};
 use super::{built_in, options};
 use crate::parsed::{ParsedSchema, SchemaError};
 
+/// Converts an encoded `FileDescriptorProto` to `.proto` text. Custom options are kept only if an
+/// import declares them.
 pub(super) fn to_text(bytes: &[u8], references: &[(String, ParsedSchema)]) -> Result<String, SchemaError> {
     // The imports declare the custom options. Others are lost, as they are in Confluent's registry.
     let mut linker = Linker::new(references);

@@ -15,7 +15,8 @@ const MAX_IMPORT_DEPTH: usize = 100;
 /// The name of the schema's own file in the pool, unless a reference has it.
 const OWN_NAMES: [&str; 2] = [super::FILE_NAME, "default.proto/"];
 
-/// Links a file, and tells whether its custom options were left out because one is not declared.
+/// Resolves the imports and type names of a parsed `.proto` file, and returns its descriptor with a
+/// flag. The flag is set if the custom options were dropped because one of them is not declared.
 pub(super) fn link(
     written: &FileDescriptorProto,
     references: &[(String, ParsedSchema)],
@@ -98,7 +99,8 @@ impl<'a> Linker<'a> {
         linked.ok_or_else(|| SchemaError::new("", "the file could not be linked"))
     }
 
-    /// Imports the file's dependencies. Each stays in `file` once, and only if it was found.
+    /// Adds the imports of `written` to the descriptor pool, and lists them in `file` without
+    /// duplicates. A missing import is an error for a new schema, and is dropped for a stored one.
     fn import_all(
         &mut self,
         file: &mut FileDescriptorProto,
@@ -133,8 +135,8 @@ fn without_custom_options(file: &FileDescriptorProto) -> Result<FileDescriptorPr
     })
 }
 
-/// Returns the line and column of the declaration at a path of field numbers, or of the nearest
-/// around it.
+/// Formats the line and column of the declaration at a `SourceCodeInfo` path. If that has no
+/// location, the nearest enclosing declaration is used.
 fn place(file: &FileDescriptorProto, path: &[i32]) -> String {
     let locations = file.source_code_info.iter().flat_map(|source| &source.location);
     let around = locations.filter(|location| !location.path.is_empty() && path.starts_with(&location.path));

@@ -7,9 +7,9 @@ use std::collections::HashMap;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, MessageOptions};
 
-/// Turns explicit map entry messages, as descriptors have them, back into `map` fields, unless
-/// other nested messages stand beside them. Records name those messages by index, and only some
-/// clients count map entries in that index.
+/// Turns a descriptor's explicit map entry messages back into `map` fields. This is skipped where a
+/// message has other nested messages too. Records identify those by index, and clients disagree on
+/// whether map entries count.
 pub(super) fn fold_entries(messages: &mut [DescriptorProto]) {
     for message in messages {
         let mut users: HashMap<&str, Vec<&FieldDescriptorProto>> = HashMap::new();

@@ -60,6 +60,7 @@ enum OptionValue {
     Map(IndexMap<String, OptionValue>),
 }
 
+/// Parses the value of a Protobuf option: a scalar, or an aggregate in text format.
 fn value_of(option: &UninterpretedOption) -> Result<OptionValue, &'static str> {
     let levels = MAX_OPTION_DEPTH.checked_sub(option.name.len()).ok_or(TOO_DEEP)?;
     if let Some(text) = &option.aggregate_value {
@@ -76,6 +77,8 @@ fn value_of(option: &UninterpretedOption) -> Result<OptionValue, &'static str> {
 const TOO_DEEP: &str = "its value is too deep";
 const BROKEN: &str = "its value is not of the form { name: value }";
 
+/// Parses the fields of an aggregate option value up to the token `end`, or to the end of the input
+/// for `None`. `levels` is the nesting depth still allowed.
 fn parse_fields(
     tokens: &mut Peekable<Tokens<'_>>,
     end: Option<&str>,
@@ -143,6 +146,8 @@ fn put(fields: &mut IndexMap<String, OptionValue>, key: String, value: OptionVal
 }
 
 impl OptionValue {
+    /// Normalises the value recursively: sorts fields by name, drops those with empty lists, and
+    /// unwraps lists of one element.
     fn normalize(&mut self) {
         match self {
             Self::Scalar(_) => {}
@@ -177,6 +182,7 @@ impl fmt::Display for OptionValue {
 
 const PUNCTUATION: [char; 9] = ['{', '}', '<', '>', '[', ']', ':', ',', ';'];
 
+/// An iterator over the tokens of an option value in Protobuf's text format.
 struct Tokens<'a>(&'a str);
 
 impl<'a> Iterator for Tokens<'a> {
@@ -218,6 +224,7 @@ const ESCAPES: [(u8, u8); 10] = [
     (b'"', b'"'),
 ];
 
+/// Formats bytes as a Protobuf string literal, with quotes and escapes.
 pub(super) fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from('"');
     for chunk in bytes.utf8_chunks() {

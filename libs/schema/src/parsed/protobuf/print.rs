@@ -108,12 +108,15 @@ struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
+    /// Indexes the messages that a file or message declares. `path` is that parent's descriptor
+    /// path, and `tag` the number of its field that holds the messages.
     fn new(path: &[i32], tag: i32, messages: &'a [DescriptorProto]) -> Self {
         let by_name = messages.iter().enumerate().map(|(index, message)| (message.name(), index)).collect();
         Self { path: [path, &[tag]].concat(), messages, by_name }
     }
 
-    /// Finds the message that a `map<…>` or a `group` has declared along with its field.
+    /// Returns the index of the message that a `map` or `group` field declares implicitly; `None`
+    /// for other fields.
     fn declared_by(&self, field: &FieldDescriptorProto) -> Option<usize> {
         let index = *self.by_name.get(field.type_name().rsplit('.').next()?)?;
         let is_entry = self.messages[index].options.as_ref().is_some_and(|options| options.map_entry());
@@ -256,9 +259,9 @@ impl Printer<'_> {
         Ok(options)
     }
 
-    /// Groups `reserved` or `extensions` values by the statement in which the source had them.
-    /// Returns each statement's line and column, the index of its first value, and its values
-    /// joined.
+    /// Groups `reserved` or `extensions` values into the statements that the source text had. Each
+    /// result has the statement's line and column, the index of its first value, and the text of
+    /// all its values.
     fn as_written(
         &self,
         path: &[i32],
@@ -315,6 +318,8 @@ impl Printer<'_> {
         blocks.map(extend).collect()
     }
 
+    /// Prints enum definitions as `.proto` text. `path` is the descriptor path of their list, for
+    /// finding source locations.
     fn enums(&self, path: &[i32], all: &[EnumDescriptorProto]) -> Printed {
         let one = |(index, one): (i32, &EnumDescriptorProto)| {
             let ranges = one.reserved_range.iter().map(|it| range(it.start(), it.end(), i32::MAX)).collect();

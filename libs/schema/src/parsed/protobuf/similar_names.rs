@@ -11,9 +11,10 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
 
 use super::camel_case;
 
-/// Changes a file so that the linker accepts it. `username` beside `user_name` is accepted only in
-/// proto2, so such a file is linked as proto2. Its fields without `optional` are marked with an
-/// explicit `proto3_optional = false`.
+/// Adjusts a file so that the linker accepts similar field names, such as `username` and
+/// `user_name`. The linker allows those only in proto2, so such a proto3 file is switched to
+/// proto2. Its fields without `optional` are then marked with an explicit `proto3_optional =
+/// false`.
 pub(super) fn make_linkable(file: &mut FileDescriptorProto) {
     if file.syntax() != "proto3" {
         return each_message(&mut file.message_type, &mut separate_json_names);
@@ -73,8 +74,8 @@ pub(super) fn restore(file: &mut DynamicMessage, written: &FileDescriptorProto) 
     }
 }
 
-/// Sets the JSON name of fields that would share one to their declared names. In proto2, `a_b` may
-/// stand beside `aB`.
+/// Gives fields whose JSON names would clash their declared names as JSON names instead. Such
+/// clashes are legal in proto2, as with `a_b` and `aB`.
 fn separate_json_names(message: &mut DescriptorProto) {
     let mut counts: HashMap<String, usize> = HashMap::new();
     message.field.iter().for_each(|field| *counts.entry(json_name(field)).or_default() += 1);

@@ -218,6 +218,8 @@ impl Server {
     }
 }
 
+/// Builds the HTTP headers for every registry request, including the configured credentials.
+/// `login_of_url` is the URL's `user:password`, used if the settings give none.
 fn headers(keys: &Keys, login_of_url: &str) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     headers.insert(ACCEPT, HeaderValue::from_static(MEDIA_TYPE));

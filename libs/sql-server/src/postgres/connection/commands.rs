@@ -40,7 +40,7 @@ impl Connection {
         self.start(command, false).await
     }
 
-    /// Starts a command only for its columns, so that it changes nothing.
+    /// Starts a command only to learn its result's columns, without side effects.
     pub(super) async fn dry_run(&mut self, command: &Command) -> Result<Outcome, Failure> {
         if command.gives_rows() { self.start(command, true).await } else { Ok(Outcome::default()) }
     }
@@ -87,8 +87,8 @@ impl Connection {
         }
     }
 
-    /// Carries out the calls of `set_config` in a select list without `FROM`, and leaves each with
-    /// its new value as its only argument.
+    /// Executes the `set_config` calls of a `SELECT` without `FROM`. Returns the statement with
+    /// each such call's arguments replaced by the variable's new value.
     fn set_config<'a>(&mut self, parsed: &'a Parsed, is_trial: bool) -> Result<Cow<'a, Parsed>, Failure> {
         let Body::Select(select) = &parsed.body else { return Ok(Cow::Borrowed(parsed)) };
         if !select.as_query().is_some_and(|query| query.from.is_none() && query.filter.is_none()) {
@@ -228,7 +228,7 @@ impl Connection {
     }
 }
 
-/// Returns the literal that an expression is, or is a cast of.
+/// Returns the expression as a literal, looking through a cast; `None` if it is not one.
 fn literal(expr: &Expr) -> Option<&Literal> {
     match &expr.kind {
         ExprKind::Literal(literal) => Some(literal),

@@ -243,7 +243,8 @@ impl Operator for Groups {
     }
 }
 
-/// Notes an input of an aggregate with `DISTINCT`, and tells whether its group has not had it yet.
+/// Records an input value of a `DISTINCT` aggregate in `seen`. Returns true if it is the value's
+/// first occurrence for this group and aggregate.
 fn is_new(
     seen: &mut IndexSet<(usize, usize, Key)>,
     (group, call): (usize, usize),

@@ -41,6 +41,8 @@ pub(in crate::bounded) struct Stage {
 }
 
 impl Stage {
+    /// Creates a stage that stores the columns `kept` of each input row in a hash table indexed by
+    /// `keys`.
     pub(in crate::bounded) fn new(
         input: Tree,
         keys: Vec<Expression>,
@@ -216,7 +218,8 @@ impl Join {
         };
     }
 
-    /// Writes the candidate at `position` into the row, and returns the next candidate's position.
+    /// Writes the join's candidate match at `position`, a hash table row or an array element, into
+    /// `row`. Returns the next candidate's position, if there is one.
     fn place(&mut self, position: usize, row: &mut [Value]) -> Option<usize> {
         match &self.rule.side {
             Side::Held { table, columns, .. } => {

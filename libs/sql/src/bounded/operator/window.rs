@@ -12,7 +12,8 @@ use crate::bounded::memory::Account;
 use crate::functions::Aggregate;
 use crate::{Error, Result, Value};
 
-/// Computes window functions. Its input rows have their operands and the columns needed later.
+/// The operator that computes window functions. Each input row holds the functions' operands and
+/// the columns that later operators need.
 #[derive(Clone, Debug)]
 pub(in crate::bounded) struct Window {
     pub input: Option<Tree>,
@@ -53,8 +54,8 @@ pub(in crate::bounded) enum Function {
 }
 
 impl Function {
-    /// Tells whether the function returns its first argument unchanged from some row, as `LAG` and
-    /// `LAST_VALUE` do.
+    /// Tells whether the function's result is simply the value of its first argument in one of the
+    /// rows, as with `LAG` and `LAST_VALUE`.
     pub(in crate::bounded) fn gives_an_argument(&self) -> bool {
         match self {
             Self::Aggregate(aggregate) => aggregate.times.is_some(),
@@ -181,8 +182,8 @@ impl Partition<'_> {
         })
     }
 
-    /// Returns a bound of row `at`'s frame: the start if `side` is 0, and the exclusive end if it
-    /// is 1.
+    /// Returns the row index at which the window frame of row `at` starts, if `side` is 0, or ends
+    /// exclusively, if it is 1. `group` is the index of the row's peer group.
     fn edge(&self, at: usize, group: usize, side: usize) -> usize {
         let moved = |from: usize, by: i64, max: usize| {
             by.saturating_add((from + side) as i64).clamp(0, max as i64) as usize

@@ -64,7 +64,8 @@ impl Condition {
         is_plain.then(|| Self { column, expr: expr.clone(), types: (ty, scope.times(column).cloned()) })
     }
 
-    /// Returns the condition with an item of the block's select list in the place of its column.
+    /// Rewrites the condition for pushing down into a subquery, by replacing its column reference
+    /// with the select item `item`.
     pub(super) fn of_item(&self, item: &Expr) -> Expr {
         let mut expr = self.expr.clone();
         let columns = expr.operands_mut().into_iter().filter(|it| matches!(it.kind, ExprKind::Column { .. }));
@@ -72,7 +73,8 @@ impl Condition {
         expr
     }
 
-    /// Checks whether the condition means the same when applied to `item` as to its column.
+    /// Checks whether `item` has the same type as the condition's column, so that it can replace
+    /// that column without changing the condition's meaning.
     pub(super) fn fits(&self, item: &Expression) -> bool {
         item.ty() == Some(&self.types.0) && item.times() == self.types.1.as_ref()
     }

@@ -49,8 +49,8 @@ struct Step {
 }
 
 impl Planner<'_> {
-    /// Plans the joins and `WHERE`. `used` has the columns needed after the joins. A correlated
-    /// block holds all its relations in memory.
+    /// Plans the joins and the `WHERE` filter. `used` lists the columns that are needed after the
+    /// joins. A correlated subquery keeps all its relations in memory.
     pub(super) fn joins(
         &mut self,
         from: &Relations,
@@ -153,8 +153,9 @@ impl Planner<'_> {
         Ok(Flow { tree: Box::new(Read(position)), scans: vec![scan] })
     }
 
-    /// Tells whether objects decoded from topics must also keep their JSON text, because the query
-    /// uses one whole as JSON. In ksqlDB's dialect an object is a struct unless it is cast.
+    /// Tells whether objects decoded from topics must also keep their JSON text. They must if the
+    /// query uses a whole object as JSON, which in ksqlDB's dialect takes a cast, since an object
+    /// is otherwise a struct.
     fn needs_json(&self) -> bool {
         let is_cast = |expr: &Expr| matches!(&expr.kind, ExprKind::Cast { to, .. } if to.is(Label::Json));
         self.scope.whole_objects.load(Ordering::Relaxed) > 0
@@ -284,7 +285,8 @@ impl Condition {
         !self.is_late && self.relations == 1 << relation
     }
 
-    /// Returns the side of an equality that reads only `relation`, if the other reads only others.
+    /// Returns which side of an equality, 0 or 1, can be the hash join key of `relation`. That side
+    /// must read only `relation`, and the other side only other relations.
     fn held_side(&self, relation: usize) -> Option<usize> {
         let sides = self.sides.filter(|_| !self.is_late)?;
         (0..2).find(|side| {
@@ -316,8 +318,8 @@ impl Step {
     }
 }
 
-/// Returns the common type of a join key. A time without a zone is converted to an instant if it is
-/// joined with a string that holds instants.
+/// Returns the common type of the two sides of a join key. It is `timestamptz` instead of a date or
+/// timestamp if one side is a string that holds times with a zone.
 fn key_type(sides: [Expression; 2]) -> Option<Type> {
     let has_instants = sides.iter().filter_map(Expression::times).any(|times| times.is(Label::Zoned));
     match standard_type(sides[0].ty()?, sides[1].ty()?)? {

@@ -82,6 +82,7 @@ impl Namespace {
 }
 
 impl Planner<'_> {
+    /// Returns copies of the expressions with their names resolved and their subqueries planned.
     pub(super) fn bind_all<'e>(
         &mut self,
         exprs: impl IntoIterator<Item = &'e Expr>,
@@ -182,7 +183,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Builds the expression that reads an enclosing query's value from a slot.
+    /// Builds the expression by which a correlated subquery reads a value of its enclosing query.
+    /// `slot` is the index of that value.
     fn outer(&self, slot: usize) -> Expr {
         let (ty, times) = self.slots[slot].clone();
         Extension::Outer(slot, ty, times).into()

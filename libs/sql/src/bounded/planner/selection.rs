@@ -302,8 +302,8 @@ impl Bound {
         self.exprs.iter().chain(&self.having).chain(&self.qualify).chain(self.windows.iter().map(|it| &it.1))
     }
 
-    /// Pushes a condition of the outer query into this block, unless that would change the rows
-    /// that satisfy it. The block must have no `LIMIT`, `OFFSET` or grouping sets.
+    /// Pushes a filter of the outer query down into this `SELECT`, unless that would change the
+    /// outer query's result. The `SELECT` must have no `LIMIT`, `OFFSET` or grouping sets.
     fn take(&mut self, condition: &Condition, scope: &Scope) {
         let Some(item) = self.exprs.get(condition.column) else { return };
         if !self.distinct_on.is_empty() && !self.distinct_on.contains(&condition.column) {
@@ -327,7 +327,8 @@ impl Bound {
         }
     }
 
-    /// Recognises `ORDER BY ROWTIME DESC LIMIT n` of one input, and the same with `ROWOFFSET`.
+    /// Returns a hint to scan only the newest records, if the query reads one input with `ORDER BY
+    /// ROWTIME DESC LIMIT n`, or likewise by `ROWOFFSET`.
     fn newest(&self, from: &Relations, columns: &[Expression]) -> Option<Newest> {
         const COUNT_MAX: u64 = 100_000;
         let Source::Input(_, input) = &from.relations.first()?.source else { return None };

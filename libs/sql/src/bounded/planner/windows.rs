@@ -198,7 +198,8 @@ fn common_type<'a>(scope: &Scope, exprs: impl Iterator<Item = &'a Expr>) -> Resu
 }
 
 impl Windows {
-    /// Adds a value to the buffered row and returns its index. A plain column is added only once.
+    /// Adds an expression to those that the window operator buffers for each row, and returns its
+    /// index. A plain column is added only once.
     fn hold(&mut self, value: Expression) -> usize {
         self.held
             .iter()
@@ -214,8 +215,8 @@ impl Windows {
         keys.iter().map(|key| Ok(SortKey::new(self.hold(self.scope.compile(&key.expr)?), key))).collect()
     }
 
-    /// Buffers the columns in `used` for later operators, then adds the functions' inputs to
-    /// `used`.
+    /// Makes the window operator pass on the columns in `used`, which later operators need. Then
+    /// adds the columns that the window functions read to `used`.
     pub(super) fn keep(&mut self, used: &mut BTreeSet<usize>) {
         for &column in used.range(..self.scope.columns().len()) {
             let node = Node { operation: Operation::Column(column), ..Node::NULL };

@@ -134,8 +134,8 @@ pub(crate) fn prepare(
     Ok(Some(Registration { is_key, format, subject, definition }))
 }
 
-/// Chooses the key and value schemas for inserts: the subject's latest if it has all the columns,
-/// and otherwise the source's own, which is then registered.
+/// Chooses the key and value schemas for inserts. The subject's latest schema is used if it has all
+/// the columns. Otherwise one is derived from the source's columns and registered.
 pub(crate) fn prepare_inserts(source: &mut Source, registry: Option<&dyn Registry>) -> Result<()> {
     for is_key in [true, false] {
         let (encoding, columns) = source.part(is_key);

@@ -15,7 +15,8 @@ const REGISTERS: usize = 1 << INDEX_BITS;
 pub(super) struct CountDistinct(Type);
 
 impl CountDistinct {
-    /// Creates `COUNT_DISTINCT`, which by the standard rules is an exact count instead of a sketch.
+    /// Creates the implementation of `COUNT_DISTINCT`. It counts exactly under standard SQL's
+    /// rules, and uses a HyperLogLog sketch under ksqlDB's.
     pub(super) fn bind(binding: &mut Binding<'_>) -> Result<Box<dyn Method>> {
         if binding.rules.is_standard {
             binding.is_distinct = true;

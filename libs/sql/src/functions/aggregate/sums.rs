@@ -46,7 +46,8 @@ pub(super) struct Sum {
 }
 
 impl Sum {
-    /// Creates `SUM`, whose `INTEGER` or `DECIMAL` result is widened by the standard rules.
+    /// Creates the implementation of `SUM`. Under standard SQL's rules, an `INTEGER` sum becomes
+    /// `BIGINT` and a `DECIMAL` sum gains precision.
     pub(super) fn bind(binding: &mut Binding<'_>) -> Result<Box<dyn Method>> {
         let is_standard = binding.rules.is_standard;
         match &mut binding.ty {
@@ -121,6 +122,8 @@ impl Method for Sum {
     }
 }
 
+/// The statistic that an aggregate computes from running sums: a mean, variance, standard deviation
+/// or correlation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Statistic {
     /// Its state is the count and the sum.

@@ -46,8 +46,9 @@ pub(super) fn difference(name: &str, [from, to]: [i64; 2]) -> Outcome {
     .into())
 }
 
-/// Subtracts two times field by field. A borrowed month has as many days as the earlier time's
-/// month.
+/// Returns the interval between two times in months, days and time, as PostgreSQL's `age` does. If
+/// the days come out negative, one month is converted to days, using the length of the earlier
+/// time's month.
 pub(super) fn age(later_ms: i64, earlier_ms: i64) -> Outcome {
     let (sign, to, from) =
         if later_ms < earlier_ms { (-1, earlier_ms, later_ms) } else { (1, later_ms, earlier_ms) };

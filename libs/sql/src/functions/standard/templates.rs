@@ -59,6 +59,8 @@ fn pieces(mut rest: &str) -> Result<Vec<Piece<'_>>, Failure> {
     Ok(pieces)
 }
 
+/// Formats a time in epoch milliseconds by a PostgreSQL template such as `YYYY-MM-DD`, applying no
+/// time zone.
 pub(super) fn format(ms: i64, template: &str) -> Outcome {
     let (time, mut text) = (civil(ms)?, String::new());
     for piece in pieces(template)? {

@@ -174,7 +174,8 @@ pub(in crate::functions) fn matches(call: &mut Call<'_>) -> Result<Vec<Vec<Value
     Ok(all)
 }
 
-/// Splits a string at each match. An empty match splits only between two characters of a part.
+/// Splits a string at each match of a regular expression. An empty match is ignored at either end
+/// of the string, and directly after another match.
 pub(in crate::functions) fn split(call: &mut Call<'_>) -> Outcome {
     let (text, mut start, mut parts) = (call.text(0), 0, Vec::new());
     for found in pattern(call, "")?.find_all(text)? {

@@ -135,6 +135,7 @@ fn moved(call: &Call<'_>, index: usize, sign: f64) -> Outcome {
     }
 }
 
+/// Implements `EXTRACT`, which returns a named field of a time or interval.
 fn extract(call: &mut Call<'_>) -> Outcome {
     match (call.text(0).to_lowercase(), call.value(1)) {
         (field, Value::Timestamp(_)) if field != "epoch" => {
@@ -144,6 +145,7 @@ fn extract(call: &mut Call<'_>) -> Outcome {
     }
 }
 
+/// Implements `DATE_TRUNC`, which rounds a date or timestamp down to the start of the named unit.
 pub(in crate::functions) fn truncate(call: &mut Call<'_>) -> Outcome {
     let (unit, is_date) = (calendar::unit(call.text(0))?, *call.ty(1) == Type::Date);
     let clock_ms = if is_date { call.integer(1) * DAY_MS } else { call.clock(1) };

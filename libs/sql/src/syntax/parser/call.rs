@@ -10,6 +10,7 @@ use crate::{Error, Result, Type};
 const WITH_UNIT: [&str; 6] = ["DATEADD", "DATESUB", "TIMEADD", "TIMESUB", "TIMESTAMPADD", "TIMESTAMPSUB"];
 
 impl Parser<'_> {
+    /// Parses a function call, with any trailing clauses such as `FILTER` and `OVER`.
     pub(super) fn call(&mut self) -> Result<ExprKind> {
         let mut call = self.call_head()?;
         match &*call.name.text {

@@ -52,8 +52,8 @@ impl Parser<'_> {
         self.operators(lowest).map(Box::new)
     }
 
-    /// Parses operators that bind at least as tightly as `lowest`. Each new node contains
-    /// everything parsed before it, so counting the nodes gives the height of the tree.
+    /// Parses an expression whose operators bind at least as tightly as `lowest`. It also tracks
+    /// the tree's height: each operator wraps everything parsed before it, and so adds one level.
     fn operators(&mut self, lowest: Precedence) -> Result<Expr> {
         let outer_height = std::mem::take(&mut self.height);
         let expr = self.nested(|parser| {
@@ -333,6 +333,8 @@ impl Parser<'_> {
         self.string()?.parse().map_err(|_| Error::invalid("ESCAPE takes one character.").at(span))
     }
 
+    /// Parses one postfix operator after `base`, such as a field access, `COLLATE` or `AT TIME
+    /// ZONE`.
     fn postfix(&mut self, base: Box<Expr>) -> Result<ExprKind> {
         let has_name = matches!(self.token(1).kind, Kind::Word(_) | Kind::Quoted(_));
         if self.eat(".") || (has_name && self.eat("->")) {
@@ -371,6 +373,8 @@ impl Parser<'_> {
         if self.is_select && !self.is(0, "FROM") { self.word() } else { self.name() }
     }
 
+    /// Parses one operand with any prefix operator. `NOT` is accepted only if it binds at least as
+    /// tightly as `lowest`.
     fn operand(&mut self, lowest: Precedence) -> Result<Expr> {
         let start = self.span();
         let kind = if let Some(literal) = self.literal()? {
@@ -453,8 +457,8 @@ impl Parser<'_> {
         self.expect(")").map(|()| cast)
     }
 
-    /// Parses `TRY_CAST`. In a running query it is a plain cast, since any failed cast gives NULL
-    /// there.
+    /// Parses `TRY_CAST`. In a push or persistent query it becomes a plain cast, since any failed
+    /// cast gives NULL there.
     fn try_cast(&mut self) -> Result<ExprKind> {
         Ok(match self.cast()? {
             ExprKind::Cast { value, to } if self.is_bounded => {

@@ -74,6 +74,8 @@ impl Parser<'_> {
         Ok(Some(Join { kind: kind.unwrap_or(Inner), relation, within, on, span: self.since(start) }))
     }
 
+    /// Parses one relation of `FROM`: a name, a subquery or a function call. Its origin is appended
+    /// to `items`.
     fn relation(&mut self, items: &mut Vec<FromItem>) -> Result<Relation> {
         self.check_size()?;
         let is_lateral =
@@ -103,6 +105,7 @@ impl Parser<'_> {
         Ok(relation)
     }
 
+    /// Parses the name of a topic, stream or table, and returns its optional schema and the name.
     fn relation_name(&mut self) -> Result<(Option<Name>, Name)> {
         if !self.is_select {
             // The sources of a persistent query may be topics, whose names have dots and hyphens.

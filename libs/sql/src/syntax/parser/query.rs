@@ -213,6 +213,8 @@ impl Parser<'_> {
         self.name().map(Some)
     }
 
+    /// Parses a `TUMBLING`, `HOPPING` or `SESSION` window, with its optional retention and grace
+    /// period.
     fn window(&mut self) -> Result<Window> {
         let start = self.span();
         // A window may have a name, which nothing refers to.

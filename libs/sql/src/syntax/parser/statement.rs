@@ -73,6 +73,7 @@ impl Parser<'_> {
         self.eat_all(&["IF", "NOT", "EXISTS"])
     }
 
+    /// Parses the rest of a `CREATE` statement for a stream, table, type or connector.
     fn create(&mut self) -> Result<Statement> {
         if self.eat("TYPE") {
             let (if_not_exists, name) = (self.if_not_exists(), self.name()?);
@@ -189,6 +190,7 @@ impl Parser<'_> {
         Ok(Values { target, columns, values })
     }
 
+    /// Parses the rest of a `DROP` statement for a stream, table, type or connector.
     fn drop(&mut self) -> Result<Statement> {
         let if_exists = |parser: &mut Self| parser.eat_all(&["IF", "EXISTS"]);
         if self.eat("CONNECTOR") {
@@ -277,6 +279,7 @@ impl Parser<'_> {
         Ok(Statement::Explain(Box::new(self.nested(Self::statement)?)))
     }
 
+    /// Parses the rest of a `PRINT` statement: the topic and its options.
     fn print(&mut self) -> Result<Statement> {
         let topic = self.topic_name()?;
         let from_beginning = self.clause("FROM", |parser| parser.expect("BEGINNING"))?.is_some();
@@ -287,6 +290,7 @@ impl Parser<'_> {
         Ok(Statement::Print { topic, from_beginning, interval, limit: self.clause("LIMIT", Self::count)? })
     }
 
+    /// Parses the rest of an `ASSERT` statement about a topic, schema, stream, table or row.
     fn assert(&mut self) -> Result<Statement> {
         if self.eat("VALUES") {
             return self.values("VALUES").map(Statement::AssertValues);

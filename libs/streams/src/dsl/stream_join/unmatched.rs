@@ -49,13 +49,14 @@ struct Scans {
 }
 
 impl Unmatched {
-    /// Returns the longest stream time for which a record waits.
+    /// Returns the longest stream time for which a record waits for a match: the extent of its join
+    /// window plus the grace period.
     pub fn delay_ms(self) -> i64 {
         self.reaches_ms().into_iter().fold(0, i64::max).saturating_add(self.windows.grace_ms)
     }
 
-    /// Returns how far the join window extends after a left and after a right record. Both are the
-    /// left's if only left records wait.
+    /// Returns how far the join window extends past a record's timestamp, as `[left, right]`. In a
+    /// left join only left records are stored, so both entries are the left value.
     fn reaches_ms(self) -> [i64; 2] {
         [true, !self.has_both_sides].map(|is_left| self.windows.reach_ms(is_left))
     }
@@ -91,8 +92,8 @@ impl Unmatched {
         }
     }
 
-    /// Makes the next search for closed join windows scan the store. As in Java, it might otherwise
-    /// wait for a later window than the first open one.
+    /// Forces the next search for closed join windows to scan the store. That search otherwise
+    /// skips scans as Java's does, and so may miss the moment at which the earliest window closes.
     pub fn scan_again(self, task: &mut Task) {
         task.notes::<Scans>(self.store).awaited = None;
     }
@@ -108,7 +109,8 @@ impl Unmatched {
         Ok(closed)
     }
 
-    /// Finds every record whose window has closed, since nodes downstream rely on that.
+    /// Finds all unmatched records whose join windows end before `open_from`. It leaves none for
+    /// later, since downstream nodes rely on the result being complete.
     fn all_closed(self, task: &mut Task, open_from: i64) -> Result<Vec<(Slot, Bytes)>> {
         let Scans { first_end, oldest, .. } = *task.notes(self.store);
         let mut closed = Vec::new();

@@ -17,8 +17,9 @@ pub(super) fn path(config: &BrokerConfig, name: &str) -> PathBuf {
     Path::new(&config.metadata_log_dir).join(name)
 }
 
-/// Applies the marker files that `ottla recover` has left, and fails if it was interrupted. If
-/// replicas were given up, returns the file to remove once the shards have their replicas.
+/// Applies the marker files that `ottla recover` has left, and fails if that command was
+/// interrupted. If the recovery gave up lost replicas, returns the path of the marker that says so.
+/// The caller removes it once the shards have their replicas.
 pub(crate) fn before_start(config: &mut BrokerConfig) -> Result<Option<PathBuf>, String> {
     if path(config, UNFINISHED).exists() {
         return Err(format!("ottla recover was interrupted in {}: run it again", config.metadata_log_dir));
@@ -72,7 +73,7 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     fs::rename(temporary, path).and_then(|()| sync_parents(path))
 }
 
-/// Syncs the folder of a path, and that of the folder, which may be new.
+/// Syncs the parent directory of `path`. Also syncs the grandparent, since the parent may be new.
 fn sync_parents(path: &Path) -> io::Result<()> {
     path.ancestors()
         .skip(1)

@@ -36,6 +36,8 @@ impl Comparison {
         }
     }
 
+    /// Parses one comparison, such as `status = 'PAID'`, at the start of `text`, and returns it
+    /// with the remaining text.
     fn parse(text: &str) -> Option<(Self, &str)> {
         let (mut path, rest) = path(text.trim_start())?;
         let (operator, rest) = rest.split_at(rest.find(|c| !SIGNS.contains(&c))?);
@@ -150,6 +152,8 @@ fn quoted(text: &str) -> Option<(String, &str)> {
     })
 }
 
+/// Compares a record's JSON field with a search literal, or returns `None` if they cannot be
+/// ordered. Against a number, a numeric string in the field counts as a number.
 fn compare(field: &Json, literal: &Json) -> Option<Ordering> {
     match (field, literal) {
         (Json::Number(a), Json::Number(b)) => Some(a.to_decimal()?.cmp(&b.to_decimal()?)),

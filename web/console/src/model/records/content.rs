@@ -14,6 +14,8 @@ use crate::model::format::pretty;
 use crate::model::visible::SHOWN_BYTES_MAX;
 use crate::model::words::t;
 
+/// The way in which a record's key or value is decoded for display, such as text, hex or by its
+/// registry schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Format {
     /// By its schema if it names one, else as text if it is text, else as bytes.
@@ -54,7 +56,8 @@ pub(crate) enum Content<'a> {
     Bytes(&'a [u8], Option<String>),
 }
 
-/// A key or a value that names its schema.
+/// A record's key or value in the schema registry's wire format, split into the schema id and the
+/// payload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Framed<'a> {
     pub id: SchemaId,
@@ -67,7 +70,8 @@ pub(crate) struct Framed<'a> {
 /// Reads by the schemas that have been fetched. The error is a sentence.
 pub(crate) type Decode = fn(Framed<'_>) -> Result<String, String>;
 
-/// How the records of a topic are read.
+/// The settings for decoding a topic's keys and values for display: their formats, and the decoder
+/// for registry schemas.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     pub formats: Formats,

@@ -17,7 +17,7 @@ const BATCH_BYTES_MAX: usize = 256 << 10;
 /// Stands for null in the input of the console producer.
 const NULL_MARKER: &str = "NULL";
 
-/// A record as it stands in the form.
+/// A record as the user has entered it in the form for producing, before it is serialised.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Draft {
     pub key: Typed,
@@ -25,13 +25,15 @@ pub(crate) struct Draft {
     pub headers: Vec<(String, Typed)>,
 }
 
-/// A key or a value as it stands in the form.
+/// The text that the user has entered for a key, value or header value, with its chosen encoding.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Typed {
     pub encoding: Encoding,
     pub text: String,
 }
 
+/// The way in which entered text becomes a record's bytes: as text, as hex, as null or through a
+/// schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Encoding {
     #[default]
@@ -127,8 +129,8 @@ pub(crate) fn batches_of(rows: &[Row], now_ms: i64) -> Vec<(i32, usize, Bytes)> 
     batches
 }
 
-/// Builds the `kafka-console-producer.sh` command for these records, and tells whether it includes
-/// them as input. It may not, since the tool's lines cannot hold every byte.
+/// Builds a `kafka-console-producer.sh` command, and returns it with whether the records are piped
+/// into it. They are left out if any cannot be written as an input line of that tool.
 pub(crate) fn producer_command(topic: &str, records: &[&Record]) -> (Command, bool) {
     let has_key = records.iter().any(|record| record.key.is_some());
     let has_headers = records.iter().any(|record| !record.headers.is_empty());

@@ -14,6 +14,8 @@ use crate::model::words::t;
 /// The size limit of a compiled expression. Matching takes up to its size times the record's.
 const REGEX_BYTES_MAX: usize = 32 << 10;
 
+/// The search condition that a record must match: a text, a regular expression or comparisons of
+/// JSON fields.
 #[derive(Clone, Debug)]
 pub(crate) enum Filter {
     Anywhere(String),

@@ -22,6 +22,7 @@ const EMPTY_FETCHES_MAX: u32 = 4;
 /// A window stops growing when its records reach this size.
 const WINDOW_BYTES: usize = 8 << 20;
 
+/// The order of the records on a page: newest first or oldest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     NewestFirst,
@@ -101,8 +102,8 @@ impl Scan {
     }
 
     /// Returns the next fetch of each partition that needs records, or none once the page is full.
-    /// A broker returns an oversized batch only for the first partition named, so the one that has
-    /// waited longest comes first.
+    /// The partition that has waited longest comes first. That is because a broker returns an
+    /// oversized batch only for the first partition of a request.
     pub(crate) fn wanted(&mut self) -> Vec<Wanted> {
         let is_full = self.page.reaches(self.limit);
         let mut readers: Vec<_> =
@@ -116,7 +117,8 @@ impl Scan {
         self.readers.get_mut(at)
     }
 
-    /// Moves to the page all matches that no unread record can come before.
+    /// Moves matching records from the partitions' readers to the page, in timestamp order. It
+    /// stops when the page is full, or a record not yet fetched might come next.
     pub(crate) fn merge(&mut self) {
         while !self.page.reaches(self.limit) {
             let order = self.order;
@@ -129,8 +131,8 @@ impl Scan {
         }
     }
 
-    /// Returns the records of the page. While it has room, they include the matches whose position
-    /// in the order is not final.
+    /// Returns the records to show on the page. If it is not full, they are followed by the other
+    /// matches found so far, whose order may still change.
     pub(crate) fn rows(&self) -> Vec<Rc<Row>> {
         let mut rows: Vec<_> = self.page.rows.iter().cloned().collect();
         if !self.page.reaches(self.limit) {
@@ -152,8 +154,9 @@ impl Scan {
         self.order.sorted(found.collect())
     }
 
-    /// Where the next page begins in each partition: newest first before these offsets, oldest
-    /// first at them. `None` if nothing is left.
+    /// Returns the offset at which the next page begins in each partition, or `None` if nothing is
+    /// left. A newest-first page reads backwards from just before these offsets. An oldest-first
+    /// page starts at them.
     pub(crate) fn next_page(&self) -> Option<Vec<(i32, i64)>> {
         let offset = |reader: &Reader| {
             let head = reader.found.rows.front().map(|row| row.record.offset);
@@ -192,6 +195,8 @@ impl Order {
 }
 
 impl Reader {
+    /// Creates a reader of the offsets `unread` in one partition. `share` limits the matches that
+    /// it buffers. When reading newest first, it begins with the last `window` offsets.
     fn new(partition: i32, unread: Range<i64>, order: Order, share: Limit, window: i64) -> Self {
         let mut reader = Self {
             partition,
@@ -214,8 +219,8 @@ impl Reader {
         reader
     }
 
-    /// Advances the reader to `offset`, before which no further record lies. Returns false if the
-    /// rest of the fetch is of no use.
+    /// Advances the reader's position to `offset`, marking the offsets in between as read. Returns
+    /// false if the rest of the fetch is not needed.
     pub(crate) fn pass(&mut self, offset: i64) -> bool {
         self.empty_fetches = 0;
         self.position = offset.min(self.unread.end).max(self.position);
@@ -247,16 +252,17 @@ impl Reader {
         self.pass(record.offset.saturating_add(1))
     }
 
-    /// Notes a response that had room for records and brought none. If that happens again and
-    /// again, compaction or a truncation has removed all from the position on.
+    /// Handles a Fetch response that had room for this partition's records but held none. After
+    /// `EMPTY_FETCHES_MAX` empty fetches it skips the offsets ahead, since compaction or truncation
+    /// must have removed them.
     pub(crate) fn found_nothing(&mut self) {
         if self.empty_fetches >= EMPTY_FETCHES_MAX {
             self.pass(self.unread.end);
         }
     }
 
-    /// Skips forward to `log_start` after retention has moved it. Returns false if the reader was
-    /// not behind it, so that retention does not explain a refused fetch.
+    /// Skips forward to `log_start` after retention has deleted older records. Returns false if the
+    /// reader was not behind it. A failed fetch then has another cause than retention.
     pub(crate) fn begin_at(&mut self, log_start: i64) -> bool {
         let is_behind = self.position < log_start;
         if is_behind {
@@ -296,8 +302,8 @@ impl Reader {
         self.position = self.window_start;
     }
 
-    /// Queues the window's matches, newest first, and opens the preceding window, four times as
-    /// wide if this one held few bytes.
+    /// Finishes one range of offsets in a newest-first scan, and queues its matches in that order.
+    /// Then moves to the preceding range, which is four times as wide if this one held few bytes.
     fn close_window(&mut self) {
         while let Some(row) = self.window_matches.pop_back() {
             self.found.push_back(row);
@@ -336,6 +342,8 @@ impl Rows {
         self.rows.pop_back().inspect(|row| self.bytes -= weight(&row.record))
     }
 
+    /// Tells whether the queue is full: it has at least `limit.rows` rows, or more than
+    /// `limit.bytes` bytes.
     fn reaches(&self, limit: Limit) -> bool {
         self.rows.len() >= limit.rows || self.bytes > limit.bytes
     }

@@ -136,6 +136,7 @@ fn AddAcl(props: &AddAclProps) -> Html {
     .view(props.on_close.clone(), fields)
 }
 
+/// Fetches all of the cluster's ACLs, merging those that differ only in their operation.
 async fn describe() -> Outcome<Vec<Grant>> {
     let request = DescribeAclsRequest {
         resource_type_filter: ANY,

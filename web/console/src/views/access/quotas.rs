@@ -133,6 +133,7 @@ fn tool(quota: &Quota, changes: &[(&str, Option<f64>)]) -> Command {
         .fold(command, |command, (name, list)| command.option(name, list))
 }
 
+/// Fetches all of the cluster's client quotas.
 async fn describe() -> Outcome<Vec<Quota>> {
     let request = DescribeClientQuotasRequest { components: Vec::new(), strict: false };
     let response = kafka::ask(To::Any, (0, 1), request).await?;

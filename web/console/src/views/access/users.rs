@@ -132,6 +132,7 @@ fn upsertion(user: &str, scram: Scram, password: &str) -> ScramCredentialUpserti
     }
 }
 
+/// Fetches the mechanism and iteration count of every user's SCRAM credentials.
 async fn describe() -> Outcome<Vec<Credential>> {
     let response = kafka::ask(To::Any, (0, 0), DescribeUserScramCredentialsRequest { users: None }).await?;
     check(response.error_code, response.error_message.as_ref(), || Acl::cluster("Describe"))?;

@@ -74,6 +74,8 @@ pub(super) fn findings(report: &Report) -> Vec<Finding> {
     report.reasons.iter().filter_map(finding).collect()
 }
 
+/// Renders the partition balancer's state, the progress of its moves and the reasons that it
+/// reports.
 pub(super) fn view(report: &Report) -> Html {
     let state = match report.state {
         State::Balanced => badge(Tone::Good, t("균형", "Balanced")),

@@ -148,7 +148,8 @@ pub(super) fn of_connectors(connectors: &Json) -> Vec<Finding> {
     shortened(failed.collect(), "connect")
 }
 
-/// The Korean particle of a subject behind this number, which depends on its last digit's sound.
+/// Returns the Korean subject particle to write after this number. Its form depends on how the last
+/// digit is pronounced.
 fn subject_particle(number: i32) -> &'static str {
     t(if [2, 4, 5, 9].contains(&(number % 10)) { "가" } else { "이" }, "")
 }

@@ -10,6 +10,7 @@ use crate::prelude::*;
 /// A voter fetches about twice a second.
 const SILENT_MS: i64 = 10_000;
 
+/// A voter of the controller quorum, with its lag in the metadata log.
 pub(super) struct Voter {
     id: i32,
     is_leader: bool,

@@ -97,6 +97,8 @@ fn failures(connector: &Connector) -> Html {
     shown.into_iter().map(failure).chain(warned.map(warning)).collect()
 }
 
+/// Renders a connector's state, task counts, plugin and topics and, for a sink, a link to its
+/// consumer group.
 fn summary(connector: &Connector, topics: &[String]) -> Html {
     let topics: Vec<_> = topics.iter().map(|topic| named("topic", topic)).collect();
     let mut all = vec![

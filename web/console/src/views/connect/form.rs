@@ -135,6 +135,8 @@ impl Form {
         }
     }
 
+    /// Has Connect validate the entered configuration, and updates the form's fields and errors
+    /// from the response.
     async fn validate(self) {
         let config = self.draft.borrow().config.clone();
         let path = format!("connector-plugins/{}/config/validate", http::segment(config.get(CLASS)));
@@ -227,6 +229,8 @@ impl Form {
     }
 }
 
+/// Returns the help text of a connector setting: its documentation, followed by its importance if
+/// that is medium or low.
 fn hint(setting: &Setting) -> String {
     let importance = match &*setting.importance {
         "MEDIUM" => t("중요도 보통", "Medium importance"),

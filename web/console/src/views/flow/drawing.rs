@@ -112,6 +112,7 @@ impl Sheet<'_> {
     }
 }
 
+/// Renders an SVG path element from the path data `d`.
 fn path(d: String) -> Html {
     html! { <path {d}/> }
 }

@@ -79,8 +79,9 @@ async fn ask(part: Part, path: String, body: Option<Json>) -> Outcome<Json> {
 }
 
 impl Picture {
-    /// Selects the nodes to draw around the topic `centre`, which in a large graph defaults to the
-    /// topic of the least healthy reader. Returns that centre, or `None` if all nodes are shown.
+    /// Selects the nodes to draw around the topic `centre`. Without one, a small graph is shown
+    /// whole, and a large one around the topic of its least healthy reader. Returns the centre
+    /// used, or `None` if all nodes are shown.
     fn choose(&mut self, centre: Option<usize>) -> Option<usize> {
         let Flow { nodes, edges, .. } = &self.flow;
         let worst = || {
@@ -135,6 +136,8 @@ impl Picture {
         groups.iter().for_each(|group| self.flow.add_group(group));
     }
 
+    /// Fetches each topic's producers and end offsets, and adds the producers and write rates to
+    /// the graph.
     async fn add_producers_and_rates(&mut self, Cluster { brokers, topics, .. }: &Cluster) {
         let resources = Vec::from_iter(topics.iter().map(|topic| DescribeConfigsResource {
             resource_type: TOPIC,

@@ -46,6 +46,7 @@ fn verdict(group: &GroupStatus) -> Html {
     headline(tone(group.status), cause(&group.cause), place.unwrap_or_default())
 }
 
+/// Renders a group's lag status, lag, number of members, state and type.
 fn summary(group: &GroupStatus) -> Html {
     facts(vec![
         (t("상태", "Status"), status_badge(group.status)),
@@ -133,8 +134,8 @@ fn deletes(dialogs: &Dialogs, group: GroupId) -> Callback<()> {
     dialogs.confirms(request.note(note).typed(&id).then(Route::to("groups")))
 }
 
-/// Renders a button that deletes the group's offsets for each topic that is assigned to no member.
-/// A share group gets none, nor does an empty group with only one topic.
+/// Renders a button for deleting the group's offsets of each topic that no member is assigned.
+/// There are no buttons for a share group, or for an empty group with only one topic.
 fn stale_offsets(dialogs: &Dialogs, group: &GroupStatus) -> Html {
     let topics = group.partitions.chunk_by(|a, b| a.topic == b.topic);
     let stale = topics.filter(|all| {

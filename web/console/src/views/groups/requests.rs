@@ -22,13 +22,15 @@ use ottla_protocol::{Bytes, Decoder, ErrorCode, Message as _, Str};
 use crate::model::reset::Move;
 use crate::prelude::*;
 
-/// A group's id, and its type, which decides the requests and the tool.
+/// A group's id and type. The type decides which Kafka APIs and which command-line tool apply to
+/// the group.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct GroupId {
     pub id: String,
     pub kind: Kind,
 }
 
+/// The type of a group: classic, consumer, streams or share.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Kind {
     Classic,
@@ -78,7 +80,8 @@ impl GroupId {
         self.id.clone().into()
     }
 
-    /// Judges an error code of a request that needs `operation` on the group and on `topic`.
+    /// Converts the error code of a group request to a result. An authorisation failure is reported
+    /// as a missing ACL for `operation`, on the group or on `topic`.
     fn check(&self, code: i16, operation: &'static str, topic: &str) -> Outcome<()> {
         match ErrorCode::of(code) {
             ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => Err(Problem::Invalid(still_active())),

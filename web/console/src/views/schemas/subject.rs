@@ -69,6 +69,8 @@ async fn versions([name, wanted, against]: [String; 3]) -> Outcome<Versions> {
     Ok(Versions { numbers, shown, other })
 }
 
+/// Renders a schema version's format, id, compatibility level, registration time, topic and
+/// references.
 fn summary(name: &str, version: &Json, level: Option<&String>) -> Html {
     let mut all = vec![
         (t("형식", "Format"), text(format_of(version))),

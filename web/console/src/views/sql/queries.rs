@@ -53,6 +53,7 @@ fn name(query: &Json) -> Html {
     }
 }
 
+/// Renders a SQL query's state, such as `RUNNING`, as a badge.
 fn state(query: &Json) -> Html {
     match query["state"].as_str().unwrap_or("RUNNING") {
         state @ "RUNNING" => badge(Tone::Good, state),

@@ -11,6 +11,8 @@ pub(super) struct ControlsProps {
     pub on_search: Callback<()>,
 }
 
+/// Renders the search form above a topic's records, which chooses the starting position, the filter
+/// and the formats.
 #[component]
 pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Html {
     // Whatever is changed, the records begin on their first page.

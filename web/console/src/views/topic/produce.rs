@@ -12,7 +12,8 @@ use crate::model::records::draft::{Draft, Encoding, Typed, origin, partition_of,
 use crate::prelude::*;
 use crate::views::topics::topic_route;
 
-/// The records that the last dialog has written.
+/// The result of producing records from a dialog: their topic and number, and the partition and
+/// offset of the last batch.
 #[derive(Clone, PartialEq)]
 pub(super) struct Written {
     topic: String,
@@ -157,8 +158,9 @@ pub(super) fn Produce(ProduceProps { topic, on_written, on_close }: &ProduceProp
     }
 }
 
-/// Switches the draft's key and value to schema encoding where the topic has a schema, unless they
-/// are in hex. An empty one gets a template; text that was typed while the schemas loaded stays.
+/// Switches the draft's key and value to schema encoding, each if it has a schema and is not in
+/// hex. An empty field is filled with a sample of its schema. Text that the user has already typed
+/// is kept.
 fn by_schemas(draft: &mut Draft, schemas: Rc<[Option<Serializer>; 2]>) {
     for (typed, schema) in [&mut draft.key, &mut draft.value].into_iter().zip(&*schemas) {
         let Some(schema) = schema.as_ref().filter(|_| typed.encoding != Encoding::Hex) else { continue };
@@ -170,7 +172,8 @@ fn by_schemas(draft: &mut Draft, schemas: Rc<[Option<Serializer>; 2]>) {
 }
 
 /// Renders the input for a key, a value or a header's value, with the choice of its encoding.
-/// `rows` sets its height, or gives a single line; typing into a null field makes it non-null.
+/// `rows` determines the input's height, down to a single line. Typing into a null field makes it
+/// non-null.
 fn typed(
     label: &str,
     typed: &Typed,

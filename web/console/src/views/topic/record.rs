@@ -39,6 +39,7 @@ fn marked(content: &Content<'_>, bytes_max: usize) -> Html {
     }
 }
 
+/// Renders the dialog that shows one record's timestamp, key, value and headers.
 pub(super) fn dialog(
     topic: &str,
     row: &Row,

@@ -257,8 +257,8 @@ impl Browsing {
         Ok(())
     }
 
-    /// Merges newly read rows into the page or, in live mode, moves them to the tail, dropping the
-    /// oldest beyond its limit.
+    /// Merges the search's newly read records into the page. In live mode it appends them to the
+    /// list of latest records instead, and drops the oldest beyond that list's limit.
     fn take_from(&self, search: &mut Search) {
         if !self.is_live() {
             return search.scan.merge();

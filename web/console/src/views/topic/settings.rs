@@ -97,6 +97,7 @@ fn emptying(topic: &Topic) -> Request {
     )
 }
 
+/// Deletes all records of the topic `name`, with a DeleteRecords request to each partition leader.
 async fn delete_records(name: String) -> Outcome<()> {
     let all = kafka::topic(&name).await?.partitions;
     for leader in BTreeSet::from_iter(all.iter().map(|it| it.leader)) {

@@ -11,6 +11,7 @@ use crate::views::settings::TOPIC;
 /// The settings that decide when a record goes.
 const KEYS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 
+/// Renders a topic's main figures, such as its number of records, size and retention.
 #[component]
 pub(super) fn Summary(TopicProps { topic }: &TopicProps) -> Html {
     let count = use_load(topic.name.clone(), EVERY_MS, |name| async move {

@@ -91,6 +91,7 @@ impl<'a> ForwardBits<'a> {
         Some(word >> offset & (1u32 << bits).wrapping_sub(1))
     }
 
+    /// Moves the read position back by `bits` bits.
     pub fn unread(&mut self, bits: usize) {
         self.position = self.position.saturating_sub(bits);
     }

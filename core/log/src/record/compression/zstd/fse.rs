@@ -102,6 +102,7 @@ impl FseTable {
         self.cells.get(state.0).map_or(0, |cell| cell.symbol)
     }
 
+    /// Moves the decoder to its next state, reading the bits that the current state calls for.
     #[inline]
     pub fn advance(&self, state: &mut FseState, bits: &mut ReverseBits<'_>) {
         let cell = self.cells.get(state.0).copied().unwrap_or_default();
@@ -113,8 +114,8 @@ impl FseTable {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FseState(usize);
 
-/// Reads one symbol count. It takes as many bits as `remaining` demands, or one less if it is
-/// small.
+/// Reads one symbol's count from an FSE table description. The field's width in bits follows from
+/// `remaining`, the number of states not yet allotted. Small values take one bit less.
 fn read_count(bits: &mut ForwardBits<'_>, remaining: u32) -> Option<i16> {
     let range = remaining.saturating_add(1);
     let width = range.checked_ilog2()?.saturating_add(1);

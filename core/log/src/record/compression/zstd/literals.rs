@@ -12,6 +12,7 @@ pub(super) struct LiteralsDecoder {
 }
 
 impl LiteralsDecoder {
+    /// Returns the literals of the block that was decoded last.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }

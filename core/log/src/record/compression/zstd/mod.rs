@@ -127,6 +127,7 @@ impl FrameHeader {
     }
 }
 
+/// Decodes a frame's window descriptor into the window size in bytes.
 fn window_size(descriptor: u8) -> u64 {
     let base = 1u64 << (descriptor >> 3).saturating_add(10);
     base.saturating_add((base >> 3).saturating_mul(u64::from(descriptor & 7)))

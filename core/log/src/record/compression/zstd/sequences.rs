@@ -207,7 +207,8 @@ fn read_table(
     Some(())
 }
 
-/// Decodes a literal or match length. Codes below `plain` have no extra bits.
+/// Decodes a literal or match length from its code. A code below `plain` stands for `code + base`.
+/// For a higher one, `codes` gives the baseline and the number of extra bits to read.
 #[inline]
 fn length(
     code: u8,
@@ -225,9 +226,9 @@ fn length(
     }
 }
 
-/// Converts an offset value to a match distance, and updates the recent offsets. The values 1 to 3
-/// select a recent offset. Without literals they select the next one, and 3 means the latest less
-/// 1.
+/// Converts a sequence's offset value to a match distance, and updates the three `recent`
+/// distances. The values 1 to 3 repeat the first, second or third of them. In a sequence without
+/// literals they mean the second, the third, and the first minus 1.
 #[inline]
 fn distance(recent: &mut [usize; 3], value: usize, is_without_literals: bool) -> Option<usize> {
     let [first, second, third] = *recent;

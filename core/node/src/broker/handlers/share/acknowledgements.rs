@@ -33,8 +33,9 @@ pub fn as_fetch(asked: ShareAcknowledgeRequest) -> ShareFetchRequest {
     }
 }
 
-/// Parses acknowledgement batches into offset ranges. Returns `None` unless the batches ascend, and
-/// each has one known type, or one for each offset.
+/// Parses acknowledgement batches into offset ranges with their acknowledge types. Returns `None`
+/// if the batches are out of order or a type is invalid; `Renew` is valid only with `may_renew`.
+/// Each batch must have either a single type or one for each offset.
 pub fn read<'a>(
     batches: impl IntoIterator<Item = &'a AcknowledgementBatch>,
     may_renew: bool,

@@ -219,8 +219,9 @@ impl<S: LogStore> Delivery<S> {
         self.stage = Stage::Acknowledging { waiting };
     }
 
-    /// Asks the shard at index `next` for records. After the last shard it responds, starts over or
-    /// waits.
+    /// Asks the shard at index `next` to acquire records for the member. After the last shard, it
+    /// responds if there are results or the deadline has passed. Otherwise it waits, or starts over
+    /// if a partition has changed meanwhile.
     fn acquire(mut self, env: &mut Env<'_, '_, S>, request: &Request, next: usize) -> Outcome<S> {
         let is_late = env.cx.now.monotonic >= self.until;
         if next == 0 && is_late {

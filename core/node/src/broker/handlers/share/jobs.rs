@@ -166,8 +166,9 @@ impl Job {
         }
     }
 
-    /// Reports an initialisation or deletion to the group coordinator. For other operations,
-    /// requests the high watermarks.
+    /// Runs the job's last stage, after the share coordinators have responded. An initialisation or
+    /// deletion is reported to the group coordinator. Any other operation requests the partitions'
+    /// high watermarks.
     fn conclude<S: LogStore>(&mut self, env: &mut Env<'_, '_, S>, request: &Request) {
         let done: Vec<_> = self.states.iter().filter(|(_, state)| state.is_ok()).map(|(id, _)| *id).collect();
         let topics = share_topics(env.image(), &done);

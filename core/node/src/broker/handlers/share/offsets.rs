@@ -63,8 +63,8 @@ pub fn initialize<S: LogStore>(
     Jobs::run(env, request, Goal::Heartbeat(response), vec![job])
 }
 
-/// Handles DeleteGroups: deletes the state of share groups first, and then the groups. Groups of
-/// other kinds refuse the first step.
+/// Handles DeleteGroups: first deletes the stored partition state of any share groups, and then the
+/// groups themselves. The first step has no effect on groups of other kinds.
 pub fn delete_groups<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     if env.image().topic(SHARE_STATE_TOPIC).is_none() {
         return group::handle(env, request, body);
@@ -144,7 +144,8 @@ fn id_of(image: &MetadataImage, topic: &str) -> Uuid {
 }
 
 impl Goal {
-    /// Builds the response from the finished jobs, or goes on to delete the groups.
+    /// Completes the client's request from the finished operations on share group state.
+    /// DeleteGroups is instead passed on to the group coordinators, which delete the groups.
     pub fn finish<S: LogStore>(
         self,
         env: &mut Env<'_, '_, S>,

@@ -32,8 +32,9 @@ impl<S: LogStore> Default for PartitionOutcome<S> {
 }
 
 impl<S: LogStore> PartitionOutcome<S> {
-    /// Tells whether this result ends the fetch's wait. A forbidden topic stays in the session, and
-    /// does not cut short the wait for the others.
+    /// Tells whether this partition's records or error make a waiting ShareFetch respond now.
+    /// `TopicAuthorizationFailed` does not: the topic stays in the share session, so it would end
+    /// every wait.
     pub fn ends_wait(&self) -> bool {
         match &self.fetched {
             Some(Err(error)) => error.code != ErrorCode::TopicAuthorizationFailed,

@@ -68,8 +68,8 @@ fn step(
     Ok(TransactionRequest::Step(id.detached(), Step::Add(add)))
 }
 
-/// Builds the request that adds a group's partition of `__consumer_offsets` to a transaction. That
-/// topic may be created only afterwards.
+/// Builds the coordinator request that adds a group's partition of `__consumer_offsets` to a
+/// transaction. If that topic does not exist yet, its configured partition count is used.
 pub fn of_group<S: LogStore>(env: &Env<'_, '_, S>, asked: &AddOffsetsToTxnRequest) -> TransactionRequest {
     let partition = match internal_topics::coordinator(env.image(), OFFSETS_TOPIC, &asked.group_id) {
         Some((id, _)) => id.partition,

@@ -102,8 +102,8 @@ impl<S: LogStore> Shard<S> {
         Ok(Some((token.request, offsets)))
     }
 
-    /// Handles the controller's response to creating the dead-letter topic. The letters follow once
-    /// the topic is in the metadata.
+    /// Handles the controller's response to creating the dead-letter topic. The undeliverable
+    /// records are written to it once it appears in the metadata.
     pub(in crate::broker::shard) fn dead_letter_topic_created(
         &mut self,
         cx: &mut Cx<'_, S>,

@@ -30,6 +30,7 @@ impl SessionStep {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions(BTreeMap<ShareMember, Session>);
 
+/// One member's share session: its connection, its partitions and the session epoch expected next.
 #[derive(Clone, Debug)]
 struct Session {
     connection: ConnectionId,

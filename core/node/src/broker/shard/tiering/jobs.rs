@@ -262,7 +262,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Chooses and takes a job's next step once the metadata topic has been read past its write.
+    /// Continues a tiered storage job once its write to `__remote_log_metadata` has been read back.
+    /// The next step depends on the state that the segment has there.
     pub(super) fn job_read_back(&mut self, cx: &mut Cx<'_, S>, number: u64) {
         let Some(job @ &Job { step: Step::Write(written), .. }) = self.tiering.jobs.running.get(&number)
         else {

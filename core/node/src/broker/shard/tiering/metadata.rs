@@ -48,7 +48,7 @@ struct Cursor {
     failures: u32,
 }
 
-/// A party that waits for a metadata partition to be read to its end.
+/// A task that waits for a partition of `__remote_log_metadata` to be read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Waiter {
     Job(u64),
@@ -126,8 +126,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Handles the response to creating the metadata topic. After an error the next round asks
-    /// again.
+    /// Handles the response to creating `__remote_log_metadata`. After an error, the next periodic
+    /// round of tiering work tries again.
     pub(in crate::broker::shard) fn metadata_topic_answered(&mut self, cx: &mut Cx<'_, S>, answer: &Answer) {
         self.tiering.metadata.is_creating = false;
         if let Answer::TopicsCreated(response) = answer {

@@ -24,7 +24,7 @@ pub(super) struct Lookup {
     deadline: Instant,
 }
 
-/// A follower's pending skip to the end of the remote segment that holds `offset`.
+/// A pending restart of a follower's log at the end of the remote segment that holds `offset`.
 #[derive(Clone, Debug)]
 pub(super) struct Restore {
     leader_epoch: i32,
@@ -93,8 +93,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Schedules a follower's skip past the remote segment that holds `offset`. A restore under way
-    /// keeps its target: with a slow store, a moving target would never be reached.
+    /// Schedules restarting a follower's log at the end of the remote segment that holds `offset`.
+    /// A restore that is under way keeps its own offset: with a slow store, it would never finish
+    /// if the offset kept advancing.
     pub(in crate::broker::shard) fn begin_restore(
         &mut self,
         cx: &Cx<'_, S>,

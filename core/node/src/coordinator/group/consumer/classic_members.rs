@@ -126,8 +126,9 @@ impl GroupCoordinator {
         })
     }
 
-    /// Extends a classic member's session, and tells it by an error to rejoin if a reconciliation
-    /// step is due.
+    /// Handles a classic member's heartbeat in a consumer group (KIP-848), and extends its session.
+    /// Fails with REBALANCE_IN_PROGRESS if the member must rejoin to move towards its target
+    /// assignment.
     fn classic_beat(&self, draft: &mut Draft, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         let member_id = request.member_id.detached();
         let member =

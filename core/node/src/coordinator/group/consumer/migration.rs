@@ -28,7 +28,8 @@ const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please 
                                or switch to a default assignor before re-attempting the upgrade";
 
 impl Draft {
-    /// Fills a new consumer group with the members of a classic one. Its generation is their epoch.
+    /// Converts a classic group into this new consumer group (KIP-848), taking over its members.
+    /// The classic generation id becomes their member epoch.
     pub(in crate::coordinator::group) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<(), ApiError> {
         let adopted = if !self.cluster.broker.allows_group_migration("upgrade") {
             Err("online upgrade is disabled")

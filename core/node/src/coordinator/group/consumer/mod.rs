@@ -50,6 +50,8 @@ impl GroupCoordinator {
 }
 
 impl Draft {
+    /// Applies a joining or existing member's ConsumerGroupHeartbeat request to this working copy
+    /// of the group, and returns the response.
     fn consumer_heartbeat(
         &mut self,
         member_id: Str,
@@ -101,8 +103,8 @@ impl Draft {
     }
 
     /// Returns a member's heartbeat interval. It is shortened to the assignment interval while the
-    /// member waits for a target or for another member's partitions; otherwise each step of a
-    /// rebalance would take a whole heartbeat interval.
+    /// member waits for a target assignment, or for another member to release partitions. Otherwise
+    /// each step of a rebalance would take a whole heartbeat interval.
     fn heartbeat_interval_ms(&self, current: &CurrentAssignment) -> i32 {
         let usual = self.setting("heartbeat.interval.ms");
         let waits = self.group.needs_targets() || current.state == MemberState::Unreleased;
@@ -112,6 +114,8 @@ impl Draft {
         }
     }
 
+    /// Handles the ConsumerGroupHeartbeat request by which a member leaves the group, and returns
+    /// the response.
     fn consumer_leave(
         &mut self,
         member_id: Str,
@@ -139,8 +143,8 @@ impl Draft {
         }
     }
 
-    /// Removes a member, or keeps its assignment for its successor if it is a static member that
-    /// leaves temporarily.
+    /// Removes a member from the group. If it is a static member that leaves only temporarily, its
+    /// assignment is kept for its return instead.
     pub(super) fn leave(
         &mut self,
         member_id: &Str,

@@ -35,8 +35,9 @@ impl Draft {
 }
 
 impl GroupCoordinator {
-    /// Starts a full session timeout for every member of the consumer, share and streams groups
-    /// loaded from the log, and the rebalance timeout of any pending revocation.
+    /// Starts the timers of the consumer, share and streams groups loaded from the log. Every
+    /// member gets a full session timeout. One with a pending revocation gets a rebalance timeout
+    /// too.
     pub(crate) fn load_modern_groups(&mut self, now: Now, state: &GroupState) {
         for (id, group) in state.modern_groups() {
             let mut draft = self.draft(now, id, group.clone());

@@ -31,7 +31,8 @@ pub struct Cluster {
     pub names_offset: i64,
 }
 
-/// The soft state of a consumer, share or streams group with members. It is lost on failover.
+/// The in-memory state of a consumer, share or streams group with members, such as cached results
+/// and delays. It is not in the log, so it is lost on failover.
 #[derive(Clone, Debug, Default)]
 pub struct SoftState {
     /// The offset of the image against which the group's metadata hash was last verified.
@@ -63,7 +64,8 @@ pub struct Draft {
     pub downgrade: Option<Downgrade>,
 }
 
-/// How a consumer group lost its last member of the consumer protocol.
+/// The reason why a consumer group is downgraded to a classic one: its last KIP-848 member was
+/// removed, or was replaced by a static classic member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Downgrade {
     /// The member was removed, so its partitions need new owners.
@@ -129,8 +131,8 @@ impl GroupCoordinator {
         Ok(draft)
     }
 
-    /// Runs a request's handler `decide` on a working copy of a group, then adopts the changes and
-    /// responds. On an error it discards them, and responds with `refusal` of that error.
+    /// Runs the request handler `decide` on a working copy of a group, then adopts the changes and
+    /// responds. On an error the changes are discarded, and `refusal` builds the response.
     pub(crate) fn answer(
         &mut self,
         token: Token,
@@ -198,6 +200,7 @@ impl Draft {
         self.records.push(GroupRecord::Modern { group: self.id.clone(), kind: self.group.kind, change });
     }
 
+    /// Returns a copy of the member with this id, or fails with UNKNOWN_MEMBER_ID.
     pub fn member(&self, member_id: &Str) -> Result<Member, ApiError> {
         self.group.members.get(member_id).cloned().ok_or_else(|| {
             let sentence = format!("Member {member_id} is not a member of group {}.", self.id);
@@ -229,9 +232,9 @@ impl Draft {
         true
     }
 
-    /// Rewrites the member's record if a join changed nothing, so that the response waits for a
-    /// commit. A coordinator that was replaced without noticing cannot commit, and so cannot admit
-    /// the member and serve it stale offsets.
+    /// Rewrites the member's record if its join produced no record, so that the response has to
+    /// wait for a commit. A coordinator that was replaced without noticing cannot commit. This
+    /// stops it from admitting the member and serving it stale offsets.
     pub fn confirm_join(&mut self, member_id: &Str, member_epoch: i32) {
         if member_epoch == JOIN_EPOCH && self.records.is_empty() {
             let metadata = self.group.members.get(member_id).map(|member| member.metadata.clone());
@@ -244,8 +247,9 @@ impl Draft {
         member_tombstones(member_id).into_iter().for_each(|change| self.write(change));
     }
 
-    /// Removes members, which frees their partitions or tasks at once. Raises the group epoch, or
-    /// marks the group for a downgrade if only classic members remain and the settings allow it.
+    /// Removes members, which frees their partitions or tasks at once, and raises the group epoch.
+    /// If only classic members remain and the settings allow it, the group is marked for a
+    /// downgrade instead.
     pub fn remove(&mut self, member_ids: &[Str]) {
         for member_id in member_ids {
             let Ok(member) = self.member(member_id) else { continue };
@@ -278,8 +282,9 @@ impl Draft {
         self.update_epoch_to(self.group.epoch, have_changed);
     }
 
-    /// Raises the group epoch if the members `have_changed`, the subscribed topics have, or `facts`
-    /// has another topology epoch or number of standby replicas than the current epoch.
+    /// Raises the group epoch if the members `have_changed`, or the subscribed topics have. It is
+    /// also raised if the topology epoch or the number of standby replicas in `facts` differs from
+    /// the group's.
     pub fn update_epoch_to(&mut self, mut facts: GroupEpoch, have_changed: bool) {
         let offset = Some(self.cluster.published.offset);
         if have_changed || self.notes.hashed_at != offset {
@@ -298,8 +303,8 @@ impl Draft {
         self.notes.hashed_at = None;
     }
 
-    /// Hashes all that assignors know of the subscribed topics: ids and partition counts. Returns 0
-    /// without topics.
+    /// Hashes the ids and partition counts of the subscribed topics, which is all the metadata that
+    /// assignors use. Returns 0 if there are no topics.
     pub fn metadata_hash(&self) -> i64 {
         let topics = self.group.subscribed_topics().into_iter().filter_map(|name| self.image().topic(name));
         topics.fold(0, |hash, topic| {

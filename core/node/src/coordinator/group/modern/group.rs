@@ -13,7 +13,8 @@ use ottla_protocol::records::group::{
 use super::{CurrentAssignment, Member, MemberMetadata, Unit, Units};
 use crate::coordinator::group::{GroupRecord, SharePartitions, streams};
 
-/// The kinds of groups in which the coordinator assigns.
+/// The type of a group whose assignment the coordinator computes: consumer (KIP-848), share or
+/// streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupKind {
     /// Each partition has one reader (KIP-848).
@@ -25,8 +26,8 @@ pub enum GroupKind {
 }
 
 impl GroupKind {
-    /// Returns the group type and protocol type in ListGroups, which also prefixes configuration
-    /// keys.
+    /// Returns `consumer`, `share` or `streams`. ListGroups reports it as the group type and
+    /// protocol type, and it is the prefix of the group's configuration keys.
     pub fn name(self) -> &'static str {
         match self {
             Self::Consumer => "consumer",
@@ -74,8 +75,9 @@ impl Change {
     }
 }
 
-/// A group's epoch, with the values whose change raises it as a change of members does: the hash of
-/// its topics, and a streams group's topology epoch and standby replicas.
+/// A group's epoch, with the inputs of its assignment other than the members. These are the hash of
+/// its topics and, for a streams group, the topology epoch and number of standby replicas. A change
+/// in any of them raises the epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupEpoch {
     /// The epoch itself.
@@ -174,7 +176,7 @@ impl ModernGroup {
         }
     }
 
-    /// Tells whether the group has changed since its targets were computed.
+    /// Tells whether the group has changed since its target assignment was computed.
     pub fn needs_targets(&self) -> bool {
         self.epoch.number > self.target_epoch.number
     }
@@ -216,8 +218,8 @@ impl ModernGroup {
         self.index.regexes.contains_key(regex)
     }
 
-    /// Returns a hash of the members' endpoints and their tasks; 0 without endpoints. Unlike a
-    /// counter in memory, it survives a failover.
+    /// Hashes a streams group's interactive query endpoints and the tasks behind them, to detect
+    /// changes; 0 without endpoints. Unlike a counter in memory, the hash survives a failover.
     pub fn endpoints_digest(&self) -> i32 {
         self.index.endpoints_digest
     }

@@ -37,7 +37,7 @@ pub enum Source {
     Subtopology(Role, Str),
 }
 
-/// How a member runs a task.
+/// The role in which a streams group member runs a task: active, standby or warm-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// The member processes the task's input.
@@ -125,7 +125,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Tells whether it speaks JoinGroup and SyncGroup, in a consumer group.
+    /// Tells whether this member of a consumer group uses the classic protocol, with JoinGroup and
+    /// SyncGroup.
     pub fn is_classic(&self) -> bool {
         self.metadata.classic.is_some()
     }
@@ -207,7 +208,8 @@ impl CurrentAssignment {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
-    /// Tells whether the member holds its whole target of `target_epoch`.
+    /// Tells whether the member has finished reconciling: it is stable, and its epoch is
+    /// `target_epoch`.
     pub fn has_reached(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }

@@ -9,8 +9,8 @@ use crate::coordinator::group::streams;
 use crate::metadata::MetadataImage;
 
 impl ModernGroup {
-    /// Checks the member and epoch of an offset commit. An older epoch may commit the partitions
-    /// that the member has held ever since (KIP-1251).
+    /// Checks the member and epoch of an offset commit. A commit with an older member epoch is
+    /// accepted for partitions that the member has held continuously since that epoch (KIP-1251).
     pub(crate) fn validate_commit<'a>(
         &self,
         image: &MetadataImage,
@@ -77,7 +77,8 @@ impl ModernGroup {
     }
 }
 
-/// Returns the error for a wrong epoch in the member's protocol.
+/// Returns the error for a request with the wrong epoch: ILLEGAL_GENERATION for a classic member,
+/// and STALE_MEMBER_EPOCH for any other.
 fn stale(member: &Member) -> ErrorCode {
     if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }

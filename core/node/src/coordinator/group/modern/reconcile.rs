@@ -15,8 +15,9 @@ use crate::request::ApiError;
 const COPIES: [Role; 2] = [Role::Standby, Role::Warmup];
 
 impl Draft {
-    /// Returns the sender of a heartbeat (a blank member if it is new), or an error if it is
-    /// unknown or its epoch is fenced. `owned` holds the units that the heartbeat reports, if any.
+    /// Returns the member that sent a heartbeat, or a blank member if it is new. Fails if the
+    /// member is unknown or its epoch is fenced. `owned` holds the partitions or tasks that the
+    /// heartbeat reports, if any.
     pub fn sender(&self, member_id: &Str, epoch: i32, owned: Option<&Units>) -> Result<Member, ApiError> {
         if epoch == JOIN_EPOCH {
             return Ok(self.member(member_id).unwrap_or_default());
@@ -74,8 +75,9 @@ impl Draft {
         next
     }
 
-    /// Computes a member's next assignment: first it revokes what its target assignment lacks, then
-    /// it gets the target's partitions or tasks that are free.
+    /// Computes a member's next assignment on the way to its target assignment. The member must
+    /// first revoke the partitions or tasks that are not in the target. Then it gets those of the
+    /// target that no other member holds.
     fn step(&self, member_id: &Str, member: &Member, owned: Option<&Units>) -> CurrentAssignment {
         let current = &*member.current;
         let may_own = |units: &BTreeMap<Unit, i32>| {

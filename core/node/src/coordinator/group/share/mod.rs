@@ -30,6 +30,8 @@ impl GroupCoordinator {
 }
 
 impl Draft {
+    /// Applies a ShareGroupHeartbeat request to this working copy of the group, and returns the
+    /// response.
     fn share_heartbeat(
         &mut self,
         context: &RequestContext,

@@ -41,7 +41,8 @@ pub struct SharePartitions {
     pub deleting: BTreeMap<Uuid, Str>,
 }
 
-/// Partitions whose state has to be initialised; [`ShareStateChange::Initialized`] reports it.
+/// The partitions for which the share coordinator has to initialise a share group's state.
+/// Completion is reported with [`ShareStateChange::Initialized`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareInitialization {
     /// The group's id.
@@ -175,6 +176,8 @@ impl Draft {
         self.set_share_partitions(state);
     }
 
+    /// Writes the share group's record of the partitions in which it has state, if `state` differs
+    /// from the current one.
     fn set_share_partitions(&mut self, state: SharePartitions) {
         if state != *self.group.share_partitions {
             self.write(Change::SharePartitions(Some(Arc::new(state))));

@@ -42,8 +42,8 @@ enum Fault {
 
 impl Layout {
     /// Computes a topology's task and partition counts from the topics that exist. Missing or
-    /// wrongly partitioned topics are noted in the result; it fails with STREAMS_INVALID_TOPOLOGY
-    /// only if no topics could make the topology work.
+    /// wrongly partitioned topics are not an error, and are noted in the result. Fails with
+    /// STREAMS_INVALID_TOPOLOGY only if the topology itself is invalid.
     pub fn of(topology: &StreamsGroupTopologyValue, image: &MetadataImage) -> Result<Self, ApiError> {
         match (Sizes { subtopologies: &topology.subtopologies, image, partitions: BTreeMap::new() }).lay_out()
         {
@@ -137,8 +137,8 @@ impl Sizes<'_> {
         Err(Fault::Topics(StreamsStatus::MissingSourceTopics, detail))
     }
 
-    /// Sizes the repartition topics. One without a fixed size gets the partition count of its
-    /// writer's widest input.
+    /// Works out the partition counts of the repartition topics. Unless a topic's count is fixed,
+    /// it is the largest count among the inputs of the subtopology that writes to it.
     fn size_repartition_topics(&mut self) -> Result<(), Fault> {
         const FAILED: &str = "Failed to compute number of partitions for all repartition topics";
         let mut read = self.subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
@@ -198,6 +198,8 @@ impl Sizes<'_> {
         Ok(())
     }
 
+    /// Lists the repartition and changelog topics that have to be created. Fails if one exists with
+    /// the wrong number of partitions.
     fn missing_internal_topics(&self) -> Result<Vec<CreatableTopic>, Fault> {
         let internal = self
             .subtopologies

@@ -25,7 +25,7 @@ use crate::coordinator::Token;
 use crate::request::ApiError;
 use crate::request::RequestContext;
 
-/// The conditions that a heartbeat's answer reports, by Kafka's numbers.
+/// A status code of a StreamsGroupHeartbeat response, numbered as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamsStatus {
     /// The member runs an older topology than the group.
@@ -66,6 +66,8 @@ impl GroupCoordinator {
 }
 
 impl Draft {
+    /// Applies a StreamsGroupHeartbeat request to this working copy of the group, and returns the
+    /// response.
     fn streams_heartbeat(
         &mut self,
         context: &RequestContext,
@@ -157,8 +159,8 @@ impl Draft {
         Ok(layout)
     }
 
-    /// Starts the initial rebalance delay of an empty group, so that its first member does not
-    /// restore state only to give it away.
+    /// Starts the initial rebalance delay of an empty streams group. Without it, the first member
+    /// would restore the state of tasks that soon move to other members.
     fn delay_first_assignment(&mut self) {
         if self.group.members.is_empty() {
             let delay_ms = self.setting("initial.rebalance.delay.ms");

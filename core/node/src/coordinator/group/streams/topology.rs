@@ -38,6 +38,7 @@ pub fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
         .chain(subtopology.repartition_source_topics.iter().map(|topic| &topic.name))
 }
 
+/// Indexes a topology's subtopologies by their ids.
 pub(super) fn by_id(topology: &StreamsGroupTopologyValue) -> BTreeMap<&Str, &Subtopology> {
     topology.subtopologies.iter().map(|subtopology| (&subtopology.subtopology_id, subtopology)).collect()
 }

@@ -132,6 +132,7 @@ impl Reports {
     }
 }
 
+/// Iterates over the streams tasks in an assignment that have this role.
 fn tasks(units: &Units, role: Role) -> impl Iterator<Item = Task<'_>> {
     units.iter().filter_map(move |Unit { source, partition }| match source {
         Source::Subtopology(its, id) if *its == role => Some((id, *partition)),

@@ -57,6 +57,7 @@ pub fn read(config: &QuorumConfig, request: &BeginQuorumEpochRequest) -> Result<
     Ok(Begin { leader, voter: (voter.id >= 0).then_some(voter) })
 }
 
+/// Builds a BeginQuorumEpoch response with only a top-level error.
 pub fn refusal(error: ErrorCode) -> BeginQuorumEpochResponse {
     BeginQuorumEpochResponse { error_code: error.code(), ..BeginQuorumEpochResponse::default() }
 }

@@ -101,6 +101,7 @@ pub fn read(config: &QuorumConfig, version: i16, request: &FetchRequest) -> Resu
     })
 }
 
+/// Builds a Fetch response with only a top-level error.
 pub fn refusal(error: ErrorCode) -> FetchResponse {
     FetchResponse { error_code: error.code(), ..FetchResponse::default() }
 }

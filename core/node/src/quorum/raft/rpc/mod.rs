@@ -22,7 +22,7 @@ pub use wire::VERSIONS;
 use super::QuorumConfig;
 use crate::quorum::control::Endpoints;
 
-/// A request to a replica, or from it.
+/// A request of the Raft protocol, such as Vote or Fetch, that a replica sends or receives.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
     Vote(VoteRequest),
@@ -117,7 +117,8 @@ pub fn error_of(code: i16) -> ErrorCode {
 }
 
 impl QuorumConfig {
-    /// Tells whether a request is meant for this cluster. A request without a cluster id is.
+    /// Tells whether a request's `cluster_id` is this cluster's. Returns true if the request has
+    /// none.
     pub(super) fn is_cluster(&self, cluster_id: Option<&Str>) -> bool {
         cluster_id.is_none_or(|id| *id == self.cluster_id)
     }

@@ -48,6 +48,7 @@ pub fn add_endpoints(request: &AddRaftVoterRequest) -> Endpoints {
     listeners.map(|one| (one.name.detached(), one.host.detached(), one.port)).collect()
 }
 
+/// Builds the AddRaftVoter response for this outcome.
 pub fn add_response(outcome: Outcome) -> AddRaftVoterResponse {
     let (error_code, error_message) = split(outcome);
     AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
@@ -63,11 +64,14 @@ pub fn remove_request(config: &QuorumConfig, key: ReplicaKey) -> RemoveRaftVoter
     }
 }
 
+/// Builds the RemoveRaftVoter response for this outcome.
 pub fn remove_response(outcome: Outcome) -> RemoveRaftVoterResponse {
     let (error_code, error_message) = split(outcome);
     RemoveRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
 }
 
+/// Builds the UpdateRaftVoter request by which a voter reports its endpoints and supported
+/// `kraft.version` range to the leader.
 pub fn update_request(config: &QuorumConfig, epoch: i32, voter: &Voter) -> UpdateRaftVoterRequest {
     let listeners = voter.endpoints.iter();
     UpdateRaftVoterRequest {
@@ -97,6 +101,7 @@ pub fn read_update(request: &UpdateRaftVoterRequest) -> Voter {
     }
 }
 
+/// Builds an UpdateRaftVoter response, with the error code and the current leader.
 pub fn update_response(
     config: &QuorumConfig,
     error: ErrorCode,

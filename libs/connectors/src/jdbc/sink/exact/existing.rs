@@ -25,6 +25,8 @@ impl ExistingTable {
         LATERAL (SELECT c.oid || ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid))) tree(parts)
         WHERE c.oid = to_regclass($1)";
 
+    /// Creates the table's description from a query's row: its OID, and the reason why it must not
+    /// be written to, which is empty if there is none.
     pub(crate) fn new([oid, obstacle]: [String; 2]) -> Self {
         Self { oid, obstacle: (!obstacle.is_empty()).then_some(obstacle) }
     }

@@ -83,6 +83,8 @@ impl Table {
         Ok(Self { schema: definition.schema.clone(), name: definition.name.clone(), columns, key })
     }
 
+    /// Creates the table's schema and a table without columns, if they are missing, and then locks
+    /// the table.
     pub(super) fn create_and_lock(&self, driver: &mut dyn Driver) -> Result<()> {
         create_schema(&self.schema, driver)?;
         driver.run(&format!("CREATE TABLE IF NOT EXISTS {} ()", self.quoted()))?;
@@ -97,6 +99,8 @@ impl Table {
             .map(ExistingTable::new))
     }
 
+    /// Looks the table up in the target database. Fails if it does not exist, or if a copy must not
+    /// write to it.
     pub(super) fn find_writable(&self, driver: &mut dyn Driver) -> Result<ExistingTable> {
         match self.find(driver)? {
             None => Err(self.refusal("does not exist")),
@@ -122,9 +126,9 @@ impl Table {
         DatabaseError::new(Cause::Other, format!("The table {} {reason}", self.quoted()))
     }
 
-    /// Replaces the table's columns, key and rows with those of the copy in the staging table
-    /// `gathered`; `earlier` holds the last copy's columns. It is altered in place, so that it
-    /// keeps its grants, and the indexes and views of the columns that stay.
+    /// Replaces the table's columns, key and rows with those of the new copy in the staging table
+    /// `gathered`. `earlier` holds the previous copy's columns. The table is altered in place, so
+    /// it keeps its grants, and the indexes and views of the columns that stay.
     pub(super) fn end_copy(&self, gathered: &str, earlier: &[Column], driver: &mut dyn Driver) -> Result<()> {
         let table = self.quoted();
         driver.run(&format!("TRUNCATE {table}"))?;
@@ -175,9 +179,9 @@ impl Table {
         self.key.iter().map(|place| self.columns[*place].clone()).collect()
     }
 
-    /// Converts the row in an event's `field`, such as `after`, to PostgreSQL's texts. `texts`
-    /// holds, by column, the values that the event's row could not hold. Fails if its columns
-    /// differ from the table's.
+    /// Converts the row in an event's `field`, such as `after`, to values in PostgreSQL's text
+    /// format. `texts` overrides them by column name, for values that the event's schema could not
+    /// represent. Fails if the row's columns differ from the table's.
     pub(super) fn row(&self, event: &SchemaAndValue, field: &str, texts: &[(String, String)]) -> Result<Row> {
         let fields =
             event.schema.as_ref().and_then(|it| it.field(field)).map_or(&[][..], |it| it.schema().fields());
@@ -239,6 +243,7 @@ impl Column {
         escape_identifier(&self.name)
     }
 
+    /// Returns the column's quoted name and its SQL type, as in `CREATE TABLE`.
     fn declaration(&self) -> String {
         format!("{} {}", self.quoted(), self.kind)
     }
