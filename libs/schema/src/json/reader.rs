@@ -62,6 +62,7 @@ pub struct JsonError {
     pub message: Box<str>,
 }
 
+#[allow(clippy::inline_always, reason = "a call for each token costs more than reading it")]
 impl<'a> Reader<'a> {
     /// Creates a reader of UTF-8 text. A byte order mark is skipped.
     pub fn new(bytes: &'a [u8]) -> Self {
@@ -195,7 +196,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn next_key_bytes(&mut self) -> Result<Option<Cow<'a, [u8]>>, JsonError> {
         if !self.more(b'}', "',' or '}'")? {
             return Ok(None);
@@ -205,7 +206,7 @@ impl<'a> Reader<'a> {
         Ok(Some(key))
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn number_bytes(&mut self) -> Result<&'a [u8], JsonError> {
         self.next_byte();
         let start = self.position;
@@ -237,18 +238,19 @@ impl<'a> Reader<'a> {
 
     /// Reads a quoted string and decodes its escapes, without checking for UTF-8. `what` names the
     /// expected item if no string follows.
-    #[inline]
+    #[inline(always)]
     fn string_bytes(&mut self, what: &str) -> Result<Cow<'a, [u8]>, JsonError> {
         self.punctuation(b'"', what)?;
         let plain = self.plain_run();
-        if self.eat(b'"') { Ok(Cow::Borrowed(plain)) } else { self.unescape(plain.to_vec()).map(Cow::Owned) }
+        if self.eat(b'"') { Ok(Cow::Borrowed(plain)) } else { self.unescape(plain).map(Cow::Owned) }
     }
 
-    /// Reads up to a quote, a backslash or a control character, eight bytes at a time.
-    #[inline]
+    /// Reads up to a quote, a backslash or a control character, many bytes at a time.
+    #[inline(always)]
     fn plain_run(&mut self) -> &'a [u8] {
         const ONES: u64 = u64::MAX / 255;
         let rest = &self.bytes[self.position..];
+        let ends_run = |byte: u8| (byte == b'"') | (byte == b'\\') | (byte < 0x20);
         let mut length = 0;
         while let Some(chunk) = rest[length..].first_chunk() {
             let word = u64::from_le_bytes(*chunk);
@@ -261,14 +263,21 @@ impl<'a> Reader<'a> {
                 return &rest[..length];
             }
             length += 8;
+            // The compiler makes vector instructions of a test without an early exit.
+            let is_plain = |chunk: &[u8; 32]| !chunk.iter().fold(false, |any, byte| any | ends_run(*byte));
+            while length >= 16 && rest[length..].first_chunk().is_some_and(is_plain) {
+                length += 32;
+            }
         }
-        length += rest[length..].iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | ..0x20)).count();
+        length += rest[length..].iter().take_while(|byte| !ends_run(**byte)).count();
         self.position += length;
         &rest[..length]
     }
 
-    /// Reads the rest of a string, decoding its escapes, and appends it to `text`.
-    fn unescape(&mut self, mut text: Vec<u8>) -> Result<Vec<u8>, JsonError> {
+    /// Reads the rest of a string, decoding its escapes, and appends it to `start`.
+    #[inline(never)]
+    fn unescape(&mut self, start: &[u8]) -> Result<Vec<u8>, JsonError> {
+        let mut text = start.to_vec();
         while !self.eat(b'"') {
             if !self.eat(b'\\') {
                 return Err(self.expected("the '\"' that ends the string"));
@@ -348,7 +357,7 @@ impl<'a> Reader<'a> {
 
     /// Returns whether the array or object has another item, consuming the comma or the closing
     /// bracket.
-    #[inline]
+    #[inline(always)]
     fn more(&mut self, close: u8, what: &str) -> Result<bool, JsonError> {
         let first = std::mem::take(&mut self.first);
         if self.next_byte() == Some(close) {
@@ -366,7 +375,7 @@ impl<'a> Reader<'a> {
     /// Consumes `byte` after any whitespace, or fails saying that `what` was expected.
     #[inline]
     fn punctuation(&mut self, byte: u8, what: &str) -> Result<(), JsonError> {
-        if self.next_byte() != Some(byte) {
+        if self.bytes.get(self.position) != Some(&byte) && self.next_byte() != Some(byte) {
             return Err(self.expected(what));
         }
         self.position += 1;
@@ -377,7 +386,9 @@ impl<'a> Reader<'a> {
     #[inline]
     fn eat(&mut self, byte: u8) -> bool {
         let found = self.bytes.get(self.position) == Some(&byte);
-        self.position += usize::from(found);
+        if found {
+            self.position += 1;
+        }
         found
     }
 
