@@ -6,6 +6,7 @@ import os
 import random
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from confluent_kafka import Producer
@@ -39,15 +40,19 @@ def frozen(place: Folder, mounted: Path) -> Iterator[None]:
 
 def latencies(producers: list[Producer]) -> list[list[float]]:
     """Each producer writes 100 records a second to its own partition. Returns their sorted ms."""
-    found, end = [list[float]() for _ in producers], time.monotonic() + HANG_S
-    while time.monotonic() < end:
-        for partition, (producer, times) in enumerate(zip(producers, found, strict=True)):
-            producer.produce("t", bytes(100), partition=partition, on_delivery=Stopwatch(times).stop)
-            producer.poll(0.005)
-        time.sleep(0.01)
-    for producer in producers:
-        producer.flush(1)
-    return [sorted(it) for it in found]
+    with ThreadPoolExecutor() as threads:
+        return [sorted(it) for it in threads.map(write, producers, itertools.count())]
+
+
+def write(producer: Producer, partition: int) -> list[float]:
+    times, began = list[float](), time.monotonic()
+    while len(times) < 100 * HANG_S:
+        producer.produce("t", bytes(100), partition=partition, on_delivery=Stopwatch(times).stop)
+        # An acknowledgement is timed only during a poll.
+        while (left := began + (len(times) + partition / 2) / 100 - time.monotonic()) > 0:
+            producer.poll(max(left, 0.001))
+    producer.flush(1)
+    return times
 
 
 class Stopwatch:
