@@ -7,8 +7,12 @@ use crate::columns::{Columns, Object};
 use crate::settings::{RawSettings, TableSettings};
 
 /// The fuzz targets, by names that are unique in the workspace. A target panics on a fault.
-pub const ENTRIES: &[(&str, fn(&[u8]))] =
-    &[("lake_json", json), ("lake_layout", layout), ("lake_signature", crate::server::fuzz)];
+pub const ENTRIES: &[(&str, fn(&[u8]))] = &[
+    ("lake_json", json),
+    ("lake_layout", layout),
+    ("lake_signature", crate::server::fuzz),
+    ("lake_deleted_keys", crate::table::fuzz_deleted_keys),
+];
 
 /// Each line is a record, and an empty one ends a batch. Every batch has to be one that Iceberg
 /// and Arrow take.

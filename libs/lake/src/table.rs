@@ -26,7 +26,7 @@ use ottla_link::process::{now_ms, rng};
 pub(crate) use self::data_files::DataFiles;
 pub(crate) use self::expiry::delete_files;
 use self::file_name::FileName;
-pub(crate) use self::latest::{LatestRows, Update};
+pub(crate) use self::latest::{LatestRows, Update, fuzz_deleted_keys};
 use crate::catalog::{Catalog, TableName, Version};
 
 use crate::error::{Error, Result};

@@ -21,6 +21,7 @@ use iceberg::spec::{DataContentType, DataFile, SchemaRef, Struct, TableMetadata}
 use parquet::arrow::arrow_reader::RowSelection;
 
 pub(super) use self::deleted_keys::KeyFile;
+pub(crate) use self::deleted_keys::fuzz_deleted_keys;
 use self::index::{Checkpoint, Entry, Index, RowLocation};
 use self::unchanged::OmittedValues;
 use super::data_files::WrittenRows;
@@ -51,8 +52,8 @@ pub(crate) struct LatestRows {
     equal_rows: HashMap<Vec<u8>, u64>,
     /// The topic has several partitions, so the times of deletions matter.
     pub(crate) has_partitions: bool,
-    /// The index was rebuilt without a recent [`KeyFile`].
-    pub(crate) has_lost_deletions: bool,
+    /// The time of the newest [`KeyFile`] that was missing when the index was rebuilt.
+    pub(crate) lost_deletions_ms: Option<i64>,
     /// The deletions since the last commit, as a [`KeyFile`] has them.
     deleted_keys: Vec<u8>,
     /// The number of live rows at the last commit.
@@ -100,7 +101,7 @@ impl LatestRows {
             partial_updates_max: *PARTIAL_UPDATES.start(),
             equal_rows: HashMap::new(),
             has_partitions: false,
-            has_lost_deletions: false,
+            lost_deletions_ms: None,
             deleted_keys: Vec::new(),
             rows: 0,
         }

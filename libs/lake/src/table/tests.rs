@@ -353,9 +353,9 @@ async fn a_table_whose_last_commit_is_ahead_of_the_clock_goes_on() {
 
 #[tokio::test]
 async fn current_rows_say_that_they_may_have_missed_records_or_tombstones() {
-    let compacted = Retention { deletes: false, tombstone_ms: Some(0) };
+    let compacted = Retention { record_ms: None, tombstone_ms: Some(0) };
     let cases = [
-        (Retention { deletes: true, tombstone_ms: None }, 5, 6, true),
+        (Retention { record_ms: Some(DAY_MS), tombstone_ms: None }, 5, 6, true),
         (compacted, 5, 6, false),
         (compacted, 0, 9, true),
         (Retention { tombstone_ms: Some(DAY_MS), ..compacted }, 0, 9, false),
@@ -397,6 +397,24 @@ async fn an_older_record_in_another_partition_does_not_undo_a_deletion_after_a_r
         tokio::time::sleep(Duration::from_millis(5)).await;
         writer.maintain().await.unwrap();
         assert_eq!(described(&writer).rows, rows, "offset {offset}");
+    }
+}
+
+#[tokio::test]
+async fn current_rows_remember_a_deletion_as_long_as_the_topic_keeps_it() {
+    let retention = Retention { record_ms: Some(7 * DAY_MS), tombstone_ms: None };
+    for (days, rows) in [(6, 0), (8, 1)] {
+        let scene = Scene::new(Duration::MAX);
+        let steps = [(1, 20, "a", None, 0), (1, 20, "b", None, 0), (0, 10, "a", Some("{}"), rows)];
+        for (offset, (partition, timestamp, key, value, rows)) in (0..).zip(steps) {
+            let mut writer = scene.writer_with(latest()).await;
+            writer.resume("id", &[0, 0], retention).unwrap();
+            writer.note_caught_up(ottla_link::process::now_ms() + days * DAY_MS);
+            let record = ConsumerRecord { partition, timestamp, ..keyed(offset, key, value) };
+            writer.write(&[record]).await.unwrap().unwrap();
+            writer.commit().await.unwrap();
+            assert_eq!(described(&writer).rows, rows, "after {days} days");
+        }
     }
 }
 

@@ -10,8 +10,9 @@ const TOMBSTONE_MS: i64 = 86_400_000;
 /// Either can remove records before the lake table has read them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Retention {
-    /// Records before the topic's start may have been the last of their keys.
-    pub(crate) deletes: bool,
+    /// How long a topic with the policy `delete` keeps a record. Records before the start of such
+    /// a topic may have been the last of their keys.
+    pub(crate) record_ms: Option<i64>,
     /// How long a compacted topic keeps a tombstone.
     pub(crate) tombstone_ms: Option<i64>,
 }
@@ -36,7 +37,18 @@ impl Retention {
         let has_policy = |name| value("cleanup.policy").is_none_or(|policies| policies.contains(name));
         let tombstone_ms =
             value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(TOMBSTONE_MS);
-        Self { deletes: has_policy("delete"), tombstone_ms: has_policy("compact").then_some(tombstone_ms) }
+        let record_ms = value("retention.ms").and_then(|ms| ms.parse().ok()).filter(|ms| *ms >= 0);
+        Self {
+            record_ms: has_policy("delete").then_some(record_ms.unwrap_or(i64::MAX)),
+            tombstone_ms: has_policy("compact").then_some(tombstone_ms),
+        }
+    }
+
+    /// Returns the time of the oldest deletion that a table has to remember at `time_ms`. That is
+    /// as far back as the topic keeps deletions, and at least a day.
+    pub(crate) fn oldest_deletion_ms(self, time_ms: i64) -> i64 {
+        let kept_ms = self.record_ms.into_iter().chain(self.tombstone_ms).min().unwrap_or(i64::MAX);
+        time_ms.saturating_sub(kept_ms.max(TOMBSTONE_MS))
     }
 }
 

@@ -143,16 +143,18 @@ impl TopicTables {
             );
             self.last_bad_record = Some(LastError::now(&sentence));
         }
-        let is_cut =
-            self.progress.topic_id != topic_id && retention.deletes && starts.iter().any(|start| *start > 0);
+        let is_cut = self.progress.topic_id != topic_id
+            && retention.record_ms.is_some()
+            && starts.iter().any(|start| *start > 0);
         let is_replaced = self.progress.is_captured && self.progress.topic_id != topic_id;
         let lost = self.progress.resume(topic_id, starts);
         self.retention = retention;
-        if self.records.latest.as_mut().is_some_and(|latest| std::mem::take(&mut latest.has_lost_deletions)) {
-            self.progress.doubt.get_or_insert(DivergenceRisk::Deletions);
-        }
         if let Some(latest) = &mut self.records.latest {
             latest.has_partitions = starts.len() > 1;
+            // An idle table still lists expired files, which other engines remove as orphans.
+            if latest.lost_deletions_ms.take() >= Some(retention.oldest_deletion_ms(now_ms())) {
+                self.progress.doubt.get_or_insert(DivergenceRisk::Deletions);
+            }
         }
         if self.progress.keeps_latest && (is_cut || is_replaced || lost > 0) {
             self.progress.doubt = Some(DivergenceRisk::Records);
@@ -361,8 +363,9 @@ impl TopicTables {
         );
         properties.extend(latest.is_some().then(|| (CAUGHT_UP.to_owned(), self.caught_up_ms.to_string())));
         if let Some(latest) = latest.as_mut() {
-            let deleted = latest.write_deleted_keys(table, self.seen_caught_up_ms).await?;
-            properties.extend(deleted);
+            // A record that is still unread may have been written while the topic had the deletion.
+            let expired_ms = self.retention.oldest_deletion_ms(self.seen_caught_up_ms);
+            properties.extend(latest.write_deleted_keys(table, expired_ms).await?);
             properties.insert(KEY_SHAPE.to_owned(), serde_json::to_string(&self.decoder.key_shape)?);
         }
         table.append(files, properties, latest.as_mut()).await?;

@@ -16,11 +16,10 @@ use crate::table::Table;
 use crate::table::file_name::FileName;
 
 const PROPERTY: &str = "ottla.deleted.keys.v1";
-/// Once the table has read all earlier records, deletions are kept within these two limits.
-const KEPT_MS: i64 = 86_400_000;
-const KEPT_BYTES: usize = 32 << 20;
 /// A smaller file is always merged with the next deletions.
 const FILE_BYTES_MIN: usize = 64 << 10;
+/// A larger file is never merged again.
+const FILE_BYTES_MAX: usize = 8 << 20;
 
 /// The description of a file that lists recently deleted row keys: its name, its size, and the
 /// times of the first and last commit that it covers.
@@ -46,31 +45,26 @@ impl LatestRows {
     }
 
     /// Writes the newly deleted row keys to a file. Returns the snapshot property that lists all
-    /// such files, or `None` if there are no old files and no new keys. Files older than
-    /// `caught_up_ms` may be dropped from the list, since the table already has all records up to
-    /// that time.
+    /// such files, or `None` if there are no old files and no new keys. Files that were last
+    /// written before `expired_ms` are dropped from the list.
     pub(crate) async fn write_deleted_keys(
         &mut self,
         table: &Table,
-        caught_up_ms: i64,
+        expired_ms: i64,
     ) -> Result<Option<(String, String)>> {
         let mut files = KeyFile::list(table.own_properties());
         let mut bytes = std::mem::take(&mut self.deleted_keys);
         if files.is_empty() && bytes.is_empty() {
             return Ok(None);
         }
-        let last_ms = now_ms();
-        let mut later_bytes: usize = files.iter().map(|file| file.bytes).sum();
-        files.retain(|file| {
-            later_bytes -= file.bytes;
-            file.last_ms >= caught_up_ms || (file.last_ms > last_ms - KEPT_MS && later_bytes < KEPT_BYTES)
-        });
+        files.retain(|file| file.last_ms >= expired_ms);
         if !bytes.is_empty() {
+            let last_ms = now_ms();
             let mut first_ms = last_ms;
             // Merging files of similar sizes keeps the list short.
             while let Some(file) = files.pop_if(|file| {
-                file.bytes <= (2 * bytes.len()).clamp(FILE_BYTES_MIN, KEPT_BYTES / 4)
-                    && file.first_ms > last_ms - KEPT_MS
+                file.bytes <= (2 * bytes.len()).clamp(FILE_BYTES_MIN, FILE_BYTES_MAX)
+                    && file.first_ms >= expired_ms
             }) {
                 let earlier = file.read(table).await?;
                 // A lost file stays listed, so that a rebuild of the index notices the loss.
@@ -94,8 +88,9 @@ impl LatestRows {
     pub(super) async fn read_deleted_keys(&mut self, table: &Table) -> Result {
         for file in KeyFile::list(table.own_properties()) {
             let bytes = file.read(table).await?;
-            // An idle table still lists expired files, which other engines remove as orphans.
-            self.has_lost_deletions |= bytes.len() < file.bytes && file.last_ms > now_ms() - KEPT_MS;
+            if bytes.len() < file.bytes {
+                self.lost_deletions_ms = Some(file.last_ms);
+            }
             let mut rest = bytes.as_slice();
             while let Some((id, entry, after)) = split_deletion(rest) {
                 self.index.insert(id, entry)?;
@@ -144,4 +139,12 @@ fn split_deletion(bytes: &[u8]) -> Option<(&[u8], Entry, &[u8])> {
         timestamp: i64::from_le_bytes(*timestamp),
     };
     Some((id, entry, rest))
+}
+
+/// Reads any bytes as a file of deleted keys, for the fuzzer.
+pub(crate) fn fuzz_deleted_keys(mut bytes: &[u8]) {
+    while let Some((id, _, rest)) = split_deletion(bytes) {
+        assert!(id.len() + rest.len() < bytes.len());
+        bytes = rest;
+    }
 }
