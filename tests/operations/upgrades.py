@@ -10,7 +10,7 @@ from typing import Any
 import requests
 from confluent_kafka import Consumer, Producer, TopicPartition
 from copies import mirror
-from harness import OTTLA, PATIENCE_S, address, folder, has, three, until, voters
+from harness import OTTLA, PATIENCE_S, Node, address, folder, has, three, until, voters
 from pipelines import COPY, TEXT, Bucket, Pipelines, Postgres, broker, send, struct, texts
 from readers import Readers, column
 
@@ -24,6 +24,14 @@ CREATE TABLE hourly AS SELECT page, COUNT(*) AS n FROM hits
 CREATE TABLE cities AS SELECT city, COUNT(*) AS n FROM hits JOIN pages ON page = id GROUP BY city;
 CREATE STREAM pairs AS SELECT hits.page, 1 AS n FROM hits
     JOIN ads WITHIN 1 SECOND GRACE PERIOD 5 MINUTES ON hits.page = ads.page;
+"""
+# The table `sizes` takes rows back, so an upgraded server runs its query with transactions.
+CHAIN = """
+CREATE STREAM sales (shop INT) WITH (KAFKA_TOPIC='sales', VALUE_FORMAT='JSON', PARTITIONS=4);
+CREATE STREAM sold AS SELECT shop, 1 AS n FROM sales;
+CREATE TABLE shops AS SELECT shop, SUM(n) AS n FROM sold GROUP BY shop;
+CREATE TABLE sizes AS SELECT n % 3 AS size_class, SUM(n) AS n FROM shops GROUP BY n % 3;
+CREATE TABLE daily AS SELECT shop, COUNT(*) AS n FROM sold WINDOW TUMBLING (SIZE 1 DAY) GROUP BY shop;
 """
 
 
@@ -160,21 +168,39 @@ class Tables(Readers):
         self.assertFalse(self.lake.status("latest")["may_differ"])
 
 
+class SqlServer:
+    def __init__(self, node: Node, service: str) -> None:
+        self.place = node.place
+        self.url = f"http://{address()}"
+        keys = [f"bootstrap.servers={node.broker}", f"listeners={self.url}", f"ksql.service.id={service}"]
+        keys.append(f"ksql.streams.state.dir=state-{self.url.rpartition(':')[2]}")
+        self.options = [word for key in keys for word in ("--override", key)]
+
+    def start(self, binary: str) -> "SqlServer":
+        self.process = self.place.start(binary, "ksql-server-start", *self.options)
+        until("the server is ready", lambda: requests.get(f"{self.url}/info", timeout=PATIENCE_S).ok)
+        return self
+
+    def stop(self) -> "SqlServer":
+        self.process.terminate()
+        self.process.wait(PATIENCE_S)
+        return self
+
+    def post(self, path: str, text: str) -> list[Any]:
+        body: dict[str, Any] = {"ksql": text, "streamsProperties": {"auto.offset.reset": "earliest"}}
+        response = requests.post(self.url + path, json=body, timeout=PATIENCE_S)
+        if not response.ok:
+            raise OSError(response.text)
+        return list(response.json())
+
+    def totals(self, *sources: str) -> list[int]:
+        return [self.post("/query", f"SELECT SUM(n) FROM {it};")[1]["row"]["columns"][0] for it in sources]
+
+
 class Queries(Pipelines):
     def test_persistent_queries_go_on_from_their_state_and_get_watermarks(self) -> None:
-        url, start = f"http://{address()}", (int(time.time()) // 3600 - 20) * 3_600_000
-        keys = [f"bootstrap.servers={self.node.broker}", f"listeners={url}", "ksql.streams.state.dir=state"]
-
-        def post(path: str, text: str) -> list[Any]:
-            body: dict[str, Any] = {"ksql": text, "streamsProperties": {"auto.offset.reset": "earliest"}}
-            response = requests.post(url + path, json=body, timeout=PATIENCE_S)
-            assert response.ok, response.text
-            return list(response.json())
-
-        def totals() -> list[int]:
-            tables = ["hourly", "cities", "pairs"]
-            return [post("/query", f"SELECT SUM(n) FROM {it};")[1]["row"]["columns"][0] for it in tables]
-
+        server = SqlServer(self.node, "single")
+        start = (int(time.time()) // 3600 - 20) * 3_600_000
         for topic in ("hits", "ads", "pages"):
             self.node.tool(f"topics --create --topic {topic} --partitions 3")
         kept, total = list[object](), 0
@@ -183,16 +209,38 @@ class Queries(Pipelines):
             for topic, partition in [(topic, index) for topic in ("hits", "ads") for index in range(3)]:
                 rows = [json.dumps({"page": "a", "t": start + it * 60_000}) for it in minutes[partition::3]]
                 send(self.node, topic, rows, partition=partition)
-            server = self.place.start(
-                binary, "ksql-server-start", *(word for it in keys for word in ("--override", it))
-            )
-            until("the server is ready", lambda: requests.get(f"{url}/info", timeout=PATIENCE_S).ok)
+            server.start(binary)
             if not kept:
-                post("/ksql", QUERIES)
+                server.post("/ksql", QUERIES)
             total += len(minutes)
-            self.becomes([total] * 3, totals)
-            queries = post("/ksql", "SHOW QUERIES EXTENDED;")[0]["queryDescriptions"]
-            kept.append(([it["topology"] for it in queries], self.node.tool("topics --list")))
-            server.terminate()
-            server.wait(PATIENCE_S)
+            self.becomes([total] * 3, server.totals, "hourly", "cities", "pairs")
+            queries = server.post("/ksql", "SHOW QUERIES EXTENDED;")[0]["queryDescriptions"]
+            # Each query gains a topic for its offsets.
+            topics = [
+                name for name in self.node.tool("topics --list").split() if not name.endswith("-offsets")
+            ]
+            kept.append(([it["topology"] for it in queries], topics))
+            server.stop()
         self.assertEqual(kept[0], kept[1])
+
+    def test_servers_are_upgraded_one_by_one(self) -> None:
+        servers = [SqlServer(self.node, "rolling").start(os.environ["OTTLA_RELEASED"]) for _ in range(2)]
+        servers[0].post("/ksql", CHAIN)
+        total = 0
+
+        def has_two_owners(group: str) -> bool:
+            return self.node.tool(f"streams-groups --describe --members --group {group}").count("ACTIVE") > 1
+
+        for upgraded in (None, *servers):
+            if upgraded:
+                upgraded.stop().start(OTTLA)
+            # The first records arrive while the tasks move, and the others when both servers have some.
+            for _ in range(2):
+                send(self.node, "sales", [json.dumps({"shop": number % 23}) for number in range(200)])
+                total += 200
+                for server in servers:
+                    self.becomes([total] * 4, server.totals, "sold", "shops", "sizes", "daily")
+                groups = [
+                    name for name in self.node.tool("streams-groups --list").split() if "rolling" in name
+                ]
+                self.becomes([True] * 4, lambda names: list(map(has_two_owners, names)), groups)
