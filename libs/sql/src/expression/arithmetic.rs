@@ -1,8 +1,7 @@
 //! The five operators on numbers.
 //!
-//! In ksqlDB, as in Java, integers wrap around and NULL is an error, and so is a quotient of
-//! decimals that is not exact. By the standard rules an overflow is an error, and the quotient is
-//! rounded.
+//! In ksqlDB NULL is an error, and so is a quotient of decimals that is not exact. By the standard
+//! rules the quotient is rounded. An overflow is always an error, although ksqlDB wraps around.
 
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, Zero};
@@ -115,8 +114,7 @@ impl Calculation {
         }
     }
 
-    /// Applies the operator to two integers. An overflow is an error in the standard SQL dialect,
-    /// and otherwise wraps around.
+    /// Applies the operator to two integers. An overflow is an error.
     fn integers(&self, left: i64, right: i64) -> ValueResult {
         let (number, has_wrapped) = match self.operator {
             Arithmetic::Add => left.overflowing_add(right),
@@ -127,10 +125,8 @@ impl Calculation {
             Arithmetic::Modulus => (left.wrapping_rem(right), false),
         };
         match self.ty {
-            Type::Integer if !self.is_standard || i32::try_from(number).is_ok() => {
-                Ok(Value::Int32(number as i32))
-            }
-            Type::BigInt if !self.is_standard || !has_wrapped => Ok(Value::Int64(number)),
+            Type::Integer if i32::try_from(number).is_ok() => Ok(Value::Int32(number as i32)),
+            Type::BigInt if !has_wrapped => Ok(Value::Int64(number)),
             _ => Err(EvaluationError(
                 format!("the result is too large for the type {}", self.ty),
                 state::OUT_OF_RANGE,
@@ -203,13 +199,12 @@ fn division_by_zero() -> ValueResult {
     Err(EvaluationError("division by zero".into(), state::DIVISION_BY_ZERO))
 }
 
-/// Negates a number. Integer overflow is an error in PostgreSQL's dialect (`is_standard`), and
-/// wraps around otherwise.
+/// Negates a number. Integer overflow is an error.
 pub(super) fn negate(value: &Value, is_standard: bool) -> ValueResult {
     match value {
-        Value::Int32(i32::MIN) | Value::Int64(i64::MIN) if is_standard => Err(out_of_range()),
-        Value::Int32(number) => Ok(number.wrapping_neg().into()),
-        Value::Int64(number) => Ok(number.wrapping_neg().into()),
+        Value::Int32(i32::MIN) | Value::Int64(i64::MIN) => Err(out_of_range()),
+        Value::Int32(number) => Ok((-number).into()),
+        Value::Int64(number) => Ok((-number).into()),
         Value::Float64(number) => Ok((-number).into()),
         Value::Decimal(number) => Ok((-number).into()),
         _ => null_operand_result(is_standard),

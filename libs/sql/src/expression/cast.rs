@@ -88,6 +88,22 @@ pub(super) fn cast(value: &Value, from: &Type, to: &Type) -> ValueResult {
     })
 }
 
+/// Fails if [`cast`] would turn a number, at any depth of `value`, into an integer of a type that
+/// cannot hold it.
+pub(super) fn check_range(value: &Value, from: &Type, to: &Type) -> Result<(), EvaluationError> {
+    let checked = convert(value, from, to, &|value, from, to| {
+        if from.is_number()
+            && matches!(to.base(), Type::Integer | Type::BigInt)
+            && cast_number(value, to.base()).and_then(|integer| integer.as_i64())
+                != truncate_to_integer(value)
+        {
+            return fail(format!("{} is too large for the type {to}", values::text(value, from)));
+        }
+        Ok(Value::Boolean(true))
+    });
+    checked.map(drop)
+}
+
 /// Converts a value to JSON text. JSON that was read from a topic is normalised like PostgreSQL's
 /// `jsonb`, so that it can be compared with a literal.
 fn to_json(value: &Value, ty: &Type) -> String {

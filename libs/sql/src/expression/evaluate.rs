@@ -8,9 +8,9 @@ use ottla_schema::java;
 use super::arithmetic::{self, Calculation};
 use super::predicate::{Predicate, Test};
 use super::times::TimeCast;
-use super::{Context, EvaluationError, Parameters, Subquery, ValueResult, cast, fail, postgres};
+use super::{Context, EvaluationError, Parameters, Subquery, ValueResult, cast, postgres};
 use crate::functions::BoundCall;
-use crate::{Label, Result, Type, Value, values};
+use crate::{Label, Result, Type, Value};
 
 static NULL: Value = Value::Null;
 
@@ -234,11 +234,12 @@ impl Node {
             return context.keep(Cow::Owned(postgres::cast(evaluated, from, to)?));
         }
         let cast = cast::cast(evaluated, from, to)?;
-        if is_standard
-            && from.is_number()
-            && cast.as_i64().is_some_and(|integer| cast::truncate_to_integer(evaluated) != Some(integer))
-        {
-            return fail(format!("{} is too large for the type {to}", values::text(evaluated, from)));
+        if let Err(failure) = cast::check_range(evaluated, from, to) {
+            if is_standard || from.is_number() {
+                return Err(failure);
+            }
+            // ksqlDB's query tests require Java's result for the numbers inside a collection.
+            context.report(|| format!("CAST to {to} has changed a number: {}", failure.0));
         }
         context.keep(Cow::Owned(cast))
     }

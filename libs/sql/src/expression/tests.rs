@@ -41,7 +41,11 @@ pub(crate) fn check(table: &str) {
 fn numbers_keep_their_digits() {
     check(
         "7 / 2 * 2 + -7 % 3 → 5: INTEGER
-        2147483647 + 1 → -2147483648: INTEGER → null: INTEGER!
+        2147483647 + 1 → null: INTEGER!
+        9223372036854775807 * 2 → null: BIGINT!
+        (-9223372036854775807 - 1) / -1 → null: BIGINT!
+        -(-2147483647 - 1) → null: INTEGER!
+        ABS(-2147483647 - 1) → null: INTEGER!
         9007199254740993 + 2 → 9007199254740995: BIGINT
         1 / 0 → null: INTEGER!
         1E0 / 0 → Infinity: DOUBLE
@@ -79,10 +83,11 @@ fn null_is_false_or_an_error_in_ksqldb_and_unknown_by_the_standard() {
 #[test]
 fn casts_follow_java() {
     check(
-        "CAST(4294967297 AS INT) → 1: INTEGER → null: INTEGER!
-        CAST(9223372036854775808.5 AS BIGINT) → -9223372036854775808: BIGINT → null: BIGINT!
+        "CAST(4294967297 AS INT) → null: INTEGER!
+        CAST(ARRAY[4294967297] AS ARRAY<INT>) → [1]: ARRAY<INTEGER>! → null: ARRAY<INTEGER>!
+        CAST(9223372036854775808.5 AS BIGINT) → null: BIGINT!
         CAST(-1.9 AS BIGINT) → -1: BIGINT
-        CAST(1E30 AS INT) → 2147483647: INTEGER → null: INTEGER!
+        CAST(1E30 AS INT) → null: INTEGER!
         CAST(' 1.255 ' AS DECIMAL(3, 2)) → 1.26: DECIMAL(3, 2)
         CAST(10 AS DECIMAL(2, 1)) → null: DECIMAL(2, 1)!
         CAST('1e999999999' AS DECIMAL(2, 1)) → null: DECIMAL(2, 1)!

@@ -118,11 +118,11 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 fn abs(call: &mut Call<'_>) -> ValueResult {
     Ok(match call.value(0) {
-        Value::Int32(i32::MIN) | Value::Int64(i64::MIN) if call.context.is_postgres => {
+        Value::Int32(i32::MIN) | Value::Int64(i64::MIN) => {
             return fail("the integer is out of range");
         }
-        Value::Int32(number) => number.wrapping_abs().into(),
-        Value::Int64(number) => number.wrapping_abs().into(),
+        Value::Int32(number) => number.abs().into(),
+        Value::Int64(number) => number.abs().into(),
         Value::Decimal(number) => number.abs().into(),
         _ => call.double(0).abs().into(),
     })
