@@ -181,6 +181,11 @@ pub(super) trait Aggregator: Debug + Send + Sync {
     fn result(&self, state: &Value) -> Value {
         state.clone()
     }
+
+    /// Returns the error because of which a valid state has the result NULL, if there is one.
+    fn result_error(&self, _: &Value) -> Option<String> {
+        None
+    }
 }
 
 impl Aggregate {
@@ -262,7 +267,8 @@ impl Aggregate {
         &self.ty
     }
 
-    /// Returns the SQL type of the aggregate's intermediate state.
+    /// Returns the SQL type of the aggregate's intermediate state. A running sum of integers has a
+    /// decimal instead while it is beyond this type.
     pub fn state_type(&self) -> Type {
         self.state_type.clone()
     }
@@ -318,6 +324,11 @@ impl Aggregate {
     /// Returns the aggregate's value for the rows added so far.
     pub fn result(&self, state: &Value) -> Value {
         self.method.result(state)
+    }
+
+    /// Returns the error to report if [`Self::result`] is NULL because its type cannot hold it.
+    pub(crate) fn result_error(&self, state: &Value) -> Option<String> {
+        self.method.result_error(state).map(|reason| format!("{}: {reason}", self.name))
     }
 }
 

@@ -235,7 +235,12 @@ impl SharedAggregation {
         row.extend_from_slice(&key.values);
         row.resize(aggregation.grouping.keys.len(), Value::Null);
         let states = states.padded(self.aggregates().len());
-        row.extend(self.aggregates().iter().zip(&states).map(|(aggregate, state)| aggregate.result(state)));
+        for (aggregate, state) in self.aggregates().iter().zip(&states) {
+            row.push(aggregate.result(state));
+            if let Some(message) = aggregate.result_error(state) {
+                evaluator.report(message);
+            }
+        }
         row.extend(key.window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]));
         let holds =
             aggregation.having.as_ref().is_none_or(|having| evaluator.run(|cx| having.holds(&row, cx)));

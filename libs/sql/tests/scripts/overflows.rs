@@ -1,4 +1,4 @@
-//! A number that outgrows its type reaches the readers, or else fails its query.
+//! A number that outgrows its type reaches the readers, is reported, or fails its query.
 
 use ottla_sql::Type;
 
@@ -46,7 +46,7 @@ fn a_carry_that_a_declared_stream_cannot_hold_fails_the_query() {
 }
 
 #[test]
-fn a_sum_of_integers_fails_instead_of_wrapping_around() {
+fn a_sum_of_integers_is_null_while_it_is_out_of_range() {
     // The third event joins the sessions of the other two.
     for window in ["", "WINDOW SESSION (1 SECOND)"] {
         let mut site = Site::new(1, &[]);
@@ -56,6 +56,12 @@ fn a_sum_of_integers_fails_instead_of_wrapping_around() {
             site.write(event("s", 0, [1, n, start + ms]));
         }
         site.run(&format!("CREATE TABLE c AS SELECT k, SUM(CAST(n AS INT)) AS n FROM s {window} GROUP BY k"));
-        until_failure(&mut site, "cast its terms to BIGINT");
+        site.until_rows("SELECT COUNT(*), COUNT(n) FROM c", &[[1, 0]]);
+        site.stop(0);
+        site.pass(4_000);
+        site.kill(0, false);
+        site.start(0);
+        site.write(event("s", 0, [1, -2_000_000_000, start + 1_700]));
+        site.until_rows("SELECT n FROM c", &[[2_000_000_001]]);
     }
 }

@@ -255,3 +255,21 @@ fn a_push_query_that_cannot_wait_for_a_derived_table_says_so_once() {
     }
     assert_eq!(logged.lock().unwrap().iter().filter(|line| line.contains("writes TOTALS")).count(), 1);
 }
+
+#[test]
+fn an_integer_that_overflows_is_a_reported_null() {
+    let mut session = sales();
+    let logged = Arc::new(Mutex::new(Vec::new()));
+    let log = Arc::clone(&logged);
+    session.environment.log =
+        Arc::new(move |incident: Incident| log.lock().unwrap().push(incident.to_string()));
+    for (select, last) in [("SUM(n) FROM sales GROUP BY item", i32::MAX), ("n * n FROM sales", 1)] {
+        let mut push = push(&session, &format!("SELECT {select} EMIT CHANGES"));
+        for n in [1, i32::MAX, -1] {
+            push.feed(record(&session, &format!("INSERT INTO sales VALUES (1, {n})"))).unwrap();
+        }
+        let expected = [Value::Int32(1), Value::Null, Value::Int32(last)];
+        assert_eq!(rows(&mut push), expected.map(|value| (vec![value], false)));
+    }
+    assert_eq!(logged.lock().unwrap().iter().filter(|line| line.contains("too large")).count(), 2);
+}

@@ -1,6 +1,6 @@
 //! The aggregates whose state is a few numbers.
 
-use bigdecimal::ToPrimitive;
+use bigdecimal::{BigDecimal, ToPrimitive};
 
 use super::{Aggregator, Binding, items};
 use crate::expression::{Context, EvaluationError, coerce, fail};
@@ -41,8 +41,10 @@ impl Aggregator for Count {
 }
 
 /// The `SUM` aggregate. Under ksqlDB's rules it starts at 0 and has the type of its inputs; under
-/// standard SQL's it starts at NULL and has a wider type. Overflow is an error under both, although
-/// ksqlDB itself wraps around.
+/// standard SQL's it starts at NULL and has a wider type.
+///
+/// While a running sum of integers is beyond its type, its state is an exact decimal and its result
+/// is NULL. ksqlDB itself wraps around. Any other overflow is an error.
 #[derive(Debug)]
 pub(super) struct Sum {
     ty: Type,
@@ -90,22 +92,25 @@ impl Sum {
             }
             _ => {
                 let [sum, term] = [&*state, input].map(|value| match value {
-                    Value::Decimal(merged) => merged.to_i128().unwrap_or(0),
+                    Value::Decimal(wide) => wide.to_i128().unwrap_or(0),
                     _ => i128::from(value.as_i64().unwrap_or(0)),
                 });
                 let sum = if is_added { sum + term } else { sum - term };
-                match self.ty {
+                let narrow = match self.ty {
                     Type::Integer => i32::try_from(sum).ok().map(Value::Int32),
                     _ => i64::try_from(sum).ok().map(Value::Int64),
-                }
+                };
+                narrow.or_else(|| (!self.is_standard).then(|| BigDecimal::new(sum.into(), 0).into()))
             }
         };
-        let Some(sum) = sum else {
-            let wider = if self.ty == Type::Integer { "BIGINT" } else { "a wider DECIMAL" };
-            return fail(format!("the sum is too large for the type {}; cast its terms to {wider}", self.ty));
-        };
+        let Some(sum) = sum else { return fail(self.overflow_message()) };
         *state = sum;
         Ok(())
+    }
+
+    fn overflow_message(&self) -> String {
+        let wider = if self.ty == Type::Integer { "BIGINT" } else { "a wider DECIMAL" };
+        format!("the sum is too large for the type {}; cast its terms to {wider}", self.ty)
     }
 }
 
@@ -118,8 +123,8 @@ impl Aggregator for Sum {
         self.add_or_subtract(state, input, true)
     }
 
-    /// Adds two sums. One that overflows its type is kept as a decimal, so that adding the row that
-    /// has joined the two sessions fails.
+    /// Adds two sums. A sum of decimals that overflows its type is kept, so that adding the row
+    /// that has joined the two sessions fails.
     fn merge(&self, state: &mut Value, other: Value) {
         if self.add_or_subtract(state, &other, true).is_err() {
             *state = values::to_decimal(state).zip(values::to_decimal(&other)).map(|(a, b)| a + b).into();
@@ -132,6 +137,15 @@ impl Aggregator for Sum {
 
     fn undo(&self, state: &mut Value, input: &Value) -> Result<(), EvaluationError> {
         self.add_or_subtract(state, input, false)
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        if self.result_error(state).is_some() { Value::Null } else { state.clone() }
+    }
+
+    fn result_error(&self, state: &Value) -> Option<String> {
+        matches!((&self.ty, state), (Type::Integer | Type::BigInt, Value::Decimal(_)))
+            .then(|| self.overflow_message())
     }
 }
 
