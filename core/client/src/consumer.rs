@@ -175,6 +175,8 @@ struct Position {
     previous_topic_id: Option<Uuid>,
     /// The offset that the leader did not have, until another is found.
     out_of_range: Option<i64>,
+    /// The end of the last fetched range from which compaction had removed records.
+    compacted_end: Option<i64>,
     /// The next offset to fetch, once known.
     fetch: Option<i64>,
     /// The next offset to hand out, and to commit.
@@ -217,6 +219,7 @@ impl Position {
             topic_id: None,
             previous_topic_id: None,
             out_of_range: None,
+            compacted_end: None,
             fetch: None,
             consumed: None,
             fetched_epoch: -1,

@@ -73,6 +73,16 @@ impl Error {
         Self { is_late: true, ..Self::processing(message) }
     }
 
+    /// Creates the error for a stream record whose row, as of its `timestamp`, may be missing from
+    /// the joined table's topic.
+    pub(crate) fn missing_version(timestamp: i64) -> Self {
+        let message = format!(
+            "the record is late: it may have been joined with an earlier row than that of its timestamp \
+             {timestamp}, since a cache or compaction may have dropped that version from the table's topic"
+        );
+        Self { is_late: true, ..Self::processing(message) }
+    }
+
     /// Tells whether the error reports a late record: one that arrived after its window had closed,
     /// or after the table that it joins had changed. Error handlers do not apply to such errors.
     pub fn is_late(&self) -> bool {

@@ -223,6 +223,11 @@ impl Consumer {
                     break;
                 }
             };
+            if batch.records_count <= batch.last_offset_delta {
+                position.compacted_end = Some(batch.next_offset());
+            } else if batch.base_offset > next {
+                position.compacted_end = Some(batch.base_offset);
+            }
             next = next.max(batch.next_offset());
             position.fetched_epoch = batch.partition_leader_epoch;
             aborted.advance_to(batch.last_offset());

@@ -43,6 +43,14 @@ impl Consumer {
         self.gaps.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
+    /// Takes the end offset of the last range from which compaction had removed records, if one was
+    /// fetched since the last call. Markers and aborted records that are still in the log do not
+    /// count as removed.
+    #[doc(hidden)]
+    pub fn take_compacted_end(&mut self, partition: &TopicPartition) -> Option<i64> {
+        self.positions.get_mut(partition)?.compacted_end.take()
+    }
+
     /// Tells whether reports of recreated topics or skipped offsets are waiting for the caller.
     pub(super) fn has_gaps(&self) -> bool {
         self.gaps.as_ref().is_some_and(|gaps| !gaps.is_empty())

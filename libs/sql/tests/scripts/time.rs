@@ -373,6 +373,7 @@ fn events_meet_the_rows_of_a_table_that_a_query_writes() {
         // Before the join exists, the cache drops versions.
         let condition = if is_filled_first { "m % 30 = n % 30" } else { "m = n" };
         site.until_rows(&format!("SELECT COUNT(*) FROM j WHERE {condition}"), &[[90]]);
+        assert!(is_filled_first || site.skipped.is_empty(), "{:?}", site.skipped);
     }
 }
 
@@ -467,4 +468,62 @@ fn an_event_older_than_all_versions_of_a_derived_row_is_reported() {
     );
     site.until_rows("SELECT n, m FROM j", &[[0, 1], [1, 1], [2, 2]]);
     assert_eq!(site.skipped.len(), 1, "{:?}", site.skipped);
+}
+
+#[test]
+fn an_event_whose_version_a_cache_has_dropped_is_reported() {
+    let (mut site, start) = site(&[]);
+    site.streams(&["u", "s"], 1, "");
+    site.run("CREATE TABLE r AS SELECT k, MAX(n) AS m FROM u GROUP BY k");
+    for versions in [0..1, 1..50] {
+        versions.for_each(|i| site.write(event("u", 0, [1, i, start + i * MINUTE])));
+        site.pass(15_000);
+    }
+    [40, 49, 55].into_iter().for_each(|i| site.write(event("s", 0, [1, i, start + i * MINUTE])));
+    let join = site.run("CREATE STREAM j AS SELECT s.k, n, m FROM s JOIN r ON s.k = r.k");
+    site.run(&format!("PAUSE {join}"));
+    // Now that the join exists, every version is written.
+    (50..60).for_each(|i| site.write(event("u", 0, [1, i, start + i * MINUTE])));
+    site.pass(5_000);
+    site.run("RESUME ALL");
+    site.until_rows("SELECT n, SIGN(n - m) FROM j", &[[40, 1], [49, 0], [55, 0]]);
+    assert!(matches!(&site.skipped[..], [only] if only.contains("an earlier row")), "{:?}", site.skipped);
+}
+
+#[test]
+fn a_version_that_compaction_took_from_a_paused_join_is_reported() {
+    // A table of two partitions is repartitioned.
+    for (partitions, policy, report) in
+        [(1, "compact", Some("is late")), (2, "compact", Some("r-0 was compacted")), (1, "delete", None)]
+    {
+        let (mut site, _) = site(&[]);
+        site.streams(&["s"], partitions, "");
+        site.create_topic(
+            "r",
+            partitions,
+            &[("cleanup.policy", policy), ("min.cleanable.dirty.ratio", "0.01"), ("segment.ms", "5000")],
+        );
+        site.run(
+            "CREATE TABLE r (id INT PRIMARY KEY, m INT) WITH (KAFKA_TOPIC='r', FORMAT='JSON');
+             CREATE STREAM j AS SELECT k, n, m FROM s JOIN r ON k = id",
+        );
+        for i in 0..10 {
+            let time = site.now();
+            let row = site.session.insert(&format!("INSERT INTO r (ROWTIME, id, m) VALUES ({time}, 1, {i})"));
+            site.write(row.with_partition(0));
+            site.pass(500);
+            if [0, 1, 9].contains(&i) {
+                site.write(event("s", 0, [1, i, time + 1]));
+            }
+            if i == 0 {
+                site.until_rows("SELECT n, m FROM j", &[[0, 0]]);
+                site.run("PAUSE ALL");
+            }
+            site.pass(5_000);
+        }
+        site.run("RESUME ALL");
+        site.until_rows("SELECT n, m FROM j", &[[0, 0], [1, i64::from(report.is_none())], [9, 9]]);
+        assert_eq!(site.skipped.len(), usize::from(report.is_some()), "{:?}", site.skipped);
+        assert!(report.is_none_or(|words| site.skipped[0].contains(words)), "{:?}", site.skipped);
+    }
 }

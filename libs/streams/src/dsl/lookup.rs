@@ -105,7 +105,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
 /// Looks up the table row to join with the current event: the key's row as of the event's time if
 /// that version is kept, and otherwise its current row. If the needed version may have been
 /// discarded, the event is reported as late. With an explicit `as_of_event`, that is an error
-/// instead.
+/// instead. An event whose version may be missing from the table's topic is always joined and
+/// reported.
 fn row_for_event<K: Serde, T: Serde>(task: &mut Task, view: &View<K, T>, key: &K) -> Result<Option<T>> {
     let (row, since) = view.get(task, key)?;
     match view.stores[..] {
@@ -114,10 +115,18 @@ fn row_for_event<K: Serde, T: Serde>(task: &mut Task, view: &View<K, T>, key: &K
                 return Err(Error::late(task.timestamp));
             }
             let may_lack_row = task.may_lack_row(store, row.is_some().then_some(since));
-            let row = task.replaced_row(store, key, task.timestamp)?.unwrap_or(row);
+            let replaced = task.replaced_row(store, key, task.timestamp)?;
+            let has_changed = row.is_some() || replaced.is_some();
+            let row = replaced.unwrap_or(row);
             if may_lack_row || row.is_some() && task.is_before_oldest_row(store, key)? {
-                task.report_late_for_table();
+                task.report_late_for_table(Error::late_for_table(task.timestamp));
+            } else if task.may_miss_version(store, has_changed) {
+                task.report_late_for_table(Error::missing_version(task.timestamp));
             }
+            Ok(row)
+        }
+        [store] if task.may_miss_version(store, false) => {
+            task.report_late_for_table(Error::missing_version(task.timestamp));
             Ok(row)
         }
         _ => Ok(row),

@@ -35,6 +35,7 @@ impl StreamThread {
         }
         self.consumer.tick(self.now, compressors);
         let records = self.consumer.poll(usize::MAX);
+        self.check_compaction();
         for queue in self.tasks.values_mut().flat_map(|assigned| &mut assigned.task.inputs.queues) {
             if let Some((end, lanes)) = end_offset(&self.consumer, queue).zip(queue.lanes.as_mut()) {
                 lanes.bytes_max = self.plan.settings.held_bytes_max / merged;
@@ -72,6 +73,19 @@ impl StreamThread {
         // The next fetch travels while these records are processed.
         self.consumer.tick(self.now, compressors);
         self.reset_invalid_positions()
+    }
+
+    /// Tells the tasks of records that compaction has removed from the fetched parts of their
+    /// inputs.
+    fn check_compaction(&mut self) {
+        for AssignedTask { task, .. } in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
+            for input in 0..task.inputs.queues.len() {
+                let queue = &task.inputs.queues[input];
+                let Some(end) = end_offset(&self.consumer, queue) else { continue };
+                let compacted_end = self.consumer.take_compacted_end(&queue.partition);
+                task.check_compaction(input, end, compacted_end);
+            }
+        }
     }
 
     /// Handles inputs whose topic was recreated or whose offset is out of range, by resetting their

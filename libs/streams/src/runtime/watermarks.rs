@@ -50,6 +50,10 @@ pub(super) struct Watermarks {
     tasks: Vec<Vec<Upstream>>,
     /// The progress of the slowest task that writes each topic.
     topics: BTreeMap<Str, Progress>,
+    /// For each topic, the time up to which caches upstream may have combined changes.
+    combined_times: BTreeMap<Str, i64>,
+    /// The wall-clock time at the end of the first round.
+    first_wall: Option<i64>,
 }
 
 /// One poll of the groups' committed offsets, followed by the end offsets of the topics.
@@ -165,6 +169,7 @@ impl StreamThread {
             return Ok(());
         }
         self.watermarks.update(&self.plan, &mut self.admin, &round);
+        self.watermarks.find_combined_times(&self.plan, &self.admin, &round);
         self.tasks
             .values_mut()
             .for_each(|assigned| self.watermarks.assign_watermarks(assigned, &mut self.admin, &round));
@@ -261,6 +266,39 @@ impl Watermarks {
         }
     }
 
+    /// Recomputes, for each topic, the time up to which caches upstream may have combined changes.
+    /// A writer that has ended, or is of an older release, commits no such time. The time of the
+    /// first round is taken for it.
+    fn find_combined_times(&mut self, plan: &Plan, admin: &Admin, round: &Round) {
+        let unknown = *self.first_wall.get_or_insert(admin.wall);
+        let mut times = BTreeMap::<Str, i64>::new();
+        for (topic, source) in plan.subtopologies.values().flat_map(|subtopology| &subtopology.sources) {
+            let tables = plan.joined_tables(*source);
+            if tables.iter().any(|(_, node)| plan.topology.nodes[*node].timing.is_derived_table)
+                && !self.stages.iter().any(|stage| stage.outputs.contains(topic))
+            {
+                times.insert(topic.clone(), unknown);
+            }
+        }
+        for stage in &self.stages {
+            let own = (0..task_count(admin, &stage.inputs) as i32).filter_map(|index| {
+                let sink = stage.combining_sink.as_deref()?;
+                let inputs = inputs(admin, stage, index);
+                let commits = inputs.iter().filter_map(|input| round.committed(stage, input));
+                let time =
+                    commits.filter(|commit| commit.offset > 0).map(|commit| commit.marks.get(sink)).max()?;
+                Some(time.unwrap_or(unknown))
+            });
+            let inherited = stage.inputs.iter().filter_map(|topic| times.get(topic).copied());
+            let time = own.chain(inherited).fold(0, i64::max);
+            for topic in &stage.outputs {
+                let highest = times.entry(topic.clone()).or_default();
+                *highest = time.max(*highest);
+            }
+        }
+        self.combined_times = times;
+    }
+
     /// Tells a task how far each upstream task has got in stream time, by setting the watermarks of
     /// its input queues. They come from `round`, a completed poll of upstream offsets.
     fn assign_watermarks(
@@ -272,6 +310,7 @@ impl Watermarks {
         let (plan, since) = (&*task.plan, round.began_at);
         for queue in &mut task.inputs.queues {
             let (topic, Some(lanes)) = (&queue.partition.0, &mut queue.lanes) else { continue };
+            queue.missing_versions.combined_time = self.combined_times.get(topic).copied().unwrap_or(0);
             let Some(&end) = round.ends.get(&queue.partition) else {
                 admin.refresh_after_backoff();
                 continue;

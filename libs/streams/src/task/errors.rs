@@ -31,12 +31,12 @@ impl Task {
         self.skipped.push(self.with_record_position(Error::late(self.timestamp)));
     }
 
-    /// Reports that the current record came late to a stream-table join, and so met a table state
-    /// newer than its timestamp. Counts it as a late record.
-    pub fn report_late_for_table(&mut self) {
+    /// Reports that the current record came late to a stream-table join, and so may have met
+    /// another row than that of its timestamp. Counts it as a late record.
+    pub fn report_late_for_table(&mut self, error: Error) {
         self.counts.late_records += 1;
         self.has_new_marks = true;
-        self.skipped.push(self.with_record_position(Error::late_for_table(self.timestamp)));
+        self.skipped.push(self.with_record_position(error));
     }
 
     /// Adds the topic, partition and offset of the current record to an error.

@@ -11,6 +11,7 @@ mod inputs;
 mod lanes;
 mod lookahead;
 mod metrics;
+mod missing_versions;
 mod output;
 mod replay;
 mod schedule;
@@ -83,6 +84,8 @@ pub(crate) struct Task {
     /// The errors that a rule has skipped, and late records.
     pub skipped: Vec<Error>,
     pub counts: TaskMetrics,
+    /// The count of processed records at the last flush.
+    flushed_records: u64,
     /// Whether the metadata of its offsets has to be committed, even if no offset has moved.
     pub has_new_marks: bool,
     pub wants_commit: bool,
@@ -125,6 +128,7 @@ impl Task {
             buffer: Vec::new(),
             skipped: Vec::new(),
             counts: TaskMetrics::default(),
+            flushed_records: 0,
             has_new_marks: false,
             wants_commit: false,
             run: Run::Untracked,
@@ -138,6 +142,7 @@ impl Task {
     /// restored.
     pub fn start(&mut self, nodes: &[NodeId], wall_clock: i64) -> Result {
         (self.wall_clock, self.timestamp) = (wall_clock, wall_clock);
+        self.start_combined_time();
         // Children come first, since a processor may forward from its `init`.
         for &node in nodes.iter().rev() {
             if let NodeKind::Processor(supplier) | NodeKind::Sink(supplier, _) =

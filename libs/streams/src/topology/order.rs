@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
 
-use super::{NodeId, Plan, Subtopology};
+use super::{NodeId, Plan, StoreId, Subtopology};
 use crate::Lookahead;
 use crate::config::Settings;
 
@@ -188,16 +188,39 @@ impl Writer {
     }
 }
 
-/// Combines the ordering needs of all nodes downstream of `source`, such as their shortest grace
-/// period. It also follows repartition topics.
-fn downstream_timing(plan: &Plan, source: NodeId) -> Timing {
-    let nodes = reachable(source, |node| {
+impl Plan {
+    /// Returns the node of the table in store `id`, if events are joined with its rows as of their
+    /// times.
+    pub fn joined_table(&self, id: StoreId) -> Option<NodeId> {
+        let store = &self.topology.stores[id];
+        let (node, _) = store.table?;
+        let is_by_time = self.settings.has_watermarks && !self.settings.joins_current_rows;
+        (is_by_time && store.history_reader.is_some()).then_some(node)
+    }
+
+    /// Lists the store and the node of each table that `source` fills, and that events are joined
+    /// with as of their times.
+    pub fn joined_tables(&self, source: NodeId) -> Vec<(StoreId, NodeId)> {
+        let tables = (0..self.topology.stores.len()).filter_map(|id| Some((id, self.joined_table(id)?)));
+        tables.filter(|(_, node)| downstream_nodes(self, source).contains(node)).collect()
+    }
+}
+
+/// Returns the nodes that the records of `source` reach, also across repartition topics.
+fn downstream_nodes(plan: &Plan, source: NodeId) -> BTreeSet<NodeId> {
+    reachable(source, |node| {
         let readers = plan
             .subtopologies
             .values()
             .filter_map(|subtopology| subtopology.sources.get(&plan.sink_topics[node]));
         plan.topology.nodes[node].children.iter().chain(readers).copied().collect()
-    });
+    })
+}
+
+/// Combines the ordering needs of all nodes downstream of `source`, such as their shortest grace
+/// period. It also follows repartition topics.
+fn downstream_timing(plan: &Plan, source: NodeId) -> Timing {
+    let nodes = downstream_nodes(plan, source);
     let all = || nodes.iter().map(|node| plan.topology.nodes[*node].timing);
     Timing {
         grace_ms: all().filter_map(|timing| timing.grace_ms).min(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_protocol::Str;
 
-use super::{Plan, Topology};
+use super::{NodeId, Plan, Topology};
 use crate::{Result, StreamsConfig};
 
 /// The topics of a subtopology, and the group in which it commits its progress.
@@ -17,6 +17,8 @@ pub struct Stage {
     pub(crate) outputs: Vec<Str>,
     /// Whether it holds records back until their windows close, and commits its output time.
     pub(crate) holds_records: bool,
+    /// The name under which it commits the time up to which its caches may have combined changes.
+    pub(crate) combining_sink: Option<String>,
     /// The most tasks with which each partition of its outputs gets the records in the order of
     /// their times, or `None` if it never does.
     pub(crate) ordered_tasks_max: Option<usize>,
@@ -32,6 +34,7 @@ impl Stage {
             inputs: Vec::new(),
             outputs: vec![topic.into()],
             holds_records: false,
+            combining_sink: None,
             ordered_tasks_max: None,
         }
     }
@@ -68,6 +71,15 @@ impl Topology {
 }
 
 impl Plan {
+    /// Returns the sink whose node time says up to when the caches of subtopology `id` may have
+    /// combined changes. Returns `None` without watermarks, or if it passes on no table's changes.
+    pub fn combining_sink(&self, id: u32) -> Option<NodeId> {
+        let subtopology = self.subtopologies.get(&id).filter(|_| self.settings.has_watermarks)?;
+        let mut stores = subtopology.stores.iter().map(|store| &self.topology.stores[*store]);
+        stores.find(|store| store.table.is_some() && store.history_reader.is_none())?;
+        subtopology.nodes.iter().copied().find(|node| !self.sink_topics[*node].is_empty())
+    }
+
     /// Describes subtopology `id` for the tasks that consume its output. The description has the
     /// application's group id, and the subtopology's input and output topics.
     pub fn stage(&self, id: u32) -> Stage {
@@ -80,6 +92,7 @@ impl Plan {
             inputs: subtopology.sources.keys().cloned().collect(),
             outputs: outputs.into_iter().collect(),
             holds_records: self.holders(subtopology).next().is_some(),
+            combining_sink: self.combining_sink(id).map(|node| self.topology.nodes[node].name.clone()),
             ordered_tasks_max: Some(usize::MAX),
         }
     }
