@@ -5,6 +5,7 @@
 //! sequences keep the order and keep retries from being appended twice. Any other has one.
 
 mod accumulator;
+mod fencing;
 mod queue;
 mod refusals;
 mod responses;
@@ -25,6 +26,7 @@ use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use self::accumulator::{TopicUse, UnassignedRecords};
+use self::fencing::Fences;
 use self::queue::{Batch, PartitionQueue};
 use self::transactions::Transactions;
 pub use self::transactions::{GroupOffsets, TransactionConfig, TransactionOutcome, TransactionStatus};
@@ -264,6 +266,8 @@ pub struct Producer {
     /// Leaders whose links are being opened.
     connecting: SmallSet<i32>,
     identity: Identity,
+    is_id_refused: bool,
+    fences: Fences,
     next_record: u64,
     /// The memory of the records in batches.
     batched_bytes: usize,
@@ -324,6 +328,8 @@ impl Producer {
             requests_by_leader: SmallMap::new(),
             connecting: SmallSet::new(),
             identity,
+            is_id_refused: false,
+            fences: Fences::default(),
             next_record: 0,
             batched_bytes: 0,
             spare_builders: VecDeque::new(),
@@ -426,6 +432,12 @@ impl Producer {
     /// Returns the producer id, once a broker has assigned one.
     pub fn producer_id(&self) -> Option<i64> {
         self.identity.known().map(|(producer_id, _)| producer_id)
+    }
+
+    /// Tells whether the producer has no id because a broker has refused it one, as without an ACL.
+    #[doc(hidden)]
+    pub fn is_id_refused(&self) -> bool {
+        self.is_id_refused
     }
 
     /// Takes the records' outcomes since the last call.
@@ -603,11 +615,13 @@ impl Producer {
         let backoff = now.plus_ms(self.config.session.retry_backoff_ms);
         self.identity = match reply.decode::<InitProducerIdResponse>() {
             Ok(answer) if answer.error_code == 0 => {
+                self.is_id_refused = false;
                 Identity::Known { producer_id: answer.producer_id, epoch: answer.producer_epoch }
             }
             // A broker from before idempotence.
             Err(Failure::UnsupportedVersion { .. }) => Identity::Nobody,
             Ok(answer) if !ErrorCode::of(answer.error_code).is_retriable() => {
+                self.is_id_refused = true;
                 self.fail_unsent(ErrorCode::of(answer.error_code));
                 Identity::Unknown { not_before: backoff }
             }
@@ -625,7 +639,7 @@ impl Producer {
     fn fail_unsent(&mut self, error: ErrorCode) {
         let mut refused = Vec::new();
         for ((topic, _), queue) in &mut self.queues {
-            let unsent = queue.take_if(|batch| batch.sequence.is_none());
+            let unsent = queue.take_if(|batch| batch.sequence.is_none() && batch.request.is_none());
             refused.extend(unsent.into_iter().map(|batch| (topic.clone(), batch)));
         }
         for (topic, batch) in refused {

@@ -203,11 +203,15 @@ impl Producer {
         self.in_flight.insert(id, (leader, places));
     }
 
-    /// Encodes a partition's next batch, and assigns its sequence if it has none.
+    /// Encodes a partition's next batch, and assigns its sequence if it has none. A fence that is
+    /// due goes in its place.
     fn build_next_batch(&mut self, place: &TopicPartition, compressors: &Compressors) -> Option<Records> {
         let topic_id = self.topic_id(&place.0);
         let queue = self.queues.get_mut(place)?;
         queue.note_target(topic_id, self.session.cluster().leader_epoch(&place.0, place.1));
+        if let Some(fence) = self.fences.build_next(&place.0, queue, compressors) {
+            return Some(fence);
+        }
         let batch = queue.batches.get_mut(queue.in_flight)?;
         let sequence = *batch.sequence.get_or_insert_with(|| {
             let first = queue.next_sequence;

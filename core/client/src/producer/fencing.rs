@@ -1,0 +1,83 @@
+//! Fences other idempotent producers without transactions, partition by partition.
+//!
+//! A partition refuses a batch whose epoch is below the latest one of its producer id, and accepts
+//! a higher epoch that begins at sequence 0 (KIP-360). So one batch with another producer's id and
+//! a very high epoch makes the partition refuse that producer. A batch cannot be empty, so it holds
+//! a copy of the record that is written next. All fences of one id have the same epoch and
+//! sequence, so a broker takes a repeated or delayed one for a duplicate.
+
+use ottla_base::time::Instant;
+use ottla_log::record::Compressors;
+use ottla_protocol::{ErrorCode, Records, Str};
+
+use super::queue::PartitionQueue;
+use super::split::rebatch;
+use super::{DeliveryError, Producer};
+use crate::assignor::TopicPartition;
+
+/// The highest epoch that Kafka gives to a producer.
+const FENCE_EPOCH: i16 = i16::MAX - 1;
+
+/// The producers to fence, and the topics in which to fence them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Fences {
+    producer_ids: Vec<i64>,
+    topics: Vec<Str>,
+}
+
+impl Fences {
+    /// Encodes the fence that must precede the queue's next batch, if there is one.
+    pub fn build_next(
+        &self,
+        topic: &Str,
+        queue: &mut PartitionQueue,
+        compressors: &Compressors,
+    ) -> Option<Records> {
+        let producer_id = *self.producer_ids.iter().find(|id| !queue.fenced.contains(id))?;
+        // If the batch is in the log already, the copy would follow newer records.
+        let batch =
+            queue.batches.front().filter(|batch| batch.sequence.is_none() && self.topics.contains(topic))?;
+        let mut copy = rebatch(batch, compressors, |index| index == 0, |_, _| true)?.pop()?;
+        copy.builder.set_producer(producer_id, FENCE_EPOCH, 0, false);
+        queue.fence_in_flight = Some(producer_id);
+        Some(Records::Bytes(copy.builder.build(compressors)))
+    }
+}
+
+impl Producer {
+    /// Sets the producers to fence in each partition of `topics`, before the next write to it. Each
+    /// fence repeats one record. Call it on an idle producer without transactions.
+    #[doc(hidden)]
+    pub fn fence(&mut self, mut producer_ids: Vec<i64>, topics: &[Str]) {
+        debug_assert!(self.is_idle() && self.transactions.is_none());
+        producer_ids.retain(|id| Some(*id) != self.producer_id());
+        for queue in self.queues.values_mut() {
+            queue.fenced.retain(|id| producer_ids.contains(id));
+        }
+        self.fences = Fences { producer_ids, topics: topics.to_vec() };
+    }
+
+    /// Handles the response to a fence. An error counts against the batch that waits behind it.
+    pub(super) fn settle_fence(
+        &mut self,
+        now: Instant,
+        compressors: &Compressors,
+        place: TopicPartition,
+        producer_id: i64,
+        outcome: Result<i64, DeliveryError>,
+    ) {
+        use ErrorCode::{InvalidProducerEpoch, OutOfOrderSequenceNumber};
+        let Some(queue) = self.queues.get_mut(&place) else { return };
+        match outcome {
+            // With these errors the partition has this epoch already, or a higher one.
+            Ok(_) | Err(DeliveryError::Refused(InvalidProducerEpoch | OutOfOrderSequenceNumber)) => {
+                queue.fenced.push(producer_id);
+            }
+            // The original would be refused too. The next record carries the fence.
+            Err(error) if error.is_of_record() => {
+                self.isolate_refused(now, compressors, (place, 0), error, &[0]);
+            }
+            Err(error) => self.retry_or_fail(now, place, 0, error, false),
+        }
+    }
+}
