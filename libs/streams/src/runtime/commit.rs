@@ -79,14 +79,17 @@ impl StreamThread {
 
     /// Tells whether the thread has anything to commit.
     pub(super) fn is_dirty(&self) -> bool {
+        self.has_uncommitted_work() || self.running_tasks().any(|task| task.has_new_marks)
+    }
+
+    /// Tells whether the thread has more to commit than the metadata of its offsets.
+    pub(super) fn has_uncommitted_work(&self) -> bool {
         let has_written = |task: &Task| {
             !task.output.records().is_empty()
                 || task.stores.values().any(|store| store.cache_bytes() + store.pending_bytes() > 0)
         };
         self.writer.is_dirty
-            || self
-                .running_tasks()
-                .any(|task| has_written(task) || task.has_new_marks || self.has_uncommitted_offsets(task))
+            || self.running_tasks().any(|task| has_written(task) || self.has_uncommitted_offsets(task))
     }
 
     /// Starts a commit if there is uncommitted work and none is in progress. It waits for the

@@ -55,6 +55,8 @@ use crate::{Error, ErrorKind, Result, StreamsConfig, TaskId, TaskMetrics, Topolo
 const POLL_MS: i64 = 100;
 /// The time that a closing thread has to commit and leave its group.
 const CLOSE_TIMEOUT_MS: i64 = 30_000;
+/// The time that a closing thread has if its last commit would only record a clean stop.
+const IDLE_CLOSE_TIMEOUT_MS: i64 = 5_000;
 /// The bits of a link's id above these say which of the thread's clients it belongs to.
 const LINK_BITS: u32 = 32;
 /// The client number of the first producer. The thread's other clients have lower numbers.
@@ -91,6 +93,8 @@ pub struct StreamThread {
     watermarks: Watermarks,
     state: State,
     close_by: Option<Instant>,
+    /// Whether the closing thread loses nothing if its last commit times out.
+    is_last_commit_optional: bool,
     failure: Option<Error>,
     now: Now,
     /// Whether the last tick left work that can be done at once.
@@ -156,6 +160,7 @@ impl StreamThread {
                 bypasses_caches: false,
                 state: State::Rebalancing,
                 close_by: None,
+                is_last_commit_optional: false,
                 failure: None,
                 now: Now::default(),
                 has_work: true,
@@ -264,7 +269,15 @@ impl StreamThread {
 
     /// Starts closing the stream thread. Later ticks commit its work and leave the group.
     pub fn close(&mut self) {
-        self.close_by.get_or_insert(self.now.monotonic.plus_ms(CLOSE_TIMEOUT_MS));
+        if self.close_by.is_none() {
+            // An open transaction would delay the next start, and a lack of them would stop it.
+            self.is_last_commit_optional = !(self.plan.settings.is_exactly_once
+                || self.plan.lacks_transactions()
+                || self.has_uncommitted_work());
+            let timeout_ms =
+                if self.is_last_commit_optional { IDLE_CLOSE_TIMEOUT_MS } else { CLOSE_TIMEOUT_MS };
+            self.close_by = Some(self.now.monotonic.plus_ms(timeout_ms));
+        }
         self.member.leave();
         self.has_work = true;
     }
@@ -294,7 +307,7 @@ impl StreamThread {
             None => State::Rebalancing,
         };
         if state == State::Closed {
-            if self.tasks.values().any(AssignedTask::is_running) {
+            if !self.is_last_commit_optional && self.tasks.values().any(AssignedTask::is_running) {
                 self.failure.get_or_insert(ErrorKind::Cluster.because("the last commit has timed out"));
             }
             self.tasks.clear();
