@@ -351,6 +351,9 @@ impl StreamThread {
                     });
                     sync_consumer_position(&mut self.consumer, queue);
                 }
+                if let Phase::Restoring(last) = &it.phase {
+                    self.writer.fencing.inherit(&self.admin, *id, &last.marks);
+                }
                 it.phase = Phase::Running;
                 it.task.start(&self.plan.subtopologies[&id.subtopology].nodes, self.now.wall)?;
             }

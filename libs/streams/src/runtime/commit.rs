@@ -157,6 +157,7 @@ impl StreamThread {
                 self.note_changelog_ends();
                 let changed = self
                     .running_tasks()
+                    .filter(|task| self.writer.fencing.may_write(task.id))
                     .filter(|task| task.has_new_marks || self.has_uncommitted_offsets(task));
                 let records = self.offsets_topic.records(changed.flat_map(|task| self.positions_of(task)));
                 self.writer.send(records);
@@ -208,7 +209,7 @@ impl StreamThread {
                     || self.consumer.position_epoch(&queue.partition),
                     |record| record.leader_epoch,
                 ),
-                metadata: offsets::encode_metadata(&self.admin, task, queue, offset),
+                metadata: offsets::encode_metadata(&self.admin, &self.writer.fencing, task, queue, offset),
             })
         })
     }
@@ -232,6 +233,7 @@ impl StreamThread {
             it.task.stores.values_mut().try_for_each(Store::commit)?;
             (it.task.wants_commit, it.task.has_new_marks) = (false, false);
         }
+        self.complete_claims();
         (self.commit, self.writer.is_dirty) = (Commit::Idle, false);
         (self.committed_at, self.committed_wall) = (self.now.monotonic, self.now.wall);
         self.next_commit = self.now.monotonic.plus_ms(self.plan.settings.commit_interval_ms);

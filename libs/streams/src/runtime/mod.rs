@@ -5,6 +5,7 @@ mod assigned;
 mod commit;
 mod deletions;
 mod events;
+mod fencing;
 mod fetching;
 mod fork;
 mod freshness;
@@ -212,6 +213,7 @@ impl StreamThread {
         self.member.tick(&self.plan, &mut self.admin, owned, progress, &mut self.events)?;
 
         self.follow_runs();
+        self.follow_claims();
         self.apply_assignment()?;
         if self.close_by.is_none() {
             self.globals.advance(&self.plan, &mut self.restorer, &mut self.admin, &mut self.events)?;
@@ -243,8 +245,7 @@ impl StreamThread {
     }
 
     /// Tells whether the thread may have been replaced unnoticed, and so must not write. Without
-    /// transactions no broker fences it, and its old values would overwrite its successor's in the
-    /// changelogs.
+    /// transactions it is fenced only in the tables' partitions that its successor has written to.
     fn may_be_zombie(&self, now: Instant) -> bool {
         !self.plan.settings.is_exactly_once
             && !self.member.has_lease(now)

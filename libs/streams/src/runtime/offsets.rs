@@ -10,6 +10,7 @@ use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetF
 use ottla_protocol::{Str, Uuid};
 
 use super::admin::{Admin, Call, Partition};
+use super::fencing::Fencing;
 use crate::serdes::{put_sized, take, take_sized};
 use crate::state::Store;
 use crate::task::{Lanes, Queue, Run, Task};
@@ -74,6 +75,12 @@ impl MetadataValues {
     /// Returns the number stored under `name` in a committed offset's metadata.
     pub fn get(&self, name: &str) -> Option<i64> {
         self.0.get(name).copied()
+    }
+
+    /// Returns the values whose names are `prefix` and a number, each after that number.
+    pub fn numbered(&self, prefix: &str) -> Vec<(i64, i64)> {
+        let number = |name: &str| name.strip_prefix(prefix)?.parse::<i64>().ok();
+        self.0.iter().filter_map(|(name, value)| Some((number(name)?, *value))).collect()
     }
 
     /// Returns a processor node's committed stream time. If none is stored under its name, tries
@@ -165,13 +172,25 @@ fn cluster_hash(admin: &Admin) -> [u8; 4] {
     murmur2(admin.session().cluster().cluster_id.as_deref().unwrap_or_default().as_bytes()).to_be_bytes()
 }
 
+/// Returns the start of a name that counts only in this cluster. Offsets may be copied to another
+/// one with their metadata, and an id means something else there.
+pub(super) fn cluster_prefix(admin: &Admin, kind: &str) -> String {
+    format!("{kind} {:x} ", u32::from_be_bytes(cluster_hash(admin)))
+}
+
 /// Returns the topic id of the store's changelog, as recorded in the store's checkpoint.
 fn changelog_id(store: &Store) -> String {
     Uuid::from_u128(store.checkpoint.topic_id).to_string()
 }
 
 /// Encodes the metadata that is committed with an input's offset.
-pub(super) fn encode_metadata(admin: &Admin, task: &Task, queue: &Queue, offset: i64) -> Str {
+pub(super) fn encode_metadata(
+    admin: &Admin,
+    fencing: &Fencing,
+    task: &Task,
+    queue: &Queue,
+    offset: i64,
+) -> Str {
     let mut suffix = Vec::new();
     if task.plan.settings.has_watermarks {
         let topic_id = queue.topic_id.as_u128().to_be_bytes();
@@ -191,6 +210,7 @@ pub(super) fn encode_metadata(admin: &Admin, task: &Task, queue: &Queue, offset:
         (READ_TIME, queue.read_at),
     ];
     let own = own.iter().filter_map(|(name, number)| Some(((*name).to_owned(), number.as_ref()?)));
+    let own = own.chain(fencing.claim_mark(admin, task.id).map(|name| (name, &1_i64)));
     let times =
         task.node_times.iter().map(|(node, time)| (task.plan.topology.nodes[*node].name.clone(), time));
     let logged = task.stores.iter().filter(|(id, _)| task.plan.changelogs[**id].is_some());
@@ -198,7 +218,8 @@ pub(super) fn encode_metadata(admin: &Admin, task: &Task, queue: &Queue, offset:
         Some((changelog_id(store), store.checkpoint.offsets.get(&task.id.partition)?))
     });
     let (mut numbers, mut count) = (Vec::new(), 0_i32);
-    for (name, number) in own.chain(times).chain((late > 0).then(|| (LATE.to_owned(), &late))).chain(ends) {
+    let of_task = own.chain(times).chain((late > 0).then(|| (LATE.to_owned(), &late))).chain(ends);
+    for (name, number) in of_task.chain(fencing.predecessor_marks(admin)) {
         if numbers.len() + name.len() + suffix.len() < NUMBERS_BYTES_MAX {
             put_sized(&mut numbers, Some(name.as_bytes()));
             numbers.extend(number.to_be_bytes());

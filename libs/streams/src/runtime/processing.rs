@@ -62,6 +62,9 @@ impl StreamThread {
         }
         let (slowest_time, mut has_waiting) = (self.slowest_time(), false);
         for it in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
+            if !self.writer.fencing.may_write(it.task.id) {
+                continue;
+            }
             it.task.follow_clock();
             it.merge.iter_mut().for_each(|merge| merge.follow_progress(&mut it.task, self.now.monotonic));
             // No other task would ever reach a time in the future.

@@ -99,7 +99,7 @@ impl StreamThread {
 
 /// Tells whether the consumer has a position in any of the task's inputs. Only then can the task
 /// commit an offset, whose metadata records that it is running.
-fn has_position(task: &Task, consumer: &Consumer) -> bool {
+pub(super) fn has_position(task: &Task, consumer: &Consumer) -> bool {
     task.inputs.queues.iter().any(|queue| consumer.position(&queue.partition).is_some())
 }
 

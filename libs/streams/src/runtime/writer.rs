@@ -12,6 +12,7 @@ use ottla_client::{DeliveryError, Producer, Topics};
 use ottla_log::record::Compressors;
 use ottla_protocol::{ErrorCode, Str};
 
+use super::fencing::Fencing;
 use super::{Event, ThreadError, refused_request_error};
 use crate::ErrorKind;
 use crate::task::{Output, Route, carried_time, dead_letter};
@@ -41,6 +42,7 @@ pub(super) struct Writer {
     transactional_id: Str,
     rng: Rng,
     pub producer: Producer,
+    pub fencing: Fencing,
     /// The number of producers that this one has replaced.
     pub generation: u64,
     /// Whether the previous producer may have left a transaction open.
@@ -73,6 +75,7 @@ impl Writer {
         options.isolates_refused_records = true;
         Self {
             producer: producer.with_options(options),
+            fencing: Fencing::new(plan),
             plan: plan.clone(),
             transactional_id,
             rng,
@@ -185,7 +188,7 @@ impl Writer {
                 Err(error) => self.apply_error_handler(&last.topic, error, events)?,
             }
         }
-        Ok(())
+        self.fencing.follow_producer(&self.producer)
     }
 
     /// Passes the queued output records to the producer, if it is ready. Stops at a record that

@@ -1,0 +1,178 @@
+//! [`Fencing`]: keeps a replaced thread's delayed writes out of tables, without transactions.
+//!
+//! Before its first record a task commits its thread's producer id, and its last commit removes
+//! that claim. A thread that finds a claim has its producer fence the id in each partition of a
+//! table, before it writes there. A delayed write is then refused, or precedes the newer values.
+//!
+//! A fence holds a record of any of the thread's tasks, and may be delayed too. So all tasks commit
+//! the ids before the producer gets them. Their successors fence the same ids, which makes a
+//! delayed fence a duplicate.
+
+use std::collections::BTreeMap;
+
+use ottla_client::Producer;
+use ottla_protocol::Str;
+
+use super::admin::Admin;
+use super::offsets::{MetadataValues, cluster_prefix};
+use super::replay::has_position;
+use super::{Role, StreamThread, ThreadError};
+use crate::TaskId;
+use crate::topology::Plan;
+
+/// The prefix of the name under which a task commits its thread's producer id.
+const OWNER: &str = "producer";
+/// The prefix of the names of the ids to fence. Each value is the id's expiry.
+const PREDECESSOR: &str = "fence";
+/// The default of the brokers' `connections.max.idle.ms`, which bounds the delay of a request.
+const DELAY_MS_MAX: i64 = 600_000;
+const PREDECESSORS_MAX: usize = 16;
+
+/// The claims of one producer's tasks, and the earlier producers that it fences.
+#[derive(Clone, Default)]
+pub(super) struct Fencing {
+    /// The topics in which a key's last record counts. Empty with transactions.
+    topics: Vec<Str>,
+    producer_id: Option<i64>,
+    /// Whether the cluster refuses a producer id. Tasks then run, so that a write reports it.
+    is_refused: bool,
+    claims: BTreeMap<TaskId, Claim>,
+    /// The producer ids to fence, each with the wall-clock time of its expiry.
+    predecessors: BTreeMap<i64, i64>,
+}
+
+/// The state of the producer id in a task's committed metadata.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    Committing,
+    Committed,
+    Removing,
+}
+
+impl Fencing {
+    pub fn new(plan: &Plan) -> Self {
+        let topics = if plan.settings.is_exactly_once { Vec::new() } else { table_topics(plan) };
+        Self { topics, ..Self::default() }
+    }
+
+    /// Notes the producer's id. Fails once the producer gives it up, as it does when it is fenced:
+    /// under a new id its retries would pass the fence.
+    pub fn follow_producer(&mut self, producer: &Producer) -> Result<(), ThreadError> {
+        if self.topics.is_empty() {
+            return Ok(());
+        }
+        if self.producer_id.is_some() && self.producer_id != producer.producer_id() {
+            return Err(ThreadError::Recoverable(
+                "the producer was fenced, or has lost its sequence".to_owned(),
+            ));
+        }
+        self.producer_id = producer.producer_id();
+        self.is_refused = producer.is_id_refused();
+        Ok(())
+    }
+
+    /// Tells whether a task may write, which it may once a successor would fence this producer.
+    pub fn may_write(&self, task: TaskId) -> bool {
+        self.topics.is_empty()
+            || self.is_refused
+            || matches!(self.claims.get(&task), Some(Claim::Committed | Claim::Removing))
+    }
+
+    /// Takes over the ids in the last commit of a task that starts. Call it between commits.
+    pub fn inherit(&mut self, admin: &Admin, task: TaskId, marks: &MetadataValues) {
+        if self.topics.is_empty() {
+            return;
+        }
+        self.claims.remove(&task);
+        let owners = marks.numbered(&cluster_prefix(admin, OWNER));
+        let latest = admin.wall + 2 * DELAY_MS_MAX;
+        // The fences of an owner that did not stop cleanly may still be on their way.
+        let earliest = if owners.is_empty() { 0 } else { admin.wall + DELAY_MS_MAX };
+        let mut found = marks.numbered(&cluster_prefix(admin, PREDECESSOR));
+        found.extend(owners.into_iter().map(|(id, _)| (id, latest)));
+        for (id, expiry) in found.into_iter().filter(|(id, _)| Some(*id) != self.producer_id) {
+            let known = self.predecessors.entry(id).or_default();
+            *known = expiry.clamp(earliest, latest).max(*known);
+        }
+        let mut by_expiry: Vec<_> = self.predecessors.iter().map(|(id, expiry)| (*id, *expiry)).collect();
+        by_expiry.sort_by_key(|(_, expiry)| *expiry);
+        self.predecessors = by_expiry.into_iter().rev().take(PREDECESSORS_MAX).collect();
+    }
+
+    /// Returns the name under which a task commits its claim, if it has one.
+    pub fn claim_mark(&self, admin: &Admin, task: TaskId) -> Option<String> {
+        let is_claimed = matches!(self.claims.get(&task), Some(Claim::Committing | Claim::Committed));
+        let id = self.producer_id.filter(|_| is_claimed)?;
+        Some(format!("{}{id}", cluster_prefix(admin, OWNER)))
+    }
+
+    /// Returns the named numbers with which each task passes on the ids to fence.
+    pub fn predecessor_marks(&self, admin: &Admin) -> Vec<(String, &i64)> {
+        let name = |id: i64| format!("{}{id}", cluster_prefix(admin, PREDECESSOR));
+        self.predecessors.iter().map(|(id, expiry)| (name(*id), expiry)).collect()
+    }
+}
+
+impl StreamThread {
+    /// Requests the commits that add the claims of new tasks and remove those of revoked ones. Call
+    /// it before revoked tasks are closed.
+    pub(super) fn follow_claims(&mut self) {
+        let fencing = &mut self.writer.fencing;
+        if !self.commit.is_idle() || fencing.producer_id.is_none() {
+            return;
+        }
+        for (id, assigned) in self.tasks.iter_mut().filter(|(_, assigned)| assigned.is_running()) {
+            let stays = self.member.target.get(id) == Some(&Role::Active);
+            let claim = match fencing.claims.get(id) {
+                None if stays && has_position(&assigned.task, &self.consumer) => Claim::Committing,
+                Some(Claim::Committed) if !stays && self.member.has_lease(self.now.monotonic) => {
+                    Claim::Removing
+                }
+                _ => continue,
+            };
+            fencing.claims.insert(*id, claim);
+            assigned.task.has_new_marks = true;
+            assigned.task.wants_commit = true;
+        }
+    }
+
+    /// Puts into effect the claims and the ids to fence that a commit has just stored.
+    pub(super) fn complete_claims(&mut self) {
+        let fencing = &mut self.writer.fencing;
+        if fencing.topics.is_empty() {
+            return;
+        }
+        fencing.claims.retain(|_, claim| *claim != Claim::Removing);
+        for (id, assigned) in &mut self.tasks {
+            if fencing.claims.get(id) == Some(&Claim::Committing) {
+                fencing.claims.insert(*id, Claim::Committed);
+                // The task could not write to the offsets topic until now.
+                assigned.task.has_new_marks |= self.offsets_topic.is_used();
+                assigned.task.wants_commit |= self.offsets_topic.is_used();
+            }
+        }
+        fencing.predecessors.retain(|_, expiry| *expiry > self.now.wall);
+        self.writer.producer.fence(fencing.predecessors.keys().copied().collect(), &fencing.topics);
+    }
+}
+
+/// Returns the changelogs, the offsets topic, and the output topics that are written from tables.
+/// Repartition topics are left out, since the record that a fence repeats would raise a count.
+fn table_topics(plan: &Plan) -> Vec<Str> {
+    let topology = &plan.topology;
+    let mut topics: Vec<Str> = plan.changelogs.iter().flatten().chain(&plan.offsets_topic).cloned().collect();
+    topics.extend(topology.table_topics.iter().cloned().map(Str::from));
+    let mut is_of_table = vec![false; topology.nodes.len()];
+    for (node, _) in topology.stores.iter().filter_map(|store| store.table) {
+        is_of_table[node] = true;
+    }
+    for (id, node) in topology.nodes.iter().enumerate() {
+        let follows_tables = node.parents.iter().all(|parent| is_of_table[*parent]);
+        is_of_table[id] |= node.source().map_or(follows_tables, |source| source.is_table);
+        let topic = &plan.sink_topics[id];
+        if is_of_table[id] && !topic.is_empty() && !plan.repartition_topics.contains_key(topic) {
+            topics.push(topic.clone());
+        }
+    }
+    topics
+}
