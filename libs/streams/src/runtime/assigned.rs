@@ -8,7 +8,7 @@ use ottla_client::AutoOffsetReset;
 use ottla_protocol::Str;
 
 use super::admin::{Admin, Call, Partition};
-use super::deletions::{DeletionCheck, report_recreated};
+use super::deletions::{DeletionCheck, check_tables_have_offsets, report_recreated};
 use super::fetching::sync_consumer_position;
 use super::member::Progress;
 use super::merge::Merge;
@@ -333,6 +333,9 @@ impl StreamThread {
             {
                 it.stop_restoring(&mut self.restorer);
                 it.task.stores.values_mut().try_for_each(Store::commit)?;
+                if !self.offsets_topic.is_used() {
+                    check_tables_have_offsets(&it.task)?;
+                }
                 self.events.extend(it.check_state(self.offsets_topic.is_used())?);
                 // The offsets topic and the tasks downstream may lack what the task has loaded.
                 it.task.has_new_marks = (self.plan.settings.has_watermarks || self.offsets_topic.is_used())

@@ -172,12 +172,11 @@ impl GapSearch {
     }
 }
 
-/// Returns the event that reports an input topic as deleted and recreated. Fails instead if
-/// watermarks are enabled and a table has already read from the topic. No tombstones would remove
-/// that table's old rows.
+/// Returns the event that reports an input topic as deleted and recreated. Fails instead if a table
+/// has already read from the topic. No tombstones would remove that table's old rows.
 pub(super) fn report_recreated(plan: &Plan, queue: &Queue, was_read: bool) -> Result<Event> {
     let (topic, index) = &queue.partition;
-    if was_read && plan.settings.has_watermarks && is_table(plan, queue) {
+    if was_read && is_table(plan, queue) {
         let finding =
             format!("the topic {topic} was created again, and the result still has the old one's rows");
         return Err(missed_deletions_error(plan, &finding, topic, 0));
@@ -187,8 +186,33 @@ pub(super) fn report_recreated(plan: &Plan, queue: &Queue, was_read: bool) -> Re
     ))))
 }
 
+/// Fails if a restored table has rows, but its input has no offset. Brokers delete a topic's
+/// offsets with it, so without an offsets topic nothing else shows that it was created again.
+pub(super) fn check_tables_have_offsets(task: &Task) -> Result {
+    let plan = &task.plan;
+    for (id, store) in task.stores.iter().filter(|(id, _)| plan.changelogs[**id].is_some()) {
+        let Some((mut node, _)) = plan.topology.stores[*id].table else { continue };
+        while let [parent] = plan.topology.nodes[node].parents[..] {
+            node = parent;
+        }
+        let input = task.inputs.queues.iter().find(|queue| queue.source == node && queue.committed.is_none());
+        if let Some(queue) = input
+            && is_table(plan, queue)
+            && !plan.repartition_topics.contains_key(&queue.partition.0)
+            && !store.is_empty()
+        {
+            let topic = &queue.partition.0;
+            let finding = format!(
+                "the topic {topic} was created again or its offsets are gone, and the result still has the old rows"
+            );
+            return Err(missed_deletions_error(plan, &finding, topic, 0));
+        }
+    }
+    Ok(())
+}
+
 /// Tells whether the input partition of `queue` is read as the changes of a table.
-fn is_table(plan: &Plan, queue: &Queue) -> bool {
+pub(super) fn is_table(plan: &Plan, queue: &Queue) -> bool {
     plan.topology.nodes[queue.source].source().is_some_and(|source| source.is_table)
 }
 

@@ -58,6 +58,7 @@ impl StreamThread {
             let checks_keys = count > 1
                 && !it.has_reported_partitioner
                 && source.is_some_and(|source| source.is_joined_in_place);
+            it.task.inputs.queues[index].has_fetched = true;
             for record in records {
                 if let Some(key) = record.key.as_ref().filter(|_| checks_keys) {
                     let hashed = &mut it.task.inputs.queues[index].hashed_keys;
@@ -101,7 +102,8 @@ impl StreamThread {
                     None
                 }
                 Some(Gap { cause: GapCause::Recreated(id), .. }) => {
-                    let report = report_recreated(&self.plan, queue, queue.committed > Some(0))?;
+                    let was_read = queue.has_fetched || queue.committed > Some(0);
+                    let report = report_recreated(&self.plan, queue, was_read)?;
                     (queue.topic_id, queue.committed) = (*id, None);
                     self.admin.refresh();
                     Some(report)

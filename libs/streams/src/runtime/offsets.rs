@@ -10,6 +10,7 @@ use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetF
 use ottla_protocol::{Str, Uuid};
 
 use super::admin::{Admin, Call, Partition};
+use super::deletions::is_table;
 use super::fencing::Fencing;
 use crate::serdes::{put_sized, take, take_sized};
 use crate::state::Store;
@@ -178,6 +179,13 @@ pub(super) fn cluster_prefix(admin: &Admin, kind: &str) -> String {
     format!("{kind} {:x} ", u32::from_be_bytes(cluster_hash(admin)))
 }
 
+/// Returns the name and the number that identify a table's topic in metadata without the suffix.
+/// The name differs by topic, since Java merges the values of a task's inputs.
+fn topic_mark(admin: &Admin, queue: &Queue) -> (String, i64) {
+    let name = format!("{}{:x}", cluster_prefix(admin, "topic"), murmur2(queue.partition.0.as_bytes()));
+    (name, queue.topic_id.as_u128() as i64 & i64::MAX)
+}
+
 /// Returns the topic id of the store's changelog, as recorded in the store's checkpoint.
 fn changelog_id(store: &Store) -> String {
     Uuid::from_u128(store.checkpoint.topic_id).to_string()
@@ -201,6 +209,7 @@ pub(super) fn encode_metadata(
     }
     let late = task.counts.late_records.cast_signed();
     let has_watermarks = task.plan.settings.has_watermarks;
+    let topic = (!has_watermarks && is_table(&task.plan, queue)).then(|| topic_mark(admin, queue));
     let own = [
         (RUNNING, task.run.is_marked().then_some(1)),
         (UNPROTECTED, (task.run.is_marked() && task.plan.lacks_transactions()).then_some(1)),
@@ -211,6 +220,7 @@ pub(super) fn encode_metadata(
     ];
     let own = own.iter().filter_map(|(name, number)| Some(((*name).to_owned(), number.as_ref()?)));
     let own = own.chain(fencing.claim_mark(admin, task.id).map(|name| (name, &1_i64)));
+    let own = own.chain(topic.iter().map(|(name, number)| (name.clone(), number)));
     let times =
         task.node_times.iter().map(|(node, time)| (task.plan.topology.nodes[*node].name.clone(), time));
     let logged = task.stores.iter().filter(|(id, _)| task.plan.changelogs[**id].is_some());
@@ -269,10 +279,12 @@ pub(super) fn load(admin: &Admin, task: &mut Task, all: &BTreeMap<Partition, Com
     for queue in &mut task.inputs.queues {
         let (topic, order, mut lanes) = (&queue.partition.0, &task.plan.order, &[][..]);
         queue.topic_id = admin.session().cluster().topics.get(topic).map(|info| info.id).unwrap_or_default();
+        let (name, number) = topic_mark(admin, queue);
         // A commit may have raced with the deletion of its topic.
         if let Some(it) = all
             .get(&queue.partition)
             .filter(|committed| committed.topic_id.is_none_or(|id| id == queue.topic_id))
+            .filter(|committed| committed.marks.get(&name).is_none_or(|found| found == number))
         {
             (queue.committed, queue.first_epoch, lanes) = (Some(it.offset), it.leader_epoch, &it.lanes);
             queue.read_at = it.read_at();

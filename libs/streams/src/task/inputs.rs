@@ -28,6 +28,8 @@ pub(crate) struct Queue {
     pub records: VecDeque<ConsumerRecord>,
     /// The offset that is committed in the group.
     pub committed: Option<i64>,
+    /// Whether any record has been fetched since the task started.
+    pub has_fetched: bool,
     /// After a crash, the offset before which records may have been processed already.
     pub replay_end: Option<i64>,
     /// The leader epoch that the group's offset had when the task began, or −1.
@@ -67,6 +69,7 @@ impl Inputs {
             source,
             records: VecDeque::new(),
             committed: None,
+            has_fetched: false,
             replay_end: None,
             first_epoch: -1,
             topic_id: Uuid::default(),

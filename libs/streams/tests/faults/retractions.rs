@@ -11,9 +11,12 @@ use ottla_base::time::Instant;
 use ottla_client::{Destination, Producer, ProducerConfig, ProducerRecord, SessionConfig, Target};
 use ottla_log::record::Compressors;
 use ottla_node::config::BrokerConfig;
-use ottla_protocol::Uuid;
-use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::{DeleteTopicsRequest, IncrementalAlterConfigsRequest};
+use ottla_protocol::{Request, Uuid};
 use ottla_sim::{ProcessId, SimDisk, World, WorldConfig};
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
@@ -97,11 +100,15 @@ impl Site {
         let topic =
             AlterConfigsResource { resource_type: 2, resource_name: "left".into(), configs: configs.into() };
         let request = IncrementalAlterConfigsRequest { resources: vec![topic], validate_only: false };
+        self.send(1, request);
+    }
+
+    fn send(&mut self, version: i16, request: impl Request + Send + Sync + 'static) {
         let producer = Rc::new(RefCell::new(self.producer()));
         let process = self.world.spawn(Process::Feeder(producer.clone()));
         self.pass(1_000);
         let now = self.world.now().monotonic;
-        producer.borrow_mut().session().send(now, &Destination::Any, (0, 1), request).unwrap();
+        producer.borrow_mut().session().send(now, &Destination::Any, (version, version), request).unwrap();
         self.world.tell(process, ());
         self.pass(1_000);
     }
@@ -316,6 +323,33 @@ fn a_table_whose_unread_tombstones_were_compacted_away_does_not_resume() {
     }
     site.start(CACHED);
     assert!(site.failure().contains("may have lost unread deletions"));
+}
+
+#[test]
+fn a_table_whose_topic_was_created_again_fails_until_its_offset_is_reset() {
+    for is_stopped in [false, true] {
+        let mut site = Site::new(filtered, |_| {});
+        site.write(0..1, Some(1));
+        site.start(CACHED);
+        if is_stopped {
+            site.stop();
+        }
+        let topic_names = vec!["left".into()];
+        site.send(5, DeleteTopicsRequest { topic_names, timeout_ms: 5_000, ..Default::default() });
+        site.write(1..2, Some(2));
+        site.pass(20_000);
+        if !is_stopped {
+            assert!(site.failure().contains("left was created again"));
+        }
+        site.start(CACHED);
+        assert!(site.failure().contains("--input-topic left --to-offset 0"));
+
+        let partitions = vec![OffsetCommitRequestPartition::default()];
+        let topics = vec![OffsetCommitRequestTopic { name: "left".into(), partitions, ..Default::default() }];
+        site.send(9, OffsetCommitRequest { group_id: "app".into(), topics, ..Default::default() });
+        site.start(CACHED);
+        assert_eq!(site.rows(), [(0, 1), (1, 2)]);
+    }
 }
 
 #[test]
