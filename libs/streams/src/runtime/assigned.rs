@@ -194,7 +194,7 @@ impl AssignedTask {
         if plan.settings.is_exactly_once && has_offsets_topic {
             return Err(ErrorKind::State.because(format!(
                 "{finding}, so it would count its input twice. Set the offsets of the group {group} with \
-                 kafka-streams-groups --reset-offsets, or begin again without the state"
+                 kafka-consumer-groups --reset-offsets, or begin again without the state"
             )));
         }
         Ok(Some(Event::Skipped(

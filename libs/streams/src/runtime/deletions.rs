@@ -217,11 +217,12 @@ pub(super) fn is_table(plan: &Plan, queue: &Queue) -> bool {
 }
 
 /// Creates the error reported when the application may have missed tombstones in the topic `input`.
-/// The message is `finding`, followed by instructions for recovery.
+/// The message is `finding`, followed by instructions for recovery. They avoid
+/// `kafka-streams-groups`, which refuses partitions that have no committed offset.
 fn missed_deletions_error(plan: &Plan, finding: &str, input: &str, offset: i64) -> Error {
     ErrorKind::State.because(format!(
         "{finding}. Build the result again, in a new topic. To go on with rows that may have been deleted, pause \
-         and run kafka-streams-groups --group {} --reset-offsets --input-topic {input} --to-offset {offset} --execute",
+         and run kafka-consumer-groups --group {} --reset-offsets --topic {input} --to-offset {offset} --execute",
         plan.settings.application_id
     ))
 }

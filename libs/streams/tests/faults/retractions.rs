@@ -342,7 +342,7 @@ fn a_table_whose_topic_was_created_again_fails_until_its_offset_is_reset() {
             assert!(site.failure().contains("left was created again"));
         }
         site.start(CACHED);
-        assert!(site.failure().contains("--input-topic left --to-offset 0"));
+        assert!(site.failure().contains("--topic left --to-offset 0"));
 
         let partitions = vec![OffsetCommitRequestPartition::default()];
         let topics = vec![OffsetCommitRequestTopic { name: "left".into(), partitions, ..Default::default() }];
