@@ -507,18 +507,6 @@ class Databases(Pipelines):
         value = '{"r":"{1,123456789.125}","n":149,"d":"9007199254740993"}'
         self.worker.shows(self.sink(target, PLAIN_JSON, value), "t.r (", "t.n (", "t.d (")
 
-    def test_a_poll_warns_when_it_may_miss_a_late_commit(self) -> None:
-        source = self.server.database("CREATE TABLE a (id serial, at timestamp(0) NOT NULL)")
-        source.sql("INSERT INTO a VALUES (1, '2020-01-01')")
-        config = {**source.jdbc("Source"), "poll.interval.ms": 100, "timestamp.column.name": "at"}
-        self.worker.put("gap", {**config, "mode": "incrementing", "topic.prefix": "gap-"})
-        self.becomes(1, lambda: len(texts(self.node, "gap-a")))
-        lacks(self.worker.status("gap"), "has gaps")
-        source.sql("INSERT INTO a VALUES (3, '2020-01-02')")
-        self.worker.shows("gap", "has gaps")
-        self.worker.put("late", {**config, "mode": "timestamp", "topic.prefix": "late-"})
-        self.worker.shows("late", "timestamp.delay.interval.ms is 0")
-
     def test_a_poll_warns_of_cut_microseconds_and_reads_one_bit_as_a_boolean(self) -> None:
         source = self.server.database("CREATE TABLE a (id serial, at timestamp, yes bit(1), no bit(1))")
         source.sql("INSERT INTO a VALUES (1, '1970-01-01 00:00:00.123456', '1', '0')")

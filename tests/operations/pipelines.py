@@ -210,6 +210,7 @@ class Postgres:
             "-F",
             "--wal_level=logical",
             "--max_replication_slots=999",
+            "--max_prepared_transactions=2",
         ]
         earlier = len(place.log()) if place.processes else 0
         self.process = place.start(*self.user, "env", f"LOCPATH={place.path}", program("postgres"), *options)

@@ -274,8 +274,7 @@ impl SourceTask for Poller {
                     }
                     driver => self.driver = Some(driver?),
                 }
-                let pause = if reader.may_have_more() { Duration::ZERO } else { self.interval };
-                let due = Instant::now() + pause;
+                let due = Instant::now() + reader.pause(self.interval);
                 self.waiting.insert(self.waiting.partition_point(|(other, _)| *other <= due), (due, reader));
                 Ok(Vec::new())
             }

@@ -20,7 +20,7 @@ pub fn gate(given: &Given) -> Outcome {
 }
 
 pub fn copies(given: &Given) -> Outcome {
-    run(unittest("env", "tables databases copies")?, given.limit)
+    run(unittest("env", "tables databases polls copies")?, given.limit)
 }
 
 pub fn capture(given: &Given) -> Outcome {

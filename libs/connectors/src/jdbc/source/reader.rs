@@ -1,13 +1,17 @@
 //! One table or query of a source: its statement, its records and its offset.
 
+mod ceiling;
+
 use std::mem;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
+use std::time::Duration;
 
 use ottla_connect_api::{Config, Context, Error, Fields, Record, Result, SourceOffset, SourceRecord, json};
 use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
+use self::ceiling::{Ceiling, Readable};
 use super::columns::{self, Mapping};
 use super::tables::current_database;
 use crate::calendar::{SECOND, offset_at};
@@ -113,7 +117,7 @@ pub(super) fn compare_zones(database: &Database, driver: &mut dyn Driver, contex
 
 /// A row's values of the timestamp and incrementing columns, by which the source orders rows and
 /// resumes reading.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
     /// In microseconds.
     timestamp: Option<i64>,
@@ -171,6 +175,7 @@ pub(super) struct Reader {
     /// All rows up to here have been handed over.
     position: Position,
     has_advanced: bool,
+    ceiling: Ceiling,
     /// The status warns of late commits.
     may_miss_rows: bool,
     context: Context,
@@ -213,35 +218,55 @@ impl Reader {
             partition,
             position,
             has_advanced: false,
+            ceiling: Ceiling::default(),
             may_miss_rows: false,
             context: context.clone(),
         })
     }
 
-    /// Returns whether more rows may be waiting. That is so if the last query found new rows, since
-    /// its `LIMIT` may have left others out.
-    pub(super) fn may_have_more(&self) -> bool {
-        self.has_advanced
+    /// Returns the pause before the next query. There is none if a `LIMIT` may have left rows out,
+    /// and a short one while rows wait for a transaction.
+    pub(super) fn pause(&self, interval: Duration) -> Duration {
+        if self.has_advanced { Duration::ZERO } else { self.ceiling.pause().unwrap_or(interval) }
     }
 
-    /// Runs one query from the current position, and sends its records to `polls` in batches.
+    /// Runs one query from the current position, and sends its records to `polls` in batches. Reads
+    /// nothing while an open transaction may still commit an earlier row.
     pub(super) fn read(
         &mut self,
         settings: &Settings,
         driver: &mut dyn Driver,
         polls: &SyncSender<Vec<SourceRecord>>,
     ) -> Result<()> {
+        // An error drops the ceiling together with the connection.
+        let mut ceiling = mem::take(&mut self.ceiling);
         let described =
             self.table.as_ref().map(|table| driver.columns(settings.database.dialect, table)).transpose()?;
         let order = OrderBy::new(settings, self.table.as_ref().zip(described.as_deref()))?;
         if !settings.query.is_empty() || !settings.suffix.is_empty() {
             driver.refuse_overloads(&format!("{} {}", settings.query, settings.suffix))?;
         }
-        let (sql, parameters) = self.statement(settings, &order, driver)?;
-        let (start, source) = (
-            self.position,
-            self.table.as_ref().map_or("the query".to_owned(), |table| format!("the table {table}")),
-        );
+        let start = self.position;
+        let source = self.table.as_ref().map_or("the query".to_owned(), |table| format!("the table {table}"));
+        let name_source = |mut error: Error| {
+            error.message.insert_str(0, &format!("Cannot read {source}: "));
+            error
+        };
+        let rows = NewRows::new(self, settings, &order, driver)?;
+        let readable = ceiling.readable(&rows, driver).map_err(name_source)?;
+        let warning = ceiling.long_awaited().map(|name| {
+            format!("New rows of {source} wait for {name}, which may still commit an earlier row.")
+        });
+        self.context.warn(&format!("open transaction of {}", self.topic), warning);
+        let (sql, parameters) = match readable {
+            Readable::Nothing => {
+                self.has_advanced = false;
+                self.ceiling = ceiling;
+                return Ok(());
+            }
+            Readable::UpTo(last) => rows.statement(Some(last), driver)?,
+            Readable::All => rows.statement(None, driver)?,
+        };
         let described = described.unwrap_or_default();
         let mut scan = Scan {
             reader: self,
@@ -249,6 +274,7 @@ impl Reader {
             order,
             described,
             polls,
+            is_certain: ceiling.is_certain,
             shape: None,
             records: Vec::new(),
             bytes: 0,
@@ -260,37 +286,46 @@ impl Reader {
             if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         queried.map_err(|error| error.within(format_args!("Cannot read {source}")))?;
-        if let Err(mut error) = failure {
-            error.message.insert_str(0, &format!("Cannot read {source}: "));
-            return Err(error);
-        }
+        failure.map_err(name_source)?;
         scan.send_batch(scan.last)?;
         self.has_advanced = self.position != start && !settings.suffix.is_empty();
+        ceiling.finish_query(self.has_advanced.then_some(self.position));
+        self.ceiling = ceiling;
         Ok(())
     }
+}
 
-    /// Builds the `SELECT` and its parameters for the rows after the current position. The
-    /// timestamp and incrementing expressions of `order` are selected after the row's own columns.
-    fn statement(
-        &self,
-        settings: &Settings,
-        order: &OrderBy,
+/// The rows of a table or query that follow a reader's position.
+struct NewRows<'a> {
+    settings: &'a Settings,
+    order: &'a OrderBy,
+    /// The quoted table, or the query in parentheses.
+    from: String,
+    after: Position,
+    /// Only timestamps before this one are read. In microseconds.
+    end: Option<i64>,
+}
+
+impl<'a> NewRows<'a> {
+    fn new(
+        reader: &Reader,
+        settings: &'a Settings,
+        order: &'a OrderBy,
         driver: &mut dyn Driver,
-    ) -> Result<(String, Vec<Cell<'static>>)> {
-        let Database { dialect, zone, .. } = &settings.database;
-        let expressions: Vec<&str> =
-            [&order.timestamp, &order.incrementing].into_iter().flatten().map(String::as_str).collect();
-        let from = match (&self.table, expressions.is_empty()) {
-            (None, true) => return Ok((format!("{}\n{}", settings.query, settings.suffix), Vec::new())),
-            (Some(table), true) => {
-                return Ok((
-                    format!("SELECT * FROM {} {}", dialect.table(table), settings.suffix),
-                    Vec::new(),
-                ));
-            }
-            (None, false) => format!("({}\n)", settings.query),
-            (Some(table), false) => dialect.table(table),
+    ) -> Result<Self> {
+        let from = match &reader.table {
+            Some(table) => settings.database.dialect.table(table),
+            None => format!("({}\n)", settings.query),
         };
+        let time = settings.has_timestamp.then(|| now(&settings.database, driver)).transpose()?;
+        let end = time.map(|micros| micros.saturating_sub(settings.delay_ms.saturating_mul(1000)));
+        Ok(Self { settings, order, from, after: reader.position, end })
+    }
+
+    /// Builds the `WHERE` conditions and their parameters for the rows up to `ceiling`.
+    fn conditions(&self, ceiling: Option<Position>) -> (String, Vec<Cell<'static>>) {
+        let Database { dialect, zone, .. } = &self.settings.database;
+        let order = self.order;
         let mut parameters = Vec::new();
         let mut place = |cell| {
             parameters.push(cell);
@@ -298,15 +333,12 @@ impl Reader {
         };
         let [below, at_most, at_least, above] = ["<", "<=", ">=", ">"].map(|symbol| dialect.operator(symbol));
         let mut conditions = Vec::new();
-        if let Some(timestamp) = &order.timestamp {
-            let end = now(&settings.database, driver)?.saturating_sub(settings.delay_ms.saturating_mul(1000));
+        if let Some((timestamp, end)) = order.timestamp.as_ref().zip(self.end) {
             conditions.push(format!("{timestamp} {below} {}", place(dialect.timestamp(end, zone))));
         }
-        let since = order
-            .timestamp
-            .as_ref()
-            .zip(self.position.timestamp.map(|micros| dialect.timestamp(micros, zone)));
-        conditions.extend(match (since, &order.incrementing, self.position.incrementing) {
+        let since =
+            order.timestamp.as_ref().zip(self.after.timestamp.map(|micros| dialect.timestamp(micros, zone)));
+        conditions.extend(match (since, &order.incrementing, self.after.incrementing) {
             (Some((timestamp, since)), Some(id), Some(last)) => {
                 let [from, after, last] = [since.clone(), since, Cell::Integer(last)].map(&mut place);
                 Some(format!(
@@ -321,8 +353,39 @@ impl Reader {
             (None, ..) => None,
         });
         conditions.extend(order.incrementing.as_ref().map(|id| format!("{id} IS NOT NULL")));
-        let (sorting, mut conditions, mut suffix) =
-            (expressions.join(", "), conditions.join(" AND "), settings.suffix.as_str());
+        let ceiling = ceiling.unwrap_or_default();
+        let mut earlier = String::new();
+        if let Some((timestamp, micros)) = order.timestamp.as_ref().zip(ceiling.timestamp) {
+            conditions.push(format!("{timestamp} {at_most} {}", place(dialect.timestamp(micros, zone))));
+            if ceiling.incrementing.is_some() {
+                earlier = format!("{timestamp} {below} {} OR ", place(dialect.timestamp(micros, zone)));
+            }
+        }
+        if let Some((id, last)) = order.incrementing.as_ref().zip(ceiling.incrementing) {
+            conditions.push(format!("({earlier}{id} {at_most} {})", place(Cell::Integer(last))));
+        }
+        (conditions.join(" AND "), parameters)
+    }
+
+    /// Builds the `SELECT` and its parameters for the rows up to `ceiling`. The timestamp and
+    /// incrementing expressions are selected after the row's own columns.
+    fn statement(
+        &self,
+        ceiling: Option<Position>,
+        driver: &mut dyn Driver,
+    ) -> Result<(String, Vec<Cell<'static>>)> {
+        let Self { settings, order, from, .. } = self;
+        let dialect = &settings.database.dialect;
+        let sorting = order.columns().join(", ");
+        let mut suffix = settings.suffix.as_str();
+        if sorting.is_empty() {
+            let sql = match settings.query.as_str() {
+                "" => format!("SELECT * FROM {from} {suffix}"),
+                query => format!("{query}\n{suffix}"),
+            };
+            return Ok((sql, Vec::new()));
+        }
+        let (mut conditions, mut parameters) = self.conditions(ceiling);
         if order.incrementing.is_none() && !suffix.is_empty() {
             // The next query reads only later timestamps, so a LIMIT must not end among the rows of
             // one.
@@ -337,6 +400,7 @@ impl Reader {
                 ControlFlow::Continue(())
             })?;
             parameters.push(last);
+            let at_most = dialect.operator("<=");
             conditions += &format!(" AND {sorting} {at_most} {}", dialect.placeholder(parameters.len()));
             suffix = "";
         }
@@ -400,6 +464,28 @@ impl OrderBy {
             incrementing: incrementing.transpose()?,
         })
     }
+
+    /// Returns the expressions in the order in which they sort.
+    fn columns(&self) -> Vec<&str> {
+        [&self.timestamp, &self.incrementing].into_iter().flatten().map(String::as_str).collect()
+    }
+
+    /// Reads a row's position from its timestamp and incrementing cells.
+    fn position(&self, cells: &[Cell<'_>], settings: &Settings) -> Result<Position> {
+        let timestamp = self.timestamp.as_ref().map(|_| {
+            let instant = cells.first().and_then(|cell| columns::instant(cell, &settings.database.zone));
+            instant.ok_or_else(|| {
+                Error::setting(TIMESTAMP, "The timestamp column holds a value that is no timestamp.")
+            })
+        });
+        let incrementing = self.incrementing.as_ref().map(|_| {
+            let number = cells.last().and_then(Cell::integer);
+            number.ok_or_else(|| {
+                Error::setting(INCREMENTING, "The incrementing column holds a value that is no INT64.")
+            })
+        });
+        Ok(Position { timestamp: timestamp.transpose()?, incrementing: incrementing.transpose()? })
+    }
 }
 
 /// Resolves the column names of the setting `key` to the table's spelling; an empty name stands for
@@ -441,6 +527,8 @@ struct Scan<'a> {
     order: OrderBy,
     described: Vec<TableColumn>,
     polls: &'a SyncSender<Vec<SourceRecord>>,
+    /// No open transaction can commit a row among those of this query.
+    is_certain: bool,
 
     /// The schema, and the type of each field. They are known with the first row.
     shape: Option<(Schema, Vec<SqlType>)>,
@@ -456,12 +544,12 @@ impl Scan<'_> {
         let extra =
             usize::from(self.order.timestamp.is_some()) + usize::from(self.order.incrementing.is_some());
         let (own, order) = cells.split_at(cells.len().saturating_sub(extra));
-        let position = self.position(order)?;
+        let position = self.order.position(order, self.settings)?;
         if self.records.len() >= self.settings.poll_rows_max || self.bytes >= POLL_BYTES_MAX {
             // A restart reads only later timestamps, so one counts once all its rows are read.
             self.send_batch(if position == self.last { self.reader.position } else { self.last })?;
         }
-        if !self.reader.may_miss_rows && self.may_pass_open_transaction(position) {
+        if !self.is_certain && !self.reader.may_miss_rows && self.may_pass_open_transaction(position) {
             self.warn_of_late_commits();
         }
         self.last = position;
@@ -489,7 +577,7 @@ impl Scan<'_> {
             }
     }
 
-    /// Warns in the task's status that polling misses any row that is committed after a later row
+    /// Warns in the task's status that polling may miss a row that is committed after a later row
     /// was read.
     fn warn_of_late_commits(&mut self) {
         let cause = match self.order.timestamp {
@@ -498,28 +586,11 @@ impl Scan<'_> {
         };
         let topic = &self.reader.topic;
         let text = format!(
-            "{topic} misses any row that is committed after a later one was read. {cause}. Change capture \
-             misses none."
+            "{topic} may miss a row that is committed after a later one was read, since not every writer \
+             can be awaited. {cause}. Change capture misses none."
         );
         self.reader.context.warn(&format!("late commits of {topic}"), text);
         self.reader.may_miss_rows = true;
-    }
-
-    /// Reads a row's position from its timestamp and incrementing cells.
-    fn position(&self, cells: &[Cell<'_>]) -> Result<Position> {
-        let timestamp = self.order.timestamp.as_ref().map(|_| {
-            let instant = cells.first().and_then(|cell| columns::instant(cell, &self.settings.database.zone));
-            instant.ok_or_else(|| {
-                Error::setting(TIMESTAMP, "The timestamp column holds a value that is no timestamp.")
-            })
-        });
-        let incrementing = self.order.incrementing.as_ref().map(|_| {
-            let number = cells.last().and_then(Cell::integer);
-            number.ok_or_else(|| {
-                Error::setting(INCREMENTING, "The incrementing column holds a value that is no INT64.")
-            })
-        });
-        Ok(Position { timestamp: timestamp.transpose()?, incrementing: incrementing.transpose()? })
     }
 
     /// Returns the records' schema and the mapped SQL type of each result column.

@@ -1,0 +1,271 @@
+//! Keeps a poll from passing a row that has yet to be committed.
+//!
+//! The ceiling is the position of the last visible row. Positions only grow, so a row below it can
+//! come only from a transaction that is already open. The rows up to the ceiling are read once
+//! those transactions have ended. Later ones are not awaited, so overlapping writers cannot starve
+//! the reader. Nothing here sleeps: a reader that must wait gives up its turn.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
+
+use ottla_connect_api::Result;
+
+use super::{NewRows, Position};
+use crate::database::{self, Cause};
+use crate::jdbc::dialect::Dialect;
+use crate::jdbc::driver::{Cell, Driver};
+
+/// How long a transaction that has not written is awaited, since it may still write its `now()`.
+const READER_WAIT: Duration = Duration::from_secs(3);
+/// How long a MySQL statement gets to write a row whose number or time it has already taken.
+const STATEMENT_WAIT: Duration = Duration::from_secs(1);
+const WARN_AFTER: Duration = Duration::from_secs(10);
+/// The most positions that are compared at once in MySQL.
+const COMPARED_MAX: usize = 250_000;
+
+/// Returns a row if the server has PostgreSQL's catalogues, and really lists locks in them.
+const LISTS_LOCKS: &str = "SELECT 1 FROM pg_catalog.pg_locks l
+    LEFT JOIN pg_catalog.pg_stat_activity ON false LEFT JOIN pg_catalog.pg_sequence ON false
+    WHERE l.pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()
+    AND NOT pg_catalog.pg_is_in_recovery() LIMIT 1";
+/// Keeps other users' overloads out of the two queries below.
+const RESTRICT_PATH: &str = "SET LOCAL search_path = pg_catalog";
+/// The tables that this transaction has read, with their parents and sequences; whether all their
+/// writers are on this server; and whether sequences number the rows in order. Indexes are left
+/// out, because `VACUUM` locks them as a writer does.
+const RELATIONS: &str = "WITH RECURSIVE tables(id) AS (
+        SELECT relation FROM pg_locks
+        WHERE pid = pg_backend_pid() AND mode = 'AccessShareLock' AND relation >= 16384
+        UNION SELECT inhparent FROM pg_inherits JOIN tables ON inhrelid = id),
+    related AS (TABLE tables
+        UNION SELECT objid FROM pg_depend JOIN tables ON refobjid = id
+        WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass AND refobjsubid > 0
+        UNION SELECT refobjid FROM pg_attrdef d JOIN tables ON adrelid = id JOIN pg_depend ON objid = d.oid
+        WHERE classid = 'pg_attrdef'::regclass AND refclassid = 'pg_class'::regclass)
+    SELECT coalesce(array_agg(id), '{}'), bool_and(relkind NOT IN ('f', 'm')) AND NOT pg_is_in_recovery(),
+        bool_and(seqcache = 1)
+    FROM related JOIN pg_class c ON c.oid = id LEFT JOIN pg_sequence ON seqrelid = id
+    WHERE relkind NOT IN ('i', 'I')";
+/// The other open transactions of this database: the virtual id, a name for the status, whether
+/// each writes one of the relations `$1`, and whether it has written anything.
+const TRANSACTIONS: &str = "SELECT virtualtransaction,
+        coalesce('the transaction of process ' || max(l.pid),
+            'the prepared transaction ' || min(transactionid::text::bigint)),
+        bool_or(mode = 'RowExclusiveLock' AND relation = ANY ($1::oid[])), bool_or(locktype = 'transactionid')
+    FROM pg_locks l LEFT JOIN pg_stat_activity a ON a.pid = l.pid
+    JOIN pg_database d ON d.datname = current_database()
+    WHERE l.pid IS DISTINCT FROM pg_backend_pid() AND mode <> 'SIReadLock' GROUP BY 1
+    HAVING bool_or(datid = d.oid AND usesysid IS NOT NULL OR a.pid IS NULL AND database = d.oid)";
+
+/// How far a poll may read.
+pub(super) enum Readable {
+    Nothing,
+    UpTo(Position),
+    /// The mode has no position, or the server does not show its writers.
+    All,
+}
+
+/// A reader's wait for open transactions. Call `readable` before each query and `finish_query`
+/// after it. After an error it must be dropped, as the next connection may reach another server.
+#[derive(Default)]
+pub(super) struct Ceiling {
+    shows_writers: Option<bool>,
+    /// The ceiling, and when it was found.
+    target: Option<(Position, Instant)>,
+    /// No awaited row lies at or below this position.
+    cleared: Option<Position>,
+    /// What the reader waits for, and since when.
+    waiting: Option<(String, Instant)>,
+    /// The OIDs that `RELATIONS` has found, as the text of an array.
+    relations: String,
+    /// PostgreSQL's transactions that are older than the ceiling, and when each was first seen.
+    transactions: HashMap<String, Instant>,
+    /// Every transaction that could write below the ceiling is awaited.
+    pub(super) is_certain: bool,
+}
+
+impl Ceiling {
+    /// Returns how far `rows` may be read now, first finding a ceiling if there is none.
+    pub(super) fn readable(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<Readable> {
+        let dialect = rows.settings.database.dialect;
+        if self.shows_writers.is_none() {
+            self.shows_writers = Some(!rows.order.columns().is_empty() && shows_writers(dialect, driver)?);
+        }
+        if self.shows_writers == Some(false) {
+            return Ok(Readable::All);
+        }
+        if self.cleared.is_none() {
+            let awaited = if dialect == Dialect::Postgres {
+                // One transaction keeps the query's locks, and its session behind a pooler.
+                driver.run("BEGIN")?;
+                let awaited = self.check_locks(rows, driver)?;
+                driver.run("COMMIT")?;
+                awaited
+            } else {
+                self.check_uncommitted_rows(rows, driver)?
+            };
+            let since = self.waiting.take().map_or_else(Instant::now, |(_, since)| since);
+            self.waiting = awaited.map(|name| (name, since));
+        }
+        Ok(self.cleared.map_or(Readable::Nothing, Readable::UpTo))
+    }
+
+    /// Notes that the cleared rows were read, unless a `LIMIT` has ended the query at `cut_at`.
+    pub(super) fn finish_query(&mut self, cut_at: Option<Position>) {
+        let read = self.cleared.take_if(|cleared| cut_at.is_none_or(|position| position >= *cleared));
+        self.target = self.target.filter(|(target, _)| read != Some(*target));
+    }
+
+    /// Returns the pause before the next check, if rows below the ceiling are still unread.
+    pub(super) fn pause(&self) -> Option<Duration> {
+        let waited = self.waiting.as_ref().map_or(Duration::ZERO, |(_, since)| since.elapsed());
+        self.target.map(|_| (waited / 4).clamp(Duration::from_millis(20), Duration::from_secs(5)))
+    }
+
+    /// Names the transaction that the reader has awaited for long, if there is one.
+    pub(super) fn long_awaited(&self) -> Option<&str> {
+        self.waiting.as_ref().filter(|(_, since)| since.elapsed() > WARN_AFTER).map(|(name, _)| name.as_str())
+    }
+
+    /// Clears the ceiling in PostgreSQL, or returns the name of a transaction to wait for.
+    fn check_locks(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<Option<String>> {
+        let is_new = self.target.is_none();
+        let Some((target, _)) = self.find_target(rows, driver)? else { return Ok(None) };
+        let has_timestamp = rows.settings.has_timestamp;
+        driver.run(RESTRICT_PATH)?;
+        if is_new {
+            let [relations, is_local, is_ordered] =
+                driver.texts::<3>(RELATIONS, &[])?.pop().unwrap_or_default();
+            self.relations = relations;
+            self.is_certain = is_local == "1" && (has_timestamp || is_ordered == "1");
+        }
+        let open = driver.texts::<4>(TRANSACTIONS, &[Cell::Text(self.relations.as_str().into())])?;
+        let known = std::mem::take(&mut self.transactions);
+        let mut awaited = None;
+        for [id, name, writes_table, has_written] in open {
+            // A prepared transaction may have lost the id by which it was known.
+            let is_older = is_new || known.contains_key(&id) || id.starts_with("-1/");
+            if is_older && (has_timestamp || writes_table == "1") {
+                let seen = known.get(&id).copied().unwrap_or_else(Instant::now);
+                let is_writer = writes_table == "1" || (has_written == "1" && rows.settings.delay_ms == 0);
+                if is_writer || seen.elapsed() < READER_WAIT {
+                    awaited = Some(name);
+                }
+                self.transactions.insert(id, seen);
+            }
+        }
+        if awaited.is_none() {
+            self.cleared = Some(target);
+            self.is_certain &= self.transactions.is_empty();
+        }
+        Ok(awaited)
+    }
+
+    /// Clears the positions before MySQL's first uncommitted row, or returns what to wait for. A
+    /// row that a statement has yet to write cannot be seen, so the result is never certain.
+    fn check_uncommitted_rows(
+        &mut self,
+        rows: &NewRows<'_>,
+        driver: &mut dyn Driver,
+    ) -> Result<Option<String>> {
+        let Some((target, found)) = self.find_target(rows, driver)? else { return Ok(None) };
+        let columns = rows.order.columns().join(", ");
+        let rest = format!("GROUP BY {columns} ORDER BY {columns} LIMIT {COMPARED_MAX}");
+        // Committed rows come first, so that a row deleted meanwhile does not look uncommitted.
+        let committed = positions(rows, "COUNT(*)", Some(target), &rest, driver)?;
+        let may_lack_rows = match rows.end.zip(target.timestamp) {
+            Some((end, last)) => end.saturating_sub(last) <= STATEMENT_WAIT.as_micros() as i64,
+            None => {
+                target.incrementing
+                    != rows.after.incrementing.unwrap_or(0).checked_add(committed.len() as i64)
+            }
+        };
+        if !may_lack_rows || found.elapsed() >= STATEMENT_WAIT {
+            begin_dirty_read(driver)?;
+            let written = positions(rows, "COUNT(*)", Some(target), &rest, driver)?;
+            driver.run("COMMIT")?;
+            let last_committed =
+                written.iter().take_while(|&(position, count)| committed.get(position) >= Some(count)).last();
+            let is_complete = written.len() < COMPARED_MAX && last_committed == written.last_key_value();
+            self.cleared =
+                if is_complete { Some(target) } else { last_committed.map(|(position, _)| *position) };
+        }
+        Ok(self.cleared.is_none().then(|| "a transaction in information_schema.innodb_trx".to_owned()))
+    }
+
+    /// Returns the ceiling, looking for a new one if the last was reached.
+    fn find_target(
+        &mut self,
+        rows: &NewRows<'_>,
+        driver: &mut dyn Driver,
+    ) -> Result<Option<(Position, Instant)>> {
+        if self.target.is_none() {
+            let rest = format!("ORDER BY {} DESC LIMIT 1", rows.order.columns().join(" DESC, "));
+            let last = positions(rows, "1", None, &rest, driver)?.pop_last();
+            self.target = last.map(|(last, _)| (before_current_tick(last, rows.end), Instant::now()));
+        }
+        Ok(self.target)
+    }
+}
+
+/// Lowers a ceiling whose timestamp can still be given to new rows at the time `end`. A timestamp's
+/// trailing zeros tell how coarse its column may be, up to whole seconds.
+fn before_current_tick(last: Position, end: Option<i64>) -> Position {
+    let Some((micros, end)) = last.timestamp.zip(end) else { return last };
+    let is_current = (1..=6).map(|zeros| 10_i64.pow(zeros)).any(|tick| micros == end - end.rem_euclid(tick));
+    if is_current { Position { timestamp: Some(micros - 1), incrementing: None } } else { last }
+}
+
+/// Queries the positions of `rows` up to `ceiling`, each with the value of the SQL `count`. `rest`
+/// follows the `WHERE` clause.
+fn positions(
+    rows: &NewRows<'_>,
+    count: &str,
+    ceiling: Option<Position>,
+    rest: &str,
+    driver: &mut dyn Driver,
+) -> Result<BTreeMap<Position, i64>> {
+    let (conditions, parameters) = rows.conditions(ceiling);
+    let columns = rows.order.columns().join(", ");
+    let sql = format!("SELECT {count}, {columns} FROM {} t WHERE {conditions} {rest}", rows.from);
+    let mut found = Vec::new();
+    let mut failure = Ok(());
+    driver.query(&sql, &parameters, &mut |_, cells| {
+        if let Some((count, cells)) = cells.split_first() {
+            let position = rows.order.position(cells, rows.settings);
+            failure = position.map(|position| found.push((position, count.integer().unwrap_or(1))));
+        }
+        if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    failure.map(|()| found.into_iter().collect())
+}
+
+/// Returns whether the server shows its writers. One that only speaks the protocol may not.
+fn shows_writers(dialect: Dialect, driver: &mut dyn Driver) -> database::Result<bool> {
+    let shows = match dialect {
+        Dialect::Postgres => driver.texts::<1>(LISTS_LOCKS, &[]).map(|rows| !rows.is_empty()),
+        Dialect::MySql => begin_dirty_read(driver).and_then(|()| driver.run("COMMIT")).map(|()| true),
+        Dialect::Sqlite => Ok(false),
+    };
+    shows.or_else(|error| if error.cause == Cause::Transient { Err(error) } else { Ok(false) })
+}
+
+/// Begins a MySQL transaction that sees uncommitted rows, and locks none.
+fn begin_dirty_read(driver: &mut dyn Driver) -> database::Result<()> {
+    driver.run("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED")?;
+    driver.run("START TRANSACTION")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timestamp_is_not_read_while_new_rows_can_share_it() {
+        let at = |micros| Position { timestamp: Some(micros), incrementing: None };
+        assert_eq!(before_current_tick(at(7_000_000), Some(7_400_000)), at(6_999_999));
+        assert_eq!(before_current_tick(at(7_000_000), Some(8_000_000)), at(7_000_000));
+        assert_eq!(before_current_tick(at(7_399_123), Some(7_400_000)), at(7_399_123));
+    }
+}

@@ -1,0 +1,158 @@
+"""The JDBC source waits for rows that are committed late, or warns that it cannot."""
+
+import json
+import subprocess
+from typing import Any
+
+import psycopg
+from harness import lacks
+from pipelines import (
+    NAMES,
+    PLAIN_JSON,
+    Config,
+    Database,
+    MariaDb,
+    Pipelines,
+    Postgres,
+    texts,
+)
+
+MODES = ("incrementing", "timestamp", "timestamp+incrementing")
+TABLES = """CREATE TABLE a (id serial, at timestamptz NOT NULL DEFAULT now());
+    CREATE TABLE b (id serial); GRANT SELECT ON a, b TO poller;"""
+INSERT = "INSERT INTO a (id) VALUES (DEFAULT);"
+
+
+class Polls(Pipelines):
+    server: Postgres
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        cls.server = Postgres(cls.place)
+        cls.addClassCleanup(cls.server.stop)
+        cls.server.database("CREATE USER poller")
+
+    def poll(
+        self, source: Database | MariaDb, mode: str, config: Config | None = None
+    ) -> str:
+        name, jdbc = next(NAMES), source.jdbc("Source")
+        own = {
+            "connection.url": str(jdbc["connection.url"]).split("?")[0]
+            + "?user=poller",
+            "mode": mode,
+            "incrementing.column.name": "id",
+            "timestamp.column.name": "at",
+            "poll.interval.ms": 100,
+            "topic.prefix": name,
+        }
+        return self.worker.put(
+            name, {**jdbc, **PLAIN_JSON, **own, **(config or {"table.whitelist": "a"})}
+        )
+
+    def ids(self, topic: str) -> list[int]:
+        return [json.loads(text)["id"] for text in texts(self.node, topic)]
+
+    def begin(self, source: Database, statement: str) -> psycopg.Connection[Any]:
+        session = psycopg.connect(
+            f"host=127.0.0.1 port={source.port} user=postgres dbname={source.name}"
+        )
+        self.addCleanup(session.close)
+        session.execute(statement)
+        return session
+
+    def test_overlapping_writers_lose_no_row_and_delay_no_other_table(self) -> None:
+        source = self.server.database(f"{TABLES} INSERT INTO b VALUES (1)")
+        first = self.begin(source, INSERT)
+        source.sql(INSERT)
+        names = [self.poll(source, mode) for mode in MODES]
+        names.append(
+            self.poll(
+                source,
+                "incrementing",
+                {"table.whitelist": "a,b", "query.suffix": "LIMIT 1"},
+            )
+        )
+        self.becomes([1], self.ids, f"{names[-1]}b")
+        for name in names:
+            self.worker.shows(name, f"process {first.info.backend_pid}")
+        second = self.begin(source, INSERT)
+        source.sql(INSERT)
+        for session, ids in ((first, [1, 2]), (second, [1, 2, 3, 4])):
+            session.commit()
+            for name in names:
+                self.becomes(ids, self.ids, f"{name}a")
+        self.becomes(False, lambda: "wait for" in self.worker.status(names[0]))
+
+    def test_a_pooled_query_awaits_a_sequence_and_a_prepared_transaction(self) -> None:
+        source = self.server.database("""CREATE TABLE a (id serial) PARTITION BY RANGE (id);
+            CREATE TABLE part PARTITION OF a DEFAULT; CREATE VIEW v AS TABLE a""")
+        session = self.begin(source, "SELECT nextval('a_id_seq'), nextval('a_id_seq')")
+        source.sql(INSERT)
+        name = self.poll(
+            Database(self.server.pooler(), source.name),
+            "incrementing",
+            {"query": "TABLE v"},
+        )
+        self.worker.shows(name, f"process {session.info.backend_pid}")
+        session.execute("INSERT INTO part VALUES (1); PREPARE TRANSACTION 'late'")
+        self.worker.shows(name, "the prepared transaction")
+        source.sql("COMMIT PREPARED 'late'")
+        self.becomes([1, 3], self.ids, name)
+        lacks(self.worker.status(name), "may miss")
+
+    def test_a_timestamp_awaits_a_writer_of_another_table_and_passes_an_idle_reader(
+        self,
+    ) -> None:
+        source = self.server.database(TABLES)
+        session = self.begin(source, "INSERT INTO b VALUES (1)")
+        source.sql(INSERT)
+        self.worker.shows(
+            name := self.poll(source, "timestamp"),
+            f"process {session.info.backend_pid}",
+        )
+        session.execute(INSERT)
+        session.commit()
+        self.becomes([2, 1], self.ids, f"{name}a")
+        lacks(self.worker.status(name), "may miss")
+        session.execute("TABLE a")
+        source.sql(INSERT)
+        self.becomes([2, 1, 3], self.ids, f"{name}a")
+        self.worker.shows(name, "timestamp.delay.interval.ms is 0")
+
+    def test_a_gap_is_warned_of_where_writers_cannot_be_awaited(self) -> None:
+        for obstacle in (
+            "ALTER SEQUENCE a_id_seq CACHE 9",
+            "REVOKE SELECT ON pg_locks FROM public",
+        ):
+            source = self.server.database(f"{TABLES} {obstacle}; {INSERT}")
+            name = self.poll(source, "incrementing")
+            self.becomes([1], self.ids, f"{name}a")
+            lacks(self.worker.status(name), "has gaps")
+            source.sql("INSERT INTO a VALUES (3)")
+            self.worker.shows(name, "has gaps")
+
+    def test_mariadb_is_read_up_to_its_first_uncommitted_row(self) -> None:
+        maria = MariaDb(self.place)
+        maria.sql(f"""USE shop; CREATE TABLE a (id serial, at datetime(6) NOT NULL DEFAULT now(6)); {INSERT}
+            CREATE USER poller@localhost; GRANT SELECT ON a TO poller@localhost""")
+        client = [
+            "mariadb",
+            "--no-defaults",
+            "-h127.0.0.1",
+            f"-P{maria.port}",
+            "-uroot",
+            "shop",
+        ]
+        with subprocess.Popen(client, stdin=subprocess.PIPE, text=True) as session:
+            print(f"BEGIN; {INSERT}", file=session.stdin, flush=True)
+            dirty = "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; SELECT count(*) FROM shop.a"
+            self.becomes(["2"], maria.sql, dirty)
+            maria.sql(f"USE shop; {INSERT}")
+            names = [self.poll(maria, mode) for mode in MODES]
+            for name in names:
+                self.worker.shows(name, "wait for a transaction")
+                self.becomes([1], self.ids, f"{name}a")
+            session.communicate("COMMIT;")
+        for name in names:
+            self.becomes([1, 2, 3], self.ids, f"{name}a")
