@@ -314,6 +314,30 @@ class Databases(Pipelines):
         self.becomes([{"id": 2, "v": "b", "c": "B"}, {"id": 1, "v": "a", "c": "A"}], self.rows, source)
         self.worker.shows(name, "The operators of c are in the schema public")
 
+    def test_a_heartbeat_runs_in_an_open_schema_if_it_is_built_in_or_trusted(self) -> None:
+        source = self.server.database(f"{ONE_ROW} CREATE USER caller; GRANT ALL ON SCHEMA public TO caller")
+        beat = "SELECT pg_logical_emit_message(true, 'beat', '')"
+        config = {**source.capture(), "heartbeat.interval.ms": 200, "heartbeat.action.query": beat}
+        name = self.capture(source, config)
+        until("a heartbeat is logged", lambda: texts(self.node, f"{name}.message"))
+        config["heartbeat.action.query"] = "UPDATE a SET v = lower('Y')"
+        self.worker.put(name, config)
+        self.worker.shows(name, "FAILED", "REVOKE CREATE ON SCHEMA public FROM caller;")
+        self.worker.put(name, {**config, "database.trust.search.path": True})
+        self.becomes(["(1,y)"], source.rows, "a")
+
+    def test_a_query_trusts_the_owner_of_its_tables_and_no_third_user(self) -> None:
+        source = self.server.database(f"""CREATE USER shop; CREATE USER reports; CREATE ROLE unused;
+            CREATE SCHEMA shop AUTHORIZATION shop; SET ROLE shop; {ONE_ROW}
+            GRANT ALL ON SCHEMA shop TO reports, unused; GRANT SELECT ON a TO reports""")
+        login = {"connection.url": f"jdbc:postgresql://127.0.0.1:{source.port}/{source.name}?user=reports"}
+        config = {**source.jdbc("Source"), **login, "connection.currentSchema": "shop", "mode": "bulk"}
+        query = {"query": "SELECT upper(v) FROM a", "topic.prefix": source.name, "poll.interval.ms": 200}
+        name = self.worker.put(source.name, {**config, **query})
+        until("the query runs", lambda: texts(self.node, name))
+        source.sql("CREATE USER intern NOINHERIT IN ROLE unused")
+        self.worker.shows(name, "FAILED", "user intern", "REVOKE CREATE ON SCHEMA shop FROM unused;")
+
     def test_a_publications_row_filter_runs_no_overload(self) -> None:
         source = self.server.database(f"""CREATE TABLE a (n int[]); INSERT INTO a VALUES (ARRAY[1]), (NULL);
             CREATE PUBLICATION dbz_publication FOR TABLE a WHERE (cardinality(n) = 1);
@@ -347,7 +371,7 @@ class Databases(Pipelines):
         self.becomes(2, lambda: len(texts(self.node, f"{source.name}a")))
         query = "SELECT * FROM a WHERE v::varchar > 'a'"
         self.worker.put("query", {**source.jdbc("Source"), **config, "query": query})
-        self.worker.shows("query", "FAILED", "of the user tenant")
+        self.worker.shows("query", "FAILED", "tenant owns an overload")
 
     def test_a_sink_runs_no_overload_and_refuses_a_trigger_that_could(self) -> None:
         config = {"insert.mode": "update", "pk.mode": "record_key", "pk.fields": "k", "delete.enabled": True}
@@ -368,7 +392,19 @@ class Databases(Pipelines):
             CREATE FUNCTION fold() RETURNS trigger LANGUAGE plpgsql
                 AS $$BEGIN new.v := lower(new.v); RETURN new; END$$;
             CREATE TRIGGER fold BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fold()""")
-        self.worker.shows(self.sink(target, PLAIN_JSON, '{"v":"A"}'), "FAILED", "of the user lodger")
+        self.worker.shows(self.sink(target, PLAIN_JSON, '{"v":"A"}'), "FAILED", "lodger owns an overload")
+
+    def test_a_partitions_trigger_runs_in_an_open_schema_only_if_trusted(self) -> None:
+        target = self.server.database("""CREATE USER visitor; GRANT CREATE ON SCHEMA public TO visitor;
+            CREATE TABLE t (v text) PARTITION BY LIST (v); CREATE TABLE p PARTITION OF t DEFAULT;
+            CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RETURN new; END$$;
+            CREATE TRIGGER pass BEFORE INSERT ON p FOR EACH ROW EXECUTE FUNCTION pass()""")
+        send(self.node, target.name, ['{"v":"a"}'])
+        config = {**target.jdbc("Sink"), **PLAIN_JSON, "topics": target.name, "table.name.format": "t"}
+        self.worker.put(target.name, config)
+        self.worker.shows(target.name, "FAILED", "REVOKE CREATE ON SCHEMA public FROM visitor;")
+        self.worker.put(target.name, {**config, "connection.trustSearchPath": "true"})
+        self.becomes(["(a)"], target.rows, "p")
 
     def test_a_poll_accounts_for_every_row(self) -> None:
         source = self.server.database("CREATE TABLE a (m money, n numeric(3), at timestamp NOT NULL)")

@@ -5,6 +5,7 @@
 
 mod equality;
 mod login;
+mod outline;
 mod search_path;
 mod socket;
 pub(crate) mod text;
@@ -42,6 +43,8 @@ pub(crate) struct Connection {
     prepared: HashMap<String, String>,
     /// False behind a pooler that gives each transaction another session.
     pub(crate) keeps_statements: bool,
+    /// The operator trusts all users who can put code into the search path.
+    pub(crate) trusts_search_path: bool,
     /// Counts the updates that have found no row.
     pub(crate) missed_updates: u64,
     /// The columns of the query whose rows are being read.
@@ -87,6 +90,7 @@ impl Connection {
             socket,
             prepared: HashMap::new(),
             keeps_statements: true,
+            trusts_search_path: false,
             missed_updates: 0,
             columns: Vec::new(),
             search_path: None,

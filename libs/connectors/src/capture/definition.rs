@@ -99,7 +99,7 @@ fn character_validator(
 }
 
 /// Defines the `database.*` settings.
-fn connection_keys() -> [ConfigKey; 11] {
+fn connection_keys() -> [ConfigKey; 12] {
     let modes = ["prefer", "disable", "allow", "require", "verify-ca", "verify-full"];
     [
         ConfigKey::string("database.hostname").non_empty().high().doc("The server's host."),
@@ -123,6 +123,12 @@ fn connection_keys() -> [ConfigKey; 11] {
         text(
             "database.initial.statements",
             "SQL for the start of each connection that is not for replication.",
+        )
+        .low(),
+        flag(
+            "database.trust.search.path",
+            false,
+            "Whether SQL from settings runs even if other users can put code into its search path.",
         )
         .low(),
     ]

@@ -313,7 +313,7 @@ impl Scan {
         });
         let rows_max = settings.config.int("incremental.snapshot.chunk.size") as usize;
         if has_row_filter || !self.filter.is_empty() {
-            self.narrow_search_path(connection)?;
+            self.narrow_search_path(&captured, connection)?;
         }
         connection.start_with_texts(
             &format!(
@@ -335,9 +335,13 @@ impl Scan {
     /// next query cannot run those users' functions or operators. Fails if that could change which
     /// rows the snapshot's filter selects. For example, a `citext` column would be compared as
     /// `text` once its operators are hidden.
-    fn narrow_search_path(&self, connection: &mut Connection) -> Result<()> {
+    fn narrow_search_path(
+        &self,
+        table: &catalogue::CapturedTable,
+        connection: &mut Connection,
+    ) -> Result<()> {
         let extended = connection.rows::<3>(EXTENSION_COLUMNS, &[&self.oid.to_string()])?;
-        let hidden = connection.hide_open_schemas(self.oid)?;
+        let hidden = connection.hide_open_schemas(&table.schema, &table.name)?;
         let filter = self.filter.to_lowercase();
         let words = Vec::from_iter(filter.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
         for [column, schema, _] in extended {
@@ -346,7 +350,8 @@ impl Scan {
             if is_named && hidden.contains(&schema) && !words.contains(&"operator") {
                 let message = format!(
                     "The operators of {column} are in the schema {schema}, which filters do not search since \
-                     it is open to other users. Name them as in OPERATOR({schema}.=)."
+                     it is open to other users. Name them as in OPERATOR({schema}.=), or set \
+                     database.trust.search.path=true if those users are trusted."
                 );
                 return Err(Error::new(ErrorKind::Setting, message));
             }

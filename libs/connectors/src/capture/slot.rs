@@ -19,11 +19,12 @@ const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// restricted search path, and runs `database.initial.statements`.
 pub(super) fn connect(settings: &Settings) -> Result<Connection> {
     let mut connection = open(settings, &[])?;
+    connection.trusts_search_path = settings.config.boolean("database.trust.search.path");
     // A table with row-level security then fails, instead of giving some of its rows.
     connection.command("SET row_security = off")?;
     if let Some(statements) = settings.config.optional("database.initial.statements") {
         // Debezium splits at semicolons, so one that belongs to a statement is doubled.
-        connection.command(&statements.replace(";;", ";"))?;
+        connection.run_configured(&statements.replace(";;", ";"))?;
     }
     connection.restrict_search_path()?;
     Ok(connection)

@@ -321,8 +321,7 @@ impl CaptureTask {
             if let Some(sql) = self.settings.config.optional("heartbeat.action.query") {
                 session
                     .sql
-                    .refuse_overloads(sql)
-                    .and_then(|()| session.sql.command(sql))
+                    .run_configured(sql)
                     .map_err(|error| Error::from(error).with_key("heartbeat.action.query"))?;
             }
             self.events.heartbeat();

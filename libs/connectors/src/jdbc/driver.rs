@@ -16,8 +16,8 @@ pub(super) trait Driver: Send {
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()>;
 
     /// Fails if the user's SQL could run a function or operator overload that another database user
-    /// has defined. Only PostgreSQL has this risk, so the default implementation accepts
-    /// everything.
+    /// has defined or may define. Only PostgreSQL has this risk, so the default implementation
+    /// accepts everything.
     fn refuse_overloads(&mut self, _sql: &str) -> Result<()> {
         Ok(())
     }

@@ -38,6 +38,7 @@ impl Postgres {
             Ok(connection)
         })?;
         connection.keeps_statements = !url.parameters.is("prepareThreshold", "0");
+        connection.trusts_search_path = url.parameters.is("trustSearchPath", "true");
         Ok(Self { money_digits: connection.money_digits()?, connection })
     }
 }

@@ -22,10 +22,11 @@ const LAYOUTS_MAX: usize = 1000;
 /// MariaDB's and MySQL's, in which a trailing space makes another key.
 const EXACT_COLLATIONS: &str = "SELECT collation_name FROM information_schema.collations \
     WHERE collation_name IN ('utf8mb4_nopad_bin', 'utf8mb4_0900_bin')";
-/// The code of the triggers of the table `$1` that use the session's search path.
-const TRIGGER_SOURCES: &str = "SELECT prosrc FROM pg_catalog.pg_trigger
-    JOIN pg_catalog.pg_proc p ON p.oid OPERATOR(pg_catalog.=) tgfoid
-    WHERE tgrelid OPERATOR(pg_catalog.=) $1::pg_catalog.regclass AND NOT tgisinternal
+/// The triggers of the table `$1` and of its partitions that use the session's search path.
+const TRIGGERS: &str = "WITH RECURSIVE tree(id) AS (SELECT $1::pg_catalog.regclass::pg_catalog.oid
+        UNION SELECT inhrelid FROM pg_catalog.pg_inherits JOIN tree ON inhparent OPERATOR(pg_catalog.=) id)
+    SELECT tgname::pg_catalog.text FROM tree JOIN pg_catalog.pg_trigger ON tgrelid OPERATOR(pg_catalog.=) id
+    JOIN pg_catalog.pg_proc p ON p.oid OPERATOR(pg_catalog.=) tgfoid WHERE NOT tgisinternal
     AND pg_catalog.concat(proconfig) OPERATOR(pg_catalog.!~) 'search_path='";
 
 /// The JDBC sink's mapping from records to database tables. It caches how fields map to columns for
@@ -391,9 +392,10 @@ fn rule_out_overloads(
     columns: &mut [Column],
 ) -> crate::database::Result<()> {
     let parameters = [Cell::Text(Dialect::Postgres.table(table).into())];
-    for [source] in driver.texts::<1>(TRIGGER_SOURCES, &parameters)? {
+    if !driver.texts::<1>(TRIGGERS, &parameters)?.is_empty() {
+        let write = format!("INSERT INTO {}", Dialect::Postgres.table(table));
         driver
-            .refuse_overloads(&source)
+            .refuse_overloads(&write)
             .map_err(|error| error.within(format_args!("{table} has a trigger")))?;
     }
     for [name, schema, kind] in driver.texts::<3>(EXTENSION_COLUMNS, &parameters)? {

@@ -244,7 +244,12 @@ impl Reader {
             self.table.as_ref().map(|table| driver.columns(settings.database.dialect, table)).transpose()?;
         let order = OrderBy::new(settings, self.table.as_ref().zip(described.as_deref()))?;
         if !settings.query.is_empty() || !settings.suffix.is_empty() {
-            driver.refuse_overloads(&format!("{} {}", settings.query, settings.suffix))?;
+            let whole = self.table.as_ref().map(|table| format!("TABLE {}", Dialect::Postgres.table(table)));
+            driver.refuse_overloads(&format!(
+                "{}\n{}",
+                whole.as_ref().unwrap_or(&settings.query),
+                settings.suffix
+            ))?;
         }
         let start = self.position;
         let source = self.table.as_ref().map_or("the query".to_owned(), |table| format!("the table {table}"));
