@@ -153,6 +153,13 @@ class Capture(Captured):
         self.assertEqual(source.sql("SELECT relreplident FROM pg_class WHERE relname = 't'"), [("d",)])
         self.remove(name)
 
+    def test_a_kept_identity_needs_the_triggers_too(self) -> None:
+        source = self.server.database(f"{ROWS} CREATE USER keeper REPLICATION; ALTER TABLE t OWNER TO keeper")
+        source.sql(f"GRANT CREATE ON DATABASE {source.name} TO keeper")
+        said = self.capture(source.name, url(source, "keeper"), "--keep-replica-identity", code=1)
+        has(said, "CREATE EVENT TRIGGER")
+        self.assertEqual(source.sql("TABLE pg_publication"), [])
+
     def test_a_table_that_loses_its_key_stays_updatable(self) -> None:
         source = self.server.database(f"{ROWS} CREATE USER migrator; ALTER TABLE t OWNER TO migrator")
         name, target = self.start(source, "--keep-replica-identity")

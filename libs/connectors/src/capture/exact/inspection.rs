@@ -183,15 +183,9 @@ impl Source {
         if let Some(statement) = self.missing_triggers_sql()?
             && !self.is_superuser()?
         {
-            if self.settings.identities.is_empty() {
-                let risk = "If a migration drops a table's key, its updates fail until the connector's next \
-                            check. To prevent that, a superuser has to run:";
-                findings.notes.extend([risk.to_owned(), statement]);
-            } else {
-                let purpose = "-- These event triggers keep the capture from making updates fail. \
-                               With --keep-replica-identity they are optional.";
-                findings.missing.extend([purpose.to_owned(), statement]);
-            }
+            let purpose =
+                "-- As a superuser: these event triggers keep the capture from making updates fail.";
+            findings.missing.extend([purpose.to_owned(), statement]);
         }
         let mut seen = BTreeSet::new();
         findings.missing.retain(|statement| seen.insert(statement.clone()));
