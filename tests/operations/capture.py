@@ -255,6 +255,16 @@ class Capture(Captured):
         self.assert_equal(name, source, target)
         self.remove(name)
 
+    def test_large_values_end_exact_though_their_rows_have_changed_again(self) -> None:
+        source = self.server.database(f"{ROWS} ALTER TABLE t ADD n int, ALTER v SET STORAGE EXTERNAL")
+        source.sql("INSERT INTO t VALUES (3, 'c'), (4, 'd'); UPDATE t SET v = repeat(v, 9000)")
+        name, target = self.start(source, "--keep-replica-identity")
+        source.sql("""UPDATE t SET n = 1; UPDATE t SET id = 9 WHERE id = 1; UPDATE t SET id = 1 WHERE id = 2;
+            UPDATE t SET id = 2 WHERE id = 9; UPDATE t SET v = repeat('z', 9000) WHERE id = 3;
+            DELETE FROM t WHERE id = 4; UPDATE t SET id = 4 WHERE id = 3""")
+        self.assert_equal(name, source, target)
+        self.remove(name)
+
     def test_an_excluded_table_keeps_its_copy_and_can_return(self) -> None:
         name, target = self.start(source := self.server.database(f"{ROWS} CREATE TABLE 고객 AS TABLE t"))
         commands = [(name, url(source)), (f"{name}-to", url(source), "--to", url(target))]

@@ -276,6 +276,32 @@ class Databases(Pipelines):
             source.await_confirmation()
         self.becomes([{"id": 2, "v": "v" * 9000, "w": "w" * 9000}], lambda: self.rows(source)[-1:])
 
+    def test_a_large_value_from_before_its_transaction_is_not_emitted(self) -> None:
+        source = self.server.database(LARGE_ROW)
+        # A key has no placeholder.
+        name = self.capture(source, {"message.key.columns": "public.a:id,v"})
+        source.await_confirmation()
+        with source.awaiting_standby("UPDATE a SET v = repeat('n', 9000); UPDATE a SET w = 'last'"):
+            source.sql("ALTER SYSTEM SET synchronous_standby_names = '99 (*)'")
+            source.sql("SELECT pg_reload_conf()")
+            self.worker.shows(name, "an incremental snapshot follows")
+            source.await_confirmation()
+        self.becomes([{"id": 1, "v": "n" * 9000, "w": "last"}], lambda: self.rows(source)[-1:])
+        self.assertFalse({"id": 1, "v": "v" * 9000, "w": "last"} in self.rows(source))
+
+    def test_a_large_value_that_may_be_of_a_later_change_is_marked(self) -> None:
+        name = self.capture(source := self.server.database(LARGE_ROW), {})
+        source.sql("UPDATE a SET id = 2")
+        self.becomes(3, lambda: len(self.rows(source)))
+        lacks(self.worker.status(name), "later change")
+        self.while_stopped(source, "UPDATE a SET id = 3", "UPDATE a SET v = 'later'")
+        self.becomes(6, lambda: len(self.rows(source)))
+        source.sql("UPDATE a SET id = 4; UPDATE a SET w = 'later'")
+        self.becomes(9, lambda: len(self.rows(source)))
+        headers = [header for event in read(self.node, f"{name}.public.a") for header in event.headers()]
+        self.assertEqual([value for key, value in headers if key == "__ottla.later.values"], [b"v,w", b"w"])
+        self.worker.shows(name, "later change", "REPLICA IDENTITY FULL")
+
     def test_a_migration_among_very_many_tables_is_warned_of(self) -> None:
         tables = "".join(f"CREATE TABLE t{number:060} (n int);" for number in range(800))
         name = self.capture(source := self.server.database(ONE_ROW + tables), {"snapshot.mode": "never"})

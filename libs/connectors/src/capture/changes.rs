@@ -1,6 +1,8 @@
 //! The changes for which the log alone does not say enough, so that the database is asked.
 
-use ottla_connect_api::{Error, Result};
+use ottla_connect_api::{Error, Header, Result};
+use ottla_schema::{Schema, SchemaAndValue, Value};
+use postgres_protocol::escape::escape_identifier;
 
 use super::catalogue::{self, CapturedTable};
 use super::events::Events;
@@ -13,6 +15,9 @@ use super::pgoutput::{Datum, Relation};
 use super::settings::Settings;
 use super::table::Table;
 use crate::postgres::{Connection, Row};
+
+/// The header that lists the columns whose values may be newer than their event.
+const LATER_VALUES_HEADER: &str = "__ottla.later.values";
 
 /// The state that is borrowed from the capture task to turn replication messages into events: its
 /// SQL connection, settings, event buffer, position and snapshot state.
@@ -81,13 +86,16 @@ impl StreamContext<'_> {
         let row = if new.contains(&Datum::Unchanged) && (is_first || table.needs_toast_values(&new)) {
             if self.await_commit(table)? {
                 table.read_unchanged(&new, self.catalogue)?
-            } else if !table.needs_toast_values(&new) {
-                None
-            } else if let Some(row) = self.read_earlier(table, old, &new)? {
-                Some(row)
-            } else {
+            } else if table.needs_toast_values(&new) {
                 // No event can be built, so the new row comes only with the snapshot.
-                return old.map_or(Ok(()), |old| self.events.delete(table, old));
+                return match old.filter(|old| table.has_key(old)) {
+                    Some(old) if table.key(old)?.value != table.key(&new)?.value => {
+                        self.events.delete(table, old)
+                    }
+                    _ => Ok(()),
+                };
+            } else {
+                None
             }
         } else {
             None
@@ -99,12 +107,42 @@ impl StreamContext<'_> {
             Datum::Unchanged => texts.next().map_or(datum, |text| text.map_or(Datum::Null, Datum::Text)),
             _ => datum,
         }));
+        let writer = texts.next().flatten().and_then(|xid| xid.parse::<i64>().ok());
+        let first_record = self.events.records.len();
         if row.is_some() && table.is_outdated_by(&whole) && !table.is_outdated_by(&new) {
             // The column is no longer NOT NULL.
             let relaxed = self.build_table(table.oid, table.relation.clone(), &whole)?;
-            return self.events.update(&relaxed, old, &whole);
+            self.events.update(&relaxed, old, &whole)?;
+        } else {
+            self.events.update(table, old, &whole)?;
         }
-        self.events.update(table, old, &whole)
+        if row.is_some() && writer != self.events.source.xid {
+            self.mark_later_values(table, &new, first_record);
+        }
+        Ok(())
+    }
+
+    /// Adds a header to an update's event, and warns, since the values that `new` lacks were read
+    /// from a row that may have changed again. The update's records begin at `first_record`.
+    fn mark_later_values(&mut self, table: &Table, new: &[Datum<'_>], first_record: usize) {
+        let is_read = |name: &&str| {
+            table.relation.place(name).and_then(|place| new.get(place)) == Some(&Datum::Unchanged)
+        };
+        let columns = Vec::from_iter(table.needed_columns().filter(is_read));
+        let event = self.events.records[first_record..]
+            .iter_mut()
+            .find(|record| matches!(record.value.get("op").and_then(Value::as_str), Some("c" | "u")));
+        let Some(event) = event.filter(|_| !columns.is_empty()) else { return };
+        let data = SchemaAndValue::new(Schema::string(), columns.join(",").as_str());
+        event.headers.push(Header { key: LATER_VALUES_HEADER.to_owned(), data });
+        let name = table.relation.full_name();
+        let text = format!(
+            "Events of {name} with the header {LATER_VALUES_HEADER} may have large values of a later change. \
+             To prevent that, run ALTER TABLE {}.{} REPLICA IDENTITY FULL, and the same for any partitions.",
+            escape_identifier(&table.relation.schema),
+            escape_identifier(&table.relation.name)
+        );
+        self.settings.context.warn(&format!("later values {name}"), text);
     }
 
     /// Waits until a query can find the large values of the current transaction's rows. Fails while
@@ -137,34 +175,11 @@ impl StreamContext<'_> {
         }
         let text = format!(
             "A large value of {name} could not be read, since its commit may await this connector. The \
-             update has a placeholder, an earlier value or no event, so an incremental snapshot follows. \
+             update has a placeholder or no event, so an incremental snapshot follows. \
              Use REPLICA IDENTITY FULL, or take the connector out of synchronous_standby_names."
         );
         self.settings.context.warn(&format!("TOAST {name}"), text);
         Ok(false)
-    }
-
-    /// Queries the table for the large (TOAST) values that an update left out, before the update's
-    /// transaction is visible to other sessions. The query thus sees the earlier values, which are
-    /// right unless that transaction also changed them. Returns `None` if the table is locked or
-    /// the query fails.
-    fn read_earlier<'a>(
-        &mut self,
-        table: &Table,
-        old: Option<&[Datum<'a>]>,
-        new: &[Datum<'a>],
-    ) -> Result<Option<Row>> {
-        if catalogue::is_locked(self.catalogue, table.oid)? {
-            return Ok(None);
-        }
-        let mut earlier = new.to_vec();
-        for (datum, old) in earlier.iter_mut().zip(old.unwrap_or_default()) {
-            if matches!(old, Datum::Text(_)) {
-                *datum = *old;
-            }
-        }
-        // A failed task would hold up the commit. The snapshot reports a lasting error.
-        Ok(table.read_unchanged(&earlier, self.catalogue).unwrap_or_default())
     }
 
     /// Emits the event for a truncated table. `all` holds the OIDs of all tables in the `TRUNCATE`.

@@ -15,6 +15,9 @@ use crate::database::Cause;
 use crate::postgres::{Connection, KeyOperators, Row, text};
 
 const ON_FAILURE: &str = "event.converting.failure.handling.mode";
+/// The transaction that wrote a row, if it did so in its first writing statement. Any later
+/// statement may have changed the row a second time. `cmin` is reliable only without an `xmax`.
+const FIRST_WRITER: &str = "CASE WHEN t.cmin = '0' AND t.xmax = '0' THEN t.xmin END";
 
 /// A captured table with its topic and Connect schemas, which converts its rows to the keys and
 /// values of change events.
@@ -203,7 +206,8 @@ impl Table {
 
     /// Queries the table for the large (TOAST) values that an update left unchanged and the log
     /// omits. Returns `None` if the row or its table is gone. The values may be newer than the
-    /// update, in which case a later event reports them too.
+    /// update, in which case a later event reports them too. They are not newer if the result's
+    /// extra last column has the id of the update's transaction.
     pub(super) fn read_unchanged(
         &self,
         tuple: &[Datum<'_>],
@@ -229,6 +233,10 @@ impl Table {
         }
         let lineage = catalogue::table_and_ancestors(connection, self.oid)?;
         let Some(table) = lineage.first().filter(|_| !key.is_empty()) else { return Ok(None) };
+        // A grant of single columns does not cover the system columns.
+        let sql = "SELECT WHERE has_table_privilege($1::oid, 'SELECT')";
+        let is_denied = connection.rows::<0>(sql, &[&self.oid.to_string()])?.is_empty();
+        wanted.push(if is_denied { "NULL" } else { FIRST_WRITER }.to_owned());
         let only = if table.is_partitioned { "" } else { "ONLY " };
         connection.start_restricted(
             &format!(
