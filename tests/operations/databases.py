@@ -256,8 +256,16 @@ class Databases(Pipelines):
         self.worker.start()
         self.worker.shows(name, "stays FAILED", "log has changed, as after a restore")
         self.assertEqual(self.rows(source)[-1], {"id": 3, "v": "undone"})
-        self.worker.put(name, {**source.capture(), "snapshot.mode": "when_needed"})
+        self.worker.put(name, {**source.capture(), "snapshot.mode": "always"})
         until("the rows are read again", lambda: {"id": 4, "v": "restored"} in self.rows(source))
+        self.worker.shows(name, "the restore has removed", "copies may keep rows")
+
+    def test_the_warning_of_lost_deletes_outlasts_a_restart(self) -> None:
+        name = self.capture(source := self.server.database(ONE_ROW), {"snapshot.mode": "when_needed"})
+        self.while_stopped(source, f"SELECT pg_drop_replication_slot('{name}')", "UPDATE a SET id = 2")
+        until("the loss is saved", lambda: "lacks_deletes" in str(self.worker.offsets(name)))
+        self.worker.stop().start()
+        self.worker.shows(name, "copies may keep rows")
 
     def test_a_large_value_is_not_read_before_its_commit_is_visible(self) -> None:
         name = self.capture(source := self.server.database(LARGE_ROW), {})

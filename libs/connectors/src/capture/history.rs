@@ -32,9 +32,17 @@ pub(super) struct History {
     /// Transactions before this LSN are unknown, as after taking over an offset of Debezium.
     #[serde(default)]
     first_lsn: u64,
+    /// A snapshot has replaced lost changes, so copies may keep rows that the source lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) lacks_deletes: bool,
 }
 
 impl History {
+    /// Forgets the server's start and its commits, before a new snapshot or slot.
+    pub(super) fn forget_log(&mut self) {
+        *self = Self { lacks_deletes: self.lacks_deletes, ..Self::default() };
+    }
+
     /// Records the server's start time when streaming begins. The first call also records `lsn` as
     /// the start of the known history: earlier transactions were never streamed.
     pub(super) fn note_stream_start(&mut self, lsn: u64, connection: &mut Connection) -> Result<()> {

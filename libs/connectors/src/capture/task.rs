@@ -138,7 +138,12 @@ impl CaptureTask {
         if self.owes_snapshot || confirmed.is_none() {
             // The old offset may be that of another server, and lie in this one's future.
             self.saved = 0;
-            self.history = History::default();
+            self.history.forget_log();
+        }
+        if self.history.lacks_deletes && self.copies.is_none() {
+            let text = "A snapshot has replaced lost changes, so copies may keep rows that the source lacks. \
+                        Empty the topics and their copies, and delete the connector's offsets.";
+            self.settings.context.warn("lost deletes", text.to_owned());
         }
         let settings = &self.settings;
         self.incremental.discard();
@@ -223,8 +228,15 @@ impl CaptureTask {
                 "Changes may be missing."
             };
             context.warn(slot::LOSS_WARNING, format!("{loss} {missing}"));
+            self.history.lacks_deletes |= self.owes_snapshot;
         }
-        if let Some(confirmed) = confirmed.filter(|_| !self.owes_snapshot) {
+        // Only the slot had the deletes of the rows that an interrupted snapshot has emitted.
+        self.history.lacks_deletes |=
+            self.owes_snapshot && confirmed.is_none() && self.position.stage == Stage::InSnapshot;
+        // With `always` a snapshot is owed anyway, but a restore still needs its warning.
+        let needs_check =
+            !self.owes_snapshot || self.copies.is_none() && read.is_some() && !self.history.lacks_deletes;
+        if let Some(confirmed) = confirmed.filter(|_| needs_check) {
             self.check_history(confirmed, sql)?;
         }
         if found.is_some() && confirmed.is_none() {
@@ -256,6 +268,7 @@ impl CaptureTask {
         };
         let text = format!("The server's log has changed, as after a restore. {outcome}");
         self.settings.context.warn(slot::LOSS_WARNING, text);
+        self.history.lacks_deletes = true;
         Ok(())
     }
 
