@@ -45,6 +45,7 @@ fn numbers_keep_their_digits() {
         9223372036854775807 * 2 → null: BIGINT!
         (-9223372036854775807 - 1) / -1 → null: BIGINT!
         -(-2147483647 - 1) → null: INTEGER!
+        ROUND(1E30) → null: BIGINT!
         ABS(-2147483647 - 1) → null: INTEGER!
         9007199254740993 + 2 → 9007199254740995: BIGINT
         1 / 0 → null: INTEGER!

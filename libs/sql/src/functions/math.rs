@@ -1,6 +1,6 @@
 //! Functions of numbers, and those that choose among their arguments.
 
-use bigdecimal::{BigDecimal, RoundingMode, Signed};
+use bigdecimal::{BigDecimal, RoundingMode, Signed, ToPrimitive};
 
 use super::{Call, Category, Form, Function, NUMBERS, ORDERED, form};
 use crate::expression::{ValueResult, fail};
@@ -29,7 +29,8 @@ macro_rules! rounding {
             form("x # -> BIGINT", |call| Ok(call.integer(0).into())).each(&["INTEGER", "BIGINT"]),
             form("x DECIMAL -> DECIMAL", $code).result(whole_decimal),
             form("x DOUBLE -> BIGINT", |call| {
-                Ok((values::to_double(&$code(call)?).unwrap_or(0.0) as i64).into())
+                let whole = values::to_double(&$code(call)?).and_then(|number| number.to_i64());
+                whole.map_or_else(|| fail("the integer is out of range"), |integer| Ok(integer.into()))
             }),
             form("x #, places INTEGER -> #", $code).each(&["DECIMAL", "DOUBLE"]),
         ];
