@@ -7,7 +7,7 @@ use super::graph::OldValues;
 use super::{GraphPosition, KStream, Materialized};
 use crate::state::ReadDepth;
 use crate::task::Task;
-use crate::topology::{NodeKind, StoreId};
+use crate::topology::{NodeKind, StoreId, Timing};
 use crate::{Context, Data, Record, Result, Serde, Shared, StoreBuilder};
 
 /// The latest value of each key.
@@ -82,7 +82,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
             let store = cx.task.stores.contains_key(&store).then_some(store);
             cx.update(store, record.map(|key, update| (key, Change::new(value(update), old))))
         });
-        let place = parent.then(name, step).with_old_values(OldValues::Optional(store));
+        let timing = Timing { replaces_rows: true, ..Timing::default() };
+        let place = parent.then(name, step).timed(timing).with_old_values(OldValues::Optional(store));
         Self::from_store(place.using(is_queried.then_some(store).as_slice()), store)
     }
 

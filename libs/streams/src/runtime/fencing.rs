@@ -10,14 +10,16 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::Producer;
+use ottla_client::{Consumer, Producer};
 use ottla_protocol::Str;
 
 use super::admin::Admin;
+use super::deletions::is_table;
 use super::offsets::{MetadataValues, cluster_prefix};
 use super::replay::has_position;
 use super::{Role, StreamThread, ThreadError};
 use crate::TaskId;
+use crate::task::Task;
 use crate::topology::Plan;
 
 /// The prefix of the name under which a task commits its thread's producer id.
@@ -124,7 +126,7 @@ impl StreamThread {
         for (id, assigned) in self.tasks.iter_mut().filter(|(_, assigned)| assigned.is_running()) {
             let stays = self.member.target.get(id) == Some(&Role::Active);
             let claim = match fencing.claims.get(id) {
-                None if stays && has_position(&assigned.task, &self.consumer) => Claim::Committing,
+                None if stays && can_commit_claim(&assigned.task, &self.consumer) => Claim::Committing,
                 Some(Claim::Committed) if !stays && self.member.has_lease(self.now.monotonic) => {
                     Claim::Removing
                 }
@@ -156,8 +158,16 @@ impl StreamThread {
     }
 }
 
-/// Returns the changelogs, the offsets topic, and the output topics that are written from tables.
-/// Repartition topics are left out, since the record that a fence repeats would raise a count.
+/// Tells whether a task has the positions for its first commit. That commit must cover all tables,
+/// since rows without an offset would look like those of a deleted topic after a crash.
+fn can_commit_claim(task: &Task, consumer: &Consumer) -> bool {
+    let mut tables = task.inputs.queues.iter().filter(|queue| is_table(&task.plan, queue));
+    has_position(task, consumer) && tables.all(|queue| consumer.position(&queue.partition).is_some())
+}
+
+/// Returns the changelogs, the offsets topic, the output topics that are written from tables, and
+/// the repartition topics that carry a table's rows. In any other repartition topic, the record
+/// that a fence repeats would raise a count.
 fn table_topics(plan: &Plan) -> Vec<Str> {
     let topology = &plan.topology;
     let mut topics: Vec<Str> = plan.changelogs.iter().flatten().chain(&plan.offsets_topic).cloned().collect();
@@ -171,6 +181,12 @@ fn table_topics(plan: &Plan) -> Vec<Str> {
         is_of_table[id] |= node.source().map_or(follows_tables, |source| source.is_table);
         let topic = &plan.sink_topics[id];
         if is_of_table[id] && !topic.is_empty() && !plan.repartition_topics.contains_key(topic) {
+            topics.push(topic.clone());
+        }
+    }
+    for (topic, source) in plan.subtopologies.values().flat_map(|subtopology| &subtopology.sources) {
+        let mut readers = topology.nodes[*source].children.iter().map(|child| &topology.nodes[*child]);
+        if plan.repartition_topics.contains_key(topic) && readers.all(|node| node.timing.replaces_rows) {
             topics.push(topic.clone());
         }
     }

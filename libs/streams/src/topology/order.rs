@@ -29,6 +29,8 @@ pub(crate) struct Timing {
     /// Whether the node keeps a table that another application writes. Its changes are in no order
     /// across keys, and a cache may have dropped a row's first versions.
     pub is_derived_table: bool,
+    /// Whether each record replaces its key's row, so that only the last one counts.
+    pub replaces_rows: bool,
     /// Whether the node emits when a window closes. It is then punctuated when only the watermark
     /// has moved.
     pub emits_on_close: bool,
