@@ -25,6 +25,7 @@ use postgres_protocol::message::backend::{DataRowBody, ErrorResponseBody, Messag
 use postgres_protocol::message::frontend::{self, BindError};
 
 pub(crate) use self::equality::{EXTENSION_COLUMNS, KeyOperators};
+pub(crate) use self::outline::Outline;
 pub(crate) use self::search_path::UNSUPPORTED;
 use self::socket::Socket;
 use crate::database::{Cause, DatabaseError, Result, Server};

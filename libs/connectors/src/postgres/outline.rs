@@ -10,7 +10,7 @@ const AFTER_FROM: [&str; 9] =
 const OPERATORS: [&str; 7] = ["like", "ilike", "similar", "between", "case", "natural", "distinct"];
 
 /// The facts about some SQL statements that decide whether their search path is safe.
-pub(super) struct Outline {
+pub(crate) struct Outline {
     /// The parts of each table's name, as the catalogue spells them.
     pub(super) tables: Vec<Vec<String>>,
     /// Each statement is a `SET`, or a query without functions and operators.
@@ -20,7 +20,7 @@ pub(super) struct Outline {
 }
 
 impl Outline {
-    pub(super) fn new(sql: &str) -> Self {
+    pub(crate) fn new(sql: &str) -> Self {
         let owned = tokens(sql);
         let all = Vec::from_iter(owned.iter().map(String::as_str));
         let statements = Vec::from_iter(all.split(|token| *token == ";").filter(|tokens| !tokens.is_empty()));
@@ -57,7 +57,7 @@ fn tables(tokens: &[&str]) -> Vec<Vec<String>> {
             }
             (_, "," | "join") if clause == Clause::From => found.extend(table_name(rest, false)),
             ("insert" | "merge", "into") | ("" | "(", "update" | "table") => {
-                found.extend(table_name(rest, true))
+                found.extend(table_name(rest, true));
             }
             _ if token == "select" || clause == Clause::From && AFTER_FROM.contains(&token) => {
                 clause = Clause::Query;
