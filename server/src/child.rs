@@ -35,7 +35,8 @@ pub(crate) struct Launcher {
     pub directory: Option<PathBuf>,
 }
 
-/// A running child. Dropping it kills the process.
+/// A running child process, with the Unix socket that connects to it. Dropping this value kills the
+/// process.
 #[derive(Debug)]
 pub(crate) struct Child {
     pub process: std::process::Child,

@@ -53,7 +53,8 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
     print_success(&script.replace("COMMANDS", &Vec::from_iter(commands).join(" ")).replace("CASES", &cases))
 }
 
-/// Lists a command's subcommands, and the options of them all.
+/// Returns the words that shell completion offers after `command`, separated by spaces: its
+/// options, its subcommands and their options.
 fn words(command: &str) -> String {
     let mut text = help(&[command]);
     let listed = text.lines().next().and_then(|usage| usage.split(['{', '}']).nth(1));

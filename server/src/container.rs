@@ -109,8 +109,9 @@ pub fn run(command: &[String]) -> ExitCode {
     start(&variables, &path, rest, is_zookeeper)
 }
 
-/// Builds a broker's properties from the environment variables, or returns `None` if they set none.
-/// Without `has_file` it adds defaults, including a data directory.
+/// Builds the text of a broker's properties from the container's environment variables, or returns
+/// `None` if they set none. `has_file` says that a properties file is given too; without one,
+/// defaults are added, including a data directory.
 fn broker_properties(variables: &Variables, has_file: bool) -> Option<String> {
     // Testcontainers runs ZooKeeper in the broker's container, with a directory of its own.
     let is_taken = |path: &str| path.contains("zookeeper") && variables.has_local_zookeeper();

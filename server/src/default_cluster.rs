@@ -34,8 +34,9 @@ pub(crate) fn tool_arguments(tool: &str, arguments: &[String]) -> Result<Vec<Str
     Ok(if tool == "kafka-cluster" { [arguments, &added].concat() } else { [&added, arguments].concat() })
 }
 
-/// Adds the address and client properties of the `OTTLA_CONFIG` cluster to the arguments of a
-/// command such as `lag` or `sql`. A command that starts a server keeps its arguments unchanged.
+/// Adds the default cluster's address and client properties to the arguments of a command such as
+/// `ottla lag` or `ottla sql`. The default cluster is configured through `OTTLA_CONFIG`. A command
+/// that starts a server keeps its arguments unchanged.
 pub(crate) fn part_arguments(command: &str, arguments: &[String]) -> Result<Vec<String>, String> {
     Ok(match (command, arguments) {
         ("console" | "ksql", _) if has_positional(arguments) => arguments.to_vec(),
@@ -93,8 +94,9 @@ fn options_for_brokers(
     Ok(added)
 }
 
-/// Prepends the default cluster's URL and configuration file to the arguments, unless they already
-/// give a URL.
+/// Prepends two options to the arguments, unless they already give a URL. `file_option` names the
+/// default cluster's configuration file, and `url_option` gives the URL that this file has under
+/// `key`.
 fn with_url(
     key: &str,
     url_option: &str,
@@ -114,9 +116,9 @@ fn with_url(
     }
 }
 
-/// Returns the path of the properties file that gives the default cluster's addresses. That is
-/// `own_file` if it contains an address, and otherwise the file that `OTTLA_CONFIG` names. Always
-/// returns `None` if that variable is unset or empty.
+/// Returns the path of the properties file that gives the default cluster's addresses, or `None` if
+/// `OTTLA_CONFIG` is unset or empty. The path is normally that variable's value. `own_file` takes
+/// precedence if it sets a bootstrap address or a service URL.
 fn path(own_file: Option<&str>) -> Option<String> {
     let default = std::env::var_os(VARIABLE).filter(|path| !path.is_empty())?;
     let is_address = |key: &str| key == BOOTSTRAP || key.starts_with("ottla.") && key.ends_with(".url");

@@ -55,7 +55,7 @@ struct Entry {
     changes: &'static str,
 }
 
-/// Runs `ottla config`.
+/// Runs `ottla config`, which lists and describes the configuration keys that match the arguments.
 pub fn run(arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return print_success(HELP);

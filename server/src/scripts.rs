@@ -116,8 +116,9 @@ fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the directory whose `bin` holds the script, or the working directory if the program was
-/// not called as that script.
+/// Returns the installation directory, which is the parent of the `bin` directory that holds the
+/// script `name`. If the program was not invoked under that name, returns an empty path, meaning
+/// the working directory.
 fn installation(name: &str) -> PathBuf {
     let called = called();
     let is_script = called.file_stem().is_some_and(|stem| stem == name);

@@ -61,6 +61,8 @@ pub fn is_of_a_provider(notice: &Notice) -> bool {
     matches!(notice, Notice::UnknownKey { name, .. } if name.starts_with("config.providers."))
 }
 
+/// Parses the arguments of `ottla server`: an optional configuration file, `--override`, `--join`
+/// and `--log`.
 pub(crate) fn parse_server(arguments: &[String]) -> Result<ServerArguments, String> {
     let mut parsed = ServerArguments::default();
     let mut rest = arguments.iter();
@@ -110,8 +112,8 @@ impl GivenSettings {
     }
 
     /// Resolves the settings into the node's configuration, and logs any warnings. A broker with
-    /// `zookeeper.connect` is also checked against ZooKeeper, which may refuse it or generate its
-    /// id.
+    /// `zookeeper.connect` is also checked against ZooKeeper, which may refuse the broker or
+    /// generate its id. `is_zookeeper` says that the settings are a ZooKeeper server's.
     pub(crate) fn admit(&mut self, is_zookeeper: bool) -> Result<BrokerConfig, String> {
         let Resolved { config, notices } = self.resolve(is_zookeeper)?;
         for notice in notices.iter().filter(|notice| !is_of_a_provider(notice)) {

@@ -84,7 +84,7 @@ pub fn is_tool(name: &str) -> bool {
     all_names().any(|tool| tool == name)
 }
 
-/// Runs a tool to its end.
+/// Runs the command-line tool `name`, such as `kafka-topics`, and returns its exit code.
 pub fn run(name: &str, arguments: &[String]) -> ExitCode {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let arguments = &match crate::default_cluster::tool_arguments(name, arguments) {
@@ -209,7 +209,8 @@ fn file_option(option: &str) -> Option<&'static str> {
     exact.or_else(long).copied()
 }
 
-/// Reads the files that the arguments name. The error is a message for the user.
+/// Builds a command-line tool's environment: the current directory, and the contents of the files
+/// that its options name. The error is a message for the user.
 fn environment(arguments: &[String]) -> Result<Environment, String> {
     let mut files = BTreeMap::new();
     let mut rest = arguments.iter();
@@ -227,9 +228,10 @@ fn environment(arguments: &[String]) -> Result<Environment, String> {
     Ok(Environment { files, current_directory, waiting_max: None, takes_bytes: true })
 }
 
-/// Reads a file into `files`, resolving config provider references if `is_of_client`. If the file
-/// configures a metadata directory, also reads that directory's `meta.properties`. A missing file
-/// is left for the tool to report.
+/// Reads the file at `path` into `files`, for a command-line tool. If it is a client configuration
+/// (`is_of_client`), its config provider references are resolved. If it configures a metadata
+/// directory, that directory's `meta.properties` is read too. A missing file is left for the tool
+/// to report.
 fn read_into(files: &mut BTreeMap<String, String>, path: String, is_of_client: bool) -> Result<(), String> {
     let Ok(mut text) = text::read(&path) else { return Ok(()) };
     if is_of_client {
@@ -243,8 +245,8 @@ fn read_into(files: &mut BTreeMap<String, String>, path: String, is_of_client: b
     Ok(())
 }
 
-/// A wrapper of `ToolEvent` into which a `LinkEvent` converts, so that network events can use a
-/// command-line tool's event channel.
+/// An event on a command-line tool's event channel. It wraps `ToolEvent` so that a network
+/// `LinkEvent` can be converted and sent on the same channel.
 struct Event(ToolEvent);
 
 impl From<LinkEvent> for Event {

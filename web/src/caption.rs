@@ -228,8 +228,9 @@ pub fn open_transaction(view: &View) -> Option<u8> {
     Some(found?.terminal)
 }
 
-/// Returns the caption for a consumer that reads one partition without a group, if there is one. It
-/// shows that reading removes no records.
+/// Returns a two-line caption about a consumer that reads one partition without a group, or `None`
+/// if none applies. The lines say how many records were read and how many the log still holds, to
+/// show that reading removes none.
 fn consumer_caption(lang: Lang, view: &View) -> Option<(String, String)> {
     let reader = view.clients.iter().find(|client| client.group.is_none() && client.positions.len() == 1)?;
     let at = &reader.positions[0];

@@ -41,7 +41,8 @@ pub fn translated(lang: Lang, names: &str) -> String {
     names.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// The clients of a topic in one line, writers first: `producer → c1 c2`.
+/// Formats the names of a topic's producers and then its consumers as one line, such as `producer →
+/// c1 c2`.
 pub fn of_topic(view: &View, topic: &str) -> String {
     let names = |does: fn(&ClientView) -> bool| {
         let users =

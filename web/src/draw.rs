@@ -43,7 +43,7 @@ pub fn insert_sorted<T: Ord>(list: &mut Vec<T>, item: T) {
     }
 }
 
-/// A generous guess of a text's width at 13 px.
+/// Estimates a text's width in pixels in a 13 px font, erring on the wide side.
 pub fn text_width(text: &str) -> f64 {
     let width = |letter: char| match letter {
         ' ' | '.' | ':' | 'i' | 'l' | 'I' => 3.8,
@@ -308,7 +308,7 @@ impl Scale {
         Self { cell, losses: losses.to_vec(), origin, start, first, end, has_strip, shows_pairs, offsets }
     }
 
-    /// Tells whether an offset is at or after the first one that is drawn as a cell.
+    /// Tells whether `offset` is recent enough for its record to be drawn as a cell of its own.
     #[doc(hidden)]
     pub fn shows(&self, offset: i64) -> bool {
         offset >= self.first
@@ -382,8 +382,8 @@ impl Lane {
     }
 }
 
-/// Condenses the replica's records before offset `first` into at most `BARS_MAX` bars, coloured by
-/// key.
+/// Builds a compact drawing of the replica's older records, those before offset `first`. It has at
+/// most `BARS_MAX` bars, coloured by record key.
 fn strip(replica: &ReplicaView, first: i64, hues: &Hues) -> Strip {
     let (start, end) = (replica.log_start_offset, first.min(replica.log_end_offset));
     let count = (end - start).clamp(1, BARS_MAX);

@@ -175,8 +175,8 @@ impl Engine {
         None
     }
 
-    /// Handles a command from the page that acts on the current simulation, such as a step. Does
-    /// nothing if there is no session.
+    /// Handles a playback command from the page, such as stepping the simulation, replaying it or
+    /// switching to another branch of its timeline. Does nothing if no simulation is running.
     fn do_in_world(&mut self, command: Command) {
         let Some(session) = &mut self.session else { return };
         match command {

@@ -44,7 +44,7 @@ impl Reporter {
         }
     }
 
-    /// Forgets the last reports, so that everything is sent again.
+    /// Forgets what the engine last sent to the page, so that the next report is sent in full.
     pub fn forget(&mut self) {
         (self.view, self.revision, self.looked) = (None, None, Looked::default());
     }
@@ -105,8 +105,9 @@ impl Reporter {
         }
     }
 
-    /// Sends the page the data that `look` asks for: the history, the groups' past states and the
-    /// detail panel. Sends nothing if neither the data nor the selection has changed.
+    /// Sends the web page the playground data that `look` selects: the event history, the consumer
+    /// groups' past states and the details of the inspected item. Sends nothing if neither the data
+    /// nor the inspected item has changed.
     pub fn look(&mut self, playground: &Playground, look: &Look) {
         let Look { has_history, has_groups, subject } = look;
         let history = if *has_history { playground.history() } else { Default::default() };

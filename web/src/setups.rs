@@ -63,9 +63,9 @@ impl Setup {
         self.lines().iter().map(|line| format!("{line}{}", ending(line))).collect()
     }
 
-    /// Returns the terminal lines that set the scenario up; as in a lesson, `#N` switches to
-    /// terminal N. They leave the first terminal free, and do not create the topic that the first
-    /// steps use.
+    /// Returns the shell lines that set up this playground scenario. As in a lesson, the line `#N`
+    /// switches to terminal N. The commands leave the first terminal free, and do not create the
+    /// topic that the getting-started guide uses.
     pub fn lines(self) -> &'static [&'static str] {
         match self {
             Setup::Group => &[

@@ -66,6 +66,8 @@ impl Axis {
         }
     }
 
+    /// Returns the height of the space-time diagram's time axis, including a margin below its last
+    /// event.
     pub fn height(&self) -> f64 {
         self.instants.last().map_or(TOP, |(_, y)| *y) + 24.0
     }
@@ -140,7 +142,8 @@ impl Written {
     }
 }
 
-/// Lists the frames that causally precede the frame with this number.
+/// Returns `number`, the id of a request or response frame, followed by the ids of the earlier
+/// frames that could have influenced it.
 pub fn causes(frames: &[SaidView], number: u64) -> Vec<u64> {
     let Some(chosen) = frames.iter().find(|said| said.flight.number == number) else { return Vec::new() };
     // For each place, the time up to which its events can have had an influence.

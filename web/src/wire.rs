@@ -45,7 +45,8 @@ pub struct Ends<'a> {
     pub clients: Vec<Pill>,
 }
 
-/// A path with right angles, given by its corners.
+/// A line in the cluster diagram that bends only at right angles, stored as the coordinates of its
+/// corners.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Line(pub Vec<(f64, f64)>);
 

@@ -19,7 +19,8 @@ pub trait Signers: Debug + Send + Sync {
     fn have_signed(&self, algorithm: &str, key_id: Option<&str>, text: &[u8], signature: &[u8]) -> bool;
 }
 
-/// Returns the unsigned token that a module's `unsecuredLogin…` options describe, if it has any.
+/// Builds an unsigned JWT for OAUTHBEARER from a JAAS login module's `unsecuredLogin…` options.
+/// Returns `None` if they define no string claim.
 pub fn unsigned_token(module: &Module, now: Timestamp) -> Option<String> {
     let claim = |(name, value)| format!("{}:{},", quoted(name), quoted(value));
     let claims: String = module.prefixed("unsecuredLoginStringClaim_").map(claim).collect();

@@ -99,6 +99,8 @@ fn split(line: &str) -> (&str, &str) {
     (key, value.trim_start_matches(BLANK))
 }
 
+/// Decodes the backslash escapes of a Java properties file, such as `\n` and `\uXXXX`. Fails on a
+/// malformed Unicode escape.
 fn unescape(text: &str) -> Result<String, &'static str> {
     if !text.contains('\\') {
         return Ok(text.to_owned());

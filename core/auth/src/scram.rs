@@ -82,6 +82,7 @@ impl Scram {
         sum.unwrap_or_default()
     }
 
+    /// Hashes `bytes` with this SCRAM mechanism's algorithm, SHA-256 or SHA-512.
     fn hash(self, bytes: &[u8]) -> Vec<u8> {
         match self {
             Self::Sha256 => Sha256::digest(bytes).to_vec(),

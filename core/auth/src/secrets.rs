@@ -101,8 +101,9 @@ pub fn is_secret_statement(text: &str) -> bool {
         || may_hold_password(text)
 }
 
-/// Tells whether a configuration value may contain a password. It also detects a password in a URL
-/// whose end is ambiguous because it contains `?`, `;` or a space.
+/// Tells whether a configuration value may contain a password. This includes a URL's
+/// `user:password@` part, even if a `?`, `;` or space in the password makes it unclear where the
+/// URL ends.
 pub fn may_hold_password(value: &str) -> bool {
     let mut logins = value.split("://").skip(1).filter_map(|rest| rest.split('/').next()?.rsplit_once('@'));
     logins.any(|(login, _)| login.contains(':')) || !passwords_in(value).is_empty()
@@ -144,8 +145,9 @@ pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Guesses whether `name`, which precedes a colon, is an HTTP header rather than a host, a config
-/// provider's file or a column. `before` is the text up to the colon.
+/// Guesses whether `name:` in a setting's value begins an HTTP header, whose value may be a secret.
+/// The name could instead be a host, a config provider's file or a column. `before` is the text up
+/// to the colon.
 fn is_header(before: &str, name: &str) -> bool {
     (name.contains('-')
         || ["authorization", "apikey", "api_key", "cookie"]

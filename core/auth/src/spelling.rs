@@ -1,6 +1,7 @@
 //! Suggestions for a misspelt key or name.
 
-/// Returns the known name that was probably meant, if one is near enough. Case does not count.
+/// Returns the `known` name that is closest in spelling to `name`, ignoring case. Returns `None` if
+/// none is close enough for `name` to be a typo of it.
 pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name = name.to_lowercase();
     let distance_max = (name.len() / 8).saturating_add(1);

@@ -81,7 +81,8 @@ pub fn has_stand_ins(text: &str) -> bool {
     may_have && text.chars().any(|letter| unescape_byte(letter).is_some())
 }
 
-/// Returns the text for display, with invalid UTF-8 replaced by U+FFFD.
+/// Prepares text from a user's file or pipe for display. Bytes that were invalid UTF-8 are stored
+/// in `text` as private-use characters, and are shown as U+FFFD.
 pub fn shown(text: &str) -> Cow<'_, str> {
     match has_stand_ins(text) {
         true => Cow::Owned(String::from_utf8_lossy(&bytes(text)).into_owned()),

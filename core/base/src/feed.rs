@@ -49,7 +49,8 @@ pub const fn schema(sources: &[&[u8]]) -> u64 {
     hash
 }
 
-/// Encodes a frame: the schema hash in eight little-endian bytes, then the message in bincode.
+/// Encodes a frame of the event feed: `schema`, the hash that identifies the message format, in
+/// eight little-endian bytes, then the message in bincode.
 pub fn encode<T: Serialize>(schema: u64, message: &T) -> Vec<u8> {
     let mut frame = schema.to_le_bytes().to_vec();
     // Plain data into memory: there is nothing in it that serde could refuse.

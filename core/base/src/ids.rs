@@ -32,7 +32,7 @@ impl ConnectionId {
     }
 }
 
-/// One of a node's shards: the owner of a part of its partitions.
+/// The number of one of a node's shards. Each shard owns a subset of the node's partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardId(pub u16);
 
@@ -72,7 +72,7 @@ impl TopicIdPartition {
 }
 
 impl TopicPartition {
-    /// A partition of a topic.
+    /// Creates a partition's identifier from its topic name and index.
     pub fn new(topic: impl Into<Str>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }

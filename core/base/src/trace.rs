@@ -93,13 +93,14 @@ impl Traces {
         Self { listening: true, ..Self::default() }
     }
 
-    /// Sets whether the sink keeps all trace events from now on, or only faults.
+    /// Turns the recording of all trace events on or off. While it is off, only faults are
+    /// recorded.
     pub fn listen(&mut self, listening: bool) {
         self.listening = listening;
     }
 
-    /// Sets the bug that a simulation deliberately plants in this sink's node, and returns the
-    /// sink.
+    /// Sets the bug that a simulation deliberately enables in the node whose trace events are
+    /// collected here.
     #[must_use]
     pub fn with(self, planted: Planted) -> Self {
         Self { planted, ..self }

@@ -94,7 +94,8 @@ impl AdminLoop {
         self.requests.retain(|_, reply| reply.is_none());
     }
 
-    /// Sends a call's request once. False if its destination is not known.
+    /// Sends `request` once, without retrying, and records it in `call` so that its response can be
+    /// collected. Returns false if the destination's address is not known.
     pub fn send<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,

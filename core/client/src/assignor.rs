@@ -129,9 +129,9 @@ fn round_robin(
     }
 }
 
-/// Assigns partitions so that members keep those that they own, and the rest go to the least
-/// loaded. Then moves partitions one by one until no member has two more than another subscriber of
-/// the topic.
+/// Computes a sticky assignment: members keep the partitions that they own, and the rest go to the
+/// least loaded members. It then evens out the load, moving a partition whenever its owner has at
+/// least two partitions more than another subscriber of its topic.
 fn sticky(
     partitions: &BTreeMap<Str, i32>,
     members: &BTreeMap<Str, Subscription>,

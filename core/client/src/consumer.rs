@@ -247,7 +247,8 @@ impl Position {
         self.buffer = Buffer::default();
     }
 
-    /// Drops the buffered records; they are fetched again.
+    /// Drops the buffered records, and moves the fetch offset back to the consumed offset so that
+    /// they are fetched again.
     fn rewind(&mut self) {
         if self.fetch.is_some() {
             (self.fetch, self.fetched_epoch) = (self.consumed, self.consumed_epoch);
@@ -410,15 +411,16 @@ impl Consumer {
         }
     }
 
-    /// Replaces the consumer's session by one that already knows the cluster. That session is told
-    /// to fetch the metadata of this consumer's topics.
+    /// Makes the consumer use `session`, an existing client session that already has the cluster's
+    /// metadata, in place of its own. That session is told to fetch the metadata of this consumer's
+    /// topics.
     pub fn over(self, mut session: Session, now: Instant) -> Self {
         session.want_topics(now, self.session.topics().clone(), true);
         self.following(session)
     }
 
-    /// Replaces the consumer's session by one that already tracks the metadata of all topics. The
-    /// session is not narrowed to this consumer's topics.
+    /// Makes the consumer use an existing client `session`, which tracks the metadata of all
+    /// topics. The session goes on tracking them all, not only this consumer's.
     pub fn following(mut self, session: Session) -> Self {
         self.session = session;
         self
@@ -434,7 +436,8 @@ impl Consumer {
         }
     }
 
-    /// Returns the session, which holds the cluster's metadata and the links.
+    /// Returns the consumer's session, which holds the cluster's metadata and the connections to
+    /// the brokers.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session
     }
@@ -460,7 +463,8 @@ impl Consumer {
         self.positions.get(partition).map_or(-1, |position| position.consumed_epoch)
     }
 
-    /// Tells whether there are events to take. A poll may add one.
+    /// Tells whether `take_events` would return any events. Polling for records may queue a new
+    /// one.
     pub fn has_events(&self) -> bool {
         !self.events.is_empty()
     }
@@ -509,7 +513,8 @@ impl Consumer {
         self.drive_final_commit(now);
     }
 
-    /// Drives the shutdown. The last commit may have to find the group's coordinator first.
+    /// Continues closing the consumer by advancing its final offset commit, which may first have to
+    /// find the group's coordinator.
     fn go_on_closing(&mut self, now: Instant) {
         if self.last_commit.is_none() {
             return;
@@ -544,7 +549,8 @@ impl Consumer {
         self.tick(now, compressors);
     }
 
-    /// Does the work that is due; call it after [`Consumer::poll`] too.
+    /// Handles the consumer's responses, and sends the heartbeats, commits and fetches that are
+    /// due. Call it when its deadline is reached, and also after [`Consumer::poll`].
     pub fn tick(&mut self, now: Now, compressors: &Compressors) {
         let at = now.monotonic;
         (self.compressors, self.needs_tick) = (*compressors, false);

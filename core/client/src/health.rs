@@ -43,7 +43,8 @@ impl BrokerHealth {
         DescribeConfigsRequest { resources: vec![resource], ..Default::default() }
     }
 
-    /// Returns whether the request asks for a broker's health, not for its configuration.
+    /// Tells whether a DescribeConfigs request is a health query. Such a request names one broker,
+    /// and asks only for the special key that reports its health.
     pub fn is_asked(request: &DescribeConfigsRequest) -> bool {
         let [resource] = &request.resources[..] else { return false };
         resource.resource_type == BROKER_RESOURCE
@@ -71,8 +72,9 @@ impl BrokerHealth {
         DescribeConfigsResponse { results: vec![result], ..Default::default() }
     }
 
-    /// Adds the health problems in a broker's response to the balancer's status report. If there
-    /// are any, a report in the state `Balanced` becomes `Blocked`.
+    /// Reads a broker's health problems from its DescribeConfigs `response`, and adds them to the
+    /// balancer's status `report`. If there are any, a report in the state `Balanced` becomes
+    /// `Blocked`.
     pub fn add_to(report: &mut Report, response: &DescribeConfigsResponse) {
         let mut entries = response.results.iter().flat_map(|result| &result.configs);
         let text = entries.find(|entry| entry.name == KEY).and_then(|entry| entry.value.as_deref());

@@ -280,8 +280,8 @@ impl Membership {
         self.state = State::Joining { not_before: now };
     }
 
-    /// Releases the JoinGroup request that was held back for the last offset commit. If the member
-    /// was the group's leader, it drops that role.
+    /// Lets the member send the JoinGroup request that was delayed until its final offset commit.
+    /// If the member was the group's leader, it gives up that role.
     pub fn join_now(&mut self) {
         (self.is_held, self.shared) = (false, None);
     }
@@ -340,7 +340,8 @@ impl Membership {
         shared.counts.iter().any(|(topic, count)| cluster.partition_count(topic) != *count)
     }
 
-    /// Runs the work that is due by `now`.
+    /// Takes the group member's next step that is due by `now`, such as finding the coordinator,
+    /// joining the group or sending a heartbeat.
     pub fn tick(&mut self, now: Instant, session: &mut Session) {
         self.reconcile(now, session);
         if self.is_classic() && self.is_stable() && !self.is_held && self.needs_rejoin(session) {
@@ -382,6 +383,7 @@ impl Membership {
         }
     }
 
+    /// Sends the group's FindCoordinator request to any broker, or backs off if it cannot be sent.
     fn find_coordinator(&mut self, now: Instant, session: &mut Session) {
         let request = FindCoordinatorRequest { key: self.config.group_id.clone(), ..Default::default() };
         match session.send(now, &Destination::Any, (0, 3), request) {

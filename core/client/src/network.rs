@@ -257,7 +257,8 @@ impl Network {
         }
     }
 
-    /// Lets a link have more than [`IN_FLIGHT_MAX`] requests in flight.
+    /// Sets the limit on in-flight requests per connection to `requests`, but never below the
+    /// default, [`IN_FLIGHT_MAX`].
     pub(crate) fn allow_in_flight(&mut self, requests: usize) {
         self.in_flight_max = requests.max(IN_FLIGHT_MAX);
     }
@@ -388,7 +389,9 @@ impl Network {
         self.link_to(now, target, lane, 0);
     }
 
-    /// Tells whether a link has negotiated its versions. Returns `None` if there is no link.
+    /// Tells whether the connection to `target` has negotiated its API versions, or returns `None`
+    /// if there is no such connection. `lane` selects among the connections kept for different
+    /// kinds of request.
     pub fn is_ready(&self, target: &Target, lane: Lane) -> Option<bool> {
         let link = self.by_target.get(&(target.clone(), lane, 0))?;
         Some(self.links.get(link).is_some_and(|link| matches!(link.phase, Phase::Ready(_))))

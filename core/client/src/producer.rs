@@ -374,12 +374,13 @@ impl Producer {
         id
     }
 
-    /// Appends a record straight to a batch, or keeps a copy if it has to wait. Its [`Delivery`]
-    /// follows.
+    /// Sends a borrowed record by appending it directly to a batch. If it cannot be appended yet,
+    /// queues an owned copy instead. The outcome is reported later as a [`Delivery`].
     pub fn send_borrowed(&mut self, now: Now, record: BorrowedRecord<'_>) -> RecordId {
         self.try_append(now, record).unwrap_or_else(|| self.send(now, record.to_record()))
     }
 
+    /// Allocates the id of the next record to be produced.
     fn next_id(&mut self) -> RecordId {
         self.next_record += 1;
         RecordId(self.next_record - 1)
@@ -537,8 +538,8 @@ impl Producer {
         ready.chain(expiry).chain(others.into_iter().flatten()).min()
     }
 
-    /// Reports the records as failed. Also fails the open transaction, unless the error is isolated
-    /// to the records.
+    /// Reports the delivery of the records `ids` as failed. Also fails the open transaction, unless
+    /// the records themselves caused the error and the option `isolates_refused_records` is set.
     fn fail(&mut self, ids: Vec<RecordId>, topic: Str, error: DeliveryError) {
         let open = self.transactions.as_mut().and_then(|transactions| transactions.open.as_mut());
         if let Some(open) = open.filter(|_| !(self.options.isolates_refused_records && error.is_of_record()))

@@ -156,7 +156,8 @@ impl Session {
         self.may_create_topics = false;
     }
 
-    /// Tells whether the data link to a broker is being opened.
+    /// Tells whether the connection that carries data requests to the broker `target` is still
+    /// being set up.
     pub(crate) fn is_connecting(&self, target: &Target) -> bool {
         self.network.is_ready(target, Lane::Data) == Some(false)
     }
@@ -274,7 +275,8 @@ impl Session {
         self.refresh_after_backoff(now);
     }
 
-    /// Sends a request; `None` when its destination is unknown.
+    /// Sends a request with the configured time-out, and returns its id. `versions` are the lowest
+    /// and highest API version to use. Returns `None` if the destination is unknown.
     pub fn send<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -345,6 +347,8 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         }
     }
 
+    /// Sends a Metadata request for the session's topics to any known broker. A session with the
+    /// controllers sends DescribeCluster instead.
     fn request_metadata(&mut self, now: Instant) {
         self.turn = self.turn.wrapping_add(std::mem::take(&mut self.is_behind).into());
         let Some(target) = self.any_broker() else { return };

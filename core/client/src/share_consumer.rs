@@ -133,7 +133,8 @@ impl ShareConsumer {
         &mut self.session
     }
 
-    /// Takes the next record. A broker is asked for more once all of its records are acknowledged.
+    /// Takes the next fetched record. The consumer fetches from a broker again only after all
+    /// records from that broker have been acknowledged.
     pub fn poll(&mut self) -> Option<SharedRecord> {
         self.inbox.records.pop_front()
     }

@@ -77,7 +77,7 @@ enum RequestPurpose {
 }
 
 impl Monitor {
-    /// Creates a monitor, which begins its first round at the first tick.
+    /// Creates a consumer lag monitor, which starts sampling offsets at its first tick.
     pub fn new(bootstrap: Vec<Target>, rules: Rules) -> Self {
         let (client_id, request_timeout_ms) = ("ottla-lag".into(), REQUEST_TIMEOUT_MS);
         let mut session =
@@ -201,7 +201,9 @@ impl Monitor {
         self.tracker.report(now)
     }
 
-    /// Sends a request and remembers its purpose, unless the broker was unreachable in this round.
+    /// Sends a request to `broker`, and stores its purpose `question` for handling the response.
+    /// Does nothing if the broker has been found unreachable in the lag monitor's current polling
+    /// round.
     fn send_request<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,

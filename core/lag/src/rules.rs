@@ -147,9 +147,10 @@ impl RuleInput<'_> {
         (Status::Warn, Cause::Behind { seconds: (self.waited_ms() + self.commit_interval_ms) / 1_000 })
     }
 
-    /// Returns whether the group commits but does not catch up. Its oldest unread record must have
-    /// been old at the last commit, and its lag must not have fallen since that record arrived.
-    /// Bursts make lag fluctuate, so this compares the lowest lag in each half of that period.
+    /// Tells whether the group keeps committing but does not catch up. That is so if its oldest
+    /// unread record was already old at the last commit, and the lag has not fallen since that
+    /// record arrived. Bursts make lag fluctuate, so the lowest lags in the two halves of that
+    /// period are compared.
     fn stays_behind(&self) -> bool {
         let span_ms = self.waited_ms().min(TREND_MS_MAX);
         if self.waited_ms() - self.stalled_ms() < STOP_AFTER_MS || self.is_burrow() {
@@ -169,8 +170,8 @@ impl RuleInput<'_> {
         lowest.is_some_and(|(earlier, later)| *later >= earlier - earlier / 100)
     }
 
-    /// Returns an error status if records were deleted before the group read them. Burrow's rules
-    /// skip this check.
+    /// Returns an error status if records were deleted before the group read them. The check is off
+    /// when the rules imitate the Burrow lag monitor.
     fn check_deleted(&self) -> Option<(Status, Cause)> {
         let records = self.log.start?.saturating_sub(self.window.next_record());
         (records > 0 && !self.is_burrow()).then_some((Status::Err, Cause::Deleted { records }))
@@ -209,7 +210,8 @@ impl RuleInput<'_> {
         None
     }
 
-    /// Derives the status from how the offset and the lag have changed over the window.
+    /// Derives a group's lag status for one partition from how its committed offset and lag have
+    /// changed over its recent commits.
     fn evaluate_trend(&self, lag: i64) -> (Status, Cause) {
         let (lags, offset) = (self.window.lags(self.rules.set), self.window.offset());
         let is_moving = self.commits.iter().any(|commit| commit.offset != offset);
@@ -228,15 +230,16 @@ impl RuleInput<'_> {
         }
     }
 
-    /// Returns the given status and cause, but with `OpenTransaction` as the cause if the group is
-    /// waiting at the last stable offset.
+    /// Replaces the cause of a lag status with `OpenTransaction` if the consumer group is waiting
+    /// at the last stable offset. The status itself is returned unchanged.
     fn naming_a_transaction(&self, (status, cause): (Status, Cause)) -> (Status, Cause) {
         let stable =
             self.log.last_stable_offset.filter(|at| *at == self.window.next_record() && !self.is_burrow());
         (status, stable.map_or(cause, |last_stable_offset| Cause::OpenTransaction { last_stable_offset }))
     }
 
-    /// Returns whether the offset has not moved for a minute, while a record waited all that time.
+    /// Tells whether the group's committed offset has not moved for a minute, although there was an
+    /// unread record all that time.
     fn is_stalled(&self) -> bool {
         self.stalled_ms() >= STOP_AFTER_MS
     }
@@ -246,8 +249,8 @@ impl RuleInput<'_> {
         self.waited_ms().min(self.ms_since(self.window.moved_at))
     }
 
-    /// Returns the least time, in ms, that the oldest unread record has waited. Any commit interval
-    /// that the group declares in its commit metadata is subtracted.
+    /// Returns a lower bound, in ms, on how long the group's oldest unread record has waited. Any
+    /// commit interval that the group declares in its commit metadata is subtracted.
     fn waited_ms(&self) -> i64 {
         (age_ms(self.now, self.window.unread_append_time(self.log)) - self.commit_interval_ms).max(0)
     }
@@ -271,7 +274,8 @@ pub(crate) fn is_backlog(now: Timestamp, arrival: Option<AppendTime>) -> bool {
 
 /// Returns the lag, in offsets and in seconds, of a partition whose consumer has never committed.
 /// Only records from `assigned_at_offset` on count, since the consumer may have started at the
-/// log's end. Returns `None` unless they have waited too long.
+/// log's end. Returns `None` under Burrow's rules, if the lag is within the allowed amount, or if
+/// the oldest of those records is younger than `UNCOMMITTED_MS_MAX`.
 pub(crate) fn lag_without_commits(
     rules: Rules,
     now: Timestamp,

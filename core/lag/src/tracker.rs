@@ -106,9 +106,9 @@ impl Tracker {
         }
     }
 
-    /// Records a partition's log start offset, if the partition is already tracked. Request this
-    /// offset before reading the commits, because Kafka Streams deletes records as soon as it has
-    /// committed them.
+    /// Records a partition's log start offset, if the partition is already tracked. The caller must
+    /// fetch this offset before the groups' committed offsets, because Kafka Streams deletes
+    /// records as soon as it has committed them.
     pub fn sample_start(&mut self, partition: &(String, i32), start: i64) {
         if let Some(log) = self.logs.get_mut(partition) {
             log.start = Some(start);
@@ -224,15 +224,16 @@ impl Tracker {
         }
     }
 
-    /// Forgets the consumer groups that no broker lists any more, with one exception. A group stays
-    /// if it has known offsets and `is_read` says that the monitor is still reading its commits.
+    /// Forgets the consumer groups that no broker lists any more. An unlisted group is kept only if
+    /// it has known offsets and the monitor is still reading its commits, as `is_read` tells.
     pub fn retain_unlisted(&mut self, is_read: impl Fn(&str) -> bool) {
         self.groups.retain(|id, group| {
             group.membership.is_some() || group.windows.len() + group.bare_offsets.len() > 0 && is_read(id)
         });
     }
 
-    /// Evaluates all groups. Call it once after each round of samples.
+    /// Evaluates the lag of all consumer groups and returns the report. Call it once after each
+    /// round of sampling offsets.
     pub fn report(&mut self, now: Timestamp) -> Report {
         self.share_out_windows(now);
         let mut log_ends: BTreeMap<String, Vec<i64>> = BTreeMap::new();
@@ -249,6 +250,7 @@ impl Tracker {
         self.logs.get(partition)?.end()
     }
 
+    /// Returns which rules decide the consumer groups' lag statuses: Ottla's own or Burrow's.
     pub(crate) fn rule_set(&self) -> RuleSet {
         self.rules.set
     }

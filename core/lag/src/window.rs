@@ -76,8 +76,9 @@ impl Window {
         Self { is_undated: true, ..self }
     }
 
-    /// Adds an offset commit to the window. Under Ottla's rules, one that closely follows the last
-    /// entry is merged into it, unless the offset goes back.
+    /// Adds an offset commit to a group's recent commits for one partition. With `RuleSet::Ottla`,
+    /// a commit within `INTERVAL_MS` of the last entry is merged into that entry, unless its offset
+    /// is lower.
     pub(crate) fn add(&mut self, commit: Commit, rules: RuleSet) {
         let (last, committed_at) = (self.last.commit, commit.timestamp);
         if commit.offset != last.offset {

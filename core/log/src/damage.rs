@@ -171,7 +171,8 @@ impl<S: LogStore> Log<S> {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Returns the index of the segment whose file an error names.
+    /// Returns the index of the segment whose file a `LogError::Corrupt` refers to. Returns `None`
+    /// for any other error.
     pub(crate) fn segment_named_by(&self, error: &LogError) -> Option<usize> {
         let LogError::Corrupt { path, .. } = error else { return None };
         let name = path.rsplit('/').next()?;

@@ -51,7 +51,7 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         Ok(())
     }
 
-    /// Adds an entry.
+    /// Appends an index entry to the in-memory buffer, without writing it to the file yet.
     pub fn push(&mut self, entry: [u8; N]) {
         self.tail.push(entry);
     }

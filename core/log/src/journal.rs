@@ -130,11 +130,13 @@ impl<F> Writer<F> {
         Ok(missing > 0)
     }
 
+    /// Returns the journal's open file.
     pub fn file(&self) -> &F {
         &self.file
     }
 
-    /// Tells whether an append of `size` bytes is small enough to be copied into the journal.
+    /// Tells whether a segment append of `size` bytes is small enough to be copied into the log
+    /// directory's journal, where one sync makes many appends durable.
     pub fn accepts(&self, size: u64) -> bool {
         size <= APPEND_BYTES_MAX.min(self.half_bytes / 2)
     }
@@ -146,8 +148,9 @@ impl<F> Writer<F> {
         self.used.saturating_add(frame_bytes).saturating_add(size) <= self.half_bytes
     }
 
-    /// Buffers a journal entry with the batches of `append`, for the next write. With `None` the
-    /// entry voids the partition's earlier ones.
+    /// Buffers a journal entry with the record batches of `append`, to go out with the journal's
+    /// next write. If `append` is `None`, buffers an entry that invalidates all earlier entries of
+    /// `partition`.
     pub fn add<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -201,8 +204,9 @@ impl<F> Writer<F> {
         header
     }
 
-    /// Returns the position of the journal file's half that `generation` writes to: the first for
-    /// even ones, the second for odd.
+    /// Returns the file position at which `generation` starts writing. The journal file has two
+    /// halves that are reused in turn: even generations write to the first, and odd ones to the
+    /// second.
     fn start_of(&self, generation: u64) -> u64 {
         HEADER_BYTES.saturating_add(self.half_bytes.saturating_mul(generation % 2))
     }

@@ -119,8 +119,8 @@ impl LeaderEpochs {
         (floor.map_or(requested, |entry| entry.epoch), end.start_offset)
     }
 
-    /// Drops the epochs that begin at or after `end_offset`. Returns true if the file has to be
-    /// written.
+    /// Drops the epochs that begin at or after `end_offset`. Returns true if any were dropped, so
+    /// that the leader epoch checkpoint file has to be rewritten.
     pub fn truncate_from_end(&mut self, end_offset: i64) -> bool {
         let keep = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let shorter = keep < self.entries.len();

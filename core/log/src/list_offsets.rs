@@ -73,6 +73,8 @@ impl<S: LogStore> Log<S> {
         }
     }
 
+    /// Finds the first record with the log's largest timestamp. Returns `None` if no record has a
+    /// timestamp.
     fn offset_of_max_timestamp(
         &self,
         store: &mut S,

@@ -368,7 +368,8 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Renames files of a segment that is no longer part of the log, and removes them later.
+    /// Renames the files of a removed segment with the suffix `.deleted`, and schedules their
+    /// deletion after `file.delete.delay.ms`.
     pub(super) fn remove_later(
         &mut self,
         store: &mut S,

@@ -126,9 +126,9 @@ pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, Lo
 }
 
 /// Adds to `contents.absent` the replicas that had records but whose folder or segments are gone.
-/// The recovery point checkpoint still lists them, whereas a deliberately deleted partition leaves
-/// it at once. An empty folder that was never synced is not added, whatever its high watermark,
-/// since a power loss may have emptied it.
+/// They are recognised by their entries in the recovery point checkpoint, which a deliberate
+/// deletion removes at once. An empty folder that was never synced is not added, whatever its high
+/// watermark, since a power loss may have emptied it.
 fn note_absent<S: LogStore>(
     store: &mut S,
     path: &str,

@@ -26,7 +26,8 @@ struct SavedStart {
 }
 
 impl SavedStart {
-    /// Formats the offset and epoch as a checkpoint file with a checksum.
+    /// Formats the log start offset and its epoch as the text of a checkpoint file, with a
+    /// checksum.
     fn text(self) -> String {
         let fields = format!("{} {}", self.offset, self.epoch);
         let crc = checksum(CrcAlgorithm::Crc32Iscsi, fields.as_bytes());
@@ -133,8 +134,8 @@ impl<S: LogStore> Log<S> {
         self.saved_start
     }
 
-    /// Treats only `durable` as the log start offset that is safely on disk. If the actual start
-    /// offset is higher, the next [`Log::save_start`] writes it again.
+    /// Lowers the log start offset that is assumed to be safely on disk to at most `durable`. If
+    /// the actual start offset is higher, the next [`Log::save_start`] writes it again.
     #[doc(hidden)]
     pub fn doubt_saved_start(&mut self, durable: i64) {
         self.saved_start = self.saved_start.min(durable);

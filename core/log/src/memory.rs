@@ -33,7 +33,7 @@ pub struct MemoryStore {
     next_inode: u64,
 }
 
-/// The directory or file at a path.
+/// An entry of the in-memory file system: a directory or a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Node {
     Directory,
@@ -76,7 +76,7 @@ impl Content {
         self.pages.get(index)
     }
 
-    /// Returns the number of pages.
+    /// Returns the number of memory pages that hold this in-memory file's bytes.
     pub fn pages(&self) -> usize {
         self.pages.len()
     }
@@ -111,6 +111,8 @@ impl Content {
         }
     }
 
+    /// Overwrites the in-memory file from byte position `at`, and appends any bytes that reach past
+    /// its end.
     fn write_at(&mut self, mut at: usize, mut bytes: &[u8]) {
         while let Some(page) =
             self.pages.get_mut(at / PAGE_SIZE).filter(|_| (at as u64) < self.len && !bytes.is_empty())
@@ -238,18 +240,21 @@ impl MemoryStore {
         }
     }
 
-    /// Returns an empty store that reuses none of this store's inodes (for simulated disks).
+    /// Returns a new, empty store for a simulated disk. Its files get inode numbers that this store
+    /// has not used.
     pub fn emptied(&self) -> Self {
         Self { next_inode: self.next_inode, ..Self::default() }
     }
 
-    /// Sets a file's content as a whole (for simulated disks: what a power loss leaves).
+    /// Replaces a file's whole content. A simulated disk uses this to set the content that is left
+    /// after a power loss.
     pub fn set_content(&mut self, inode: Inode, content: Content) {
         self.files.insert_mut(inode.0, content);
         self.next_inode = self.next_inode.max(inode.0.saturating_add(1));
     }
 
-    /// Sets the directory or file at `path`, or removes the name for `None` (for simulated disks).
+    /// Puts a file or directory at `path`, or removes the entry if `node` is `None`. Simulated
+    /// disks use this to edit the store directly.
     pub fn set_node(&mut self, path: &str, node: Option<Node>) {
         match node {
             Some(node) => self.nodes.insert_mut(path.into(), node),

@@ -23,7 +23,7 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    /// Returns the file's text, in version 1.
+    /// Formats these properties as the text of a `meta.properties` file with `version=1`.
     pub fn to_text(&self) -> String {
         let mut text = format!("cluster.id={}\n", self.cluster_id);
         if let Some(directory_id) = self.directory_id {

@@ -48,8 +48,8 @@ impl<S: LogStore> Log<S> {
         Ok(self.append_as_follower(store, now, i32::MAX, &records)?.size)
     }
 
-    /// Swaps this log with `copy`, which must have caught up. `dir` is the new name of the copy's
-    /// directory.
+    /// Completes a move between log directories by swapping this log with `copy`, which must have
+    /// caught up with it. `dir` is the path to which the copy's directory has been renamed.
     pub fn trade_places(&mut self, copy: &mut Self, dir: String) {
         copy.dir = dir;
         copy.config = self.config.clone();

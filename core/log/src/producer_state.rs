@@ -28,8 +28,8 @@ use crate::record::{BatchHeader, EndTxnMarker, NO_PRODUCER_EPOCH, NO_SEQUENCE, r
 /// flight.
 pub const BATCHES_MAX: usize = 5;
 
-/// The writer of batches that are appended to a log, such as a client or replication. It decides
-/// which checks of the producer's state apply.
+/// The origin of the batches that are appended to a log, such as a client or replication. It
+/// decides which checks of the producer's state apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A client's Produce request: sequences are checked.
@@ -217,12 +217,14 @@ impl ProducerEntry {
         self.batches.iter().find(same).copied()
     }
 
+    /// Tells whether the producer has no open transaction, and its last timestamp is at least
+    /// `expiration_ms` old.
     fn is_expired(&self, now_ms: Timestamp, expiration_ms: i64) -> bool {
         self.current_txn_first_offset.is_none() && now_ms.saturating_sub(self.last_timestamp) >= expiration_ms
     }
 }
 
-/// The marker in a control batch, with its timestamp.
+/// A transaction's commit or abort marker from a control batch, with its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
     /// The outcome (commit or abort) and the coordinator's epoch.
@@ -381,8 +383,9 @@ impl ProducerState {
         self.unreplicated.retain(|_, last_offset| *last_offset >= high_watermark);
     }
 
-    /// Returns the first offset of the oldest transaction that is open, whose marker is not
-    /// replicated, or whose marker may be hidden by damage. `None` if there is none.
+    /// Returns the first offset of the oldest unstable transaction, or `None` if there is none. A
+    /// transaction is unstable if it is open, if its end marker is not replicated yet, or if that
+    /// marker may lie in a damaged batch.
     pub fn first_unstable_offset(&self) -> Option<i64> {
         let ongoing = self.ongoing.first_key_value();
         let unreplicated = self.unreplicated.first_key_value();

@@ -325,8 +325,9 @@ impl<S: LogStore> Log<S> {
         }))
     }
 
-    /// Returns a hint that lets the next read continue at `stop` without an index search. It points
-    /// into this segment or the next. Returns `None` if the next offset is unknown.
+    /// Builds a hint that lets the next read continue without an index search from `stop`, where
+    /// this read has ended. The hint points into `segment`, or to the start of the following
+    /// segment. Returns `None` if the next offset is unknown.
     fn hint(
         &self,
         segment: &Segment<S::File>,

@@ -7,7 +7,8 @@ use bytes::Bytes;
 
 use super::store::{Entry, LogStore, StoreError};
 
-/// A store that refuses whatever would change it.
+/// A wrapper around a `LogStore` that allows reads, and fails every operation that would change
+/// files.
 #[derive(Debug)]
 pub struct ReadOnly<'a, S>(pub &'a mut S);
 

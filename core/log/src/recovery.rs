@@ -62,7 +62,8 @@ pub struct OpenLog {
     pub has_others: bool,
 }
 
-/// The outcome of a log's recovery: its end, and the cuts and rebuilds that were needed.
+/// The outcome of a log's recovery: the log end offset, any torn tail that was truncated, and the
+/// segments whose indexes were rebuilt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// The log end offset after recovery.
@@ -127,9 +128,9 @@ pub struct Recovery<S: LogStore> {
     started: Now,
 }
 
-/// The kinds of damage that log recovery only records, without ending the log at that point. The
-/// two flags cover a corrupt batch among unsynced records, and synced records missing from the
-/// log's end.
+/// The kinds of damage that log recovery notes without truncating the log. One flag tolerates a
+/// corrupt batch among unsynced records. The other tolerates synced records that are missing from
+/// the log's end.
 #[derive(Clone, Copy, Debug, Default)]
 struct ToleratedDamage {
     unsynced_damage: bool,
@@ -348,9 +349,8 @@ impl<S: LogStore> Recovery<S> {
         self.keeps.unsynced_damage = true;
     }
 
-    /// Tells recovery that if the log ends earlier than at its last sync, the missing records count
-    /// as damage to repair. A replica that may be elected leader needs this, since a leader would
-    /// not fetch them again.
+    /// Makes recovery treat synced records that are missing from the log's end as damage to repair.
+    /// A replica that may be elected leader needs this, since a leader would not fetch them again.
     #[doc(hidden)]
     pub fn keep_missing_tail(&mut self) {
         self.keeps.missing_tail = true;
@@ -415,9 +415,8 @@ impl<S: LogStore> Recovery<S> {
         self.restart_with_checks(store, from).map(drop)
     }
 
-    /// Returns the end offset that the log had when it was last synced, if recovery found it
-    /// shorter than that. This needs an earlier call of `keep_missing_tail`, and the offset is
-    /// returned only once.
+    /// Returns the end offset that the log had at its last sync, if the recovered log ends before
+    /// it. Returns `None` unless `keep_missing_tail` was called first, and on every later call.
     fn take_missing_end(&mut self) -> Option<i64> {
         self.synced_end.take().filter(|end| self.keeps.missing_tail && self.next_offset < *end)
     }
@@ -523,9 +522,9 @@ impl<S: LogStore> Recovery<S> {
         sizes.fold(0_u64, u64::saturating_add).saturating_sub(walked)
     }
 
-    /// Returns the end offset of the previous segment, if offsets are missing between it and the
-    /// current one. Above the recovery point, the cause is compaction or a power loss that took the
-    /// segment's tail.
+    /// Returns the first missing offset, if there is a gap between the previous segment and the one
+    /// being recovered. Only a gap at or above the recovery point counts. Its cause is compaction,
+    /// or a power loss that took the previous segment's tail.
     fn gap_start(&self) -> Option<i64> {
         let before = self.current.checked_sub(1)?;
         let next = self.log.segments.get(self.current)?;
@@ -538,7 +537,8 @@ impl<S: LogStore> Recovery<S> {
         is_gap.then_some(self.next_offset)
     }
 
-    /// Prepares the scan of the current segment. Returns false when no segment is left.
+    /// Prepares to scan the segment that log recovery has reached. Returns false if no segment is
+    /// left, or if the log has been truncated because of an offset gap before this segment.
     fn begin_segment(&mut self, store: &mut S) -> Result<bool, LogError> {
         let gap = self.gap_start();
         if self.log.may_be_compacted_at(self.next_offset) {
@@ -727,8 +727,8 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
-    /// Applies a valid batch to the producer state and, if its segment is read `whole`, to the
-    /// indexes and leader epochs.
+    /// Replays a valid batch into the producer state during recovery. `whole` means that its entire
+    /// segment is being scanned; the batch is then added to the indexes and leader epochs too.
     fn apply_batch(&mut self, store: &mut S, scanned: &Scanned, whole: bool) -> Result<(), LogError> {
         let header = &scanned.batch.header;
         let Some(segment) = self.log.segments.get_mut(self.current) else { return Ok(()) };

@@ -14,8 +14,9 @@ use crate::record::{BatchHeader, decrement_sequence};
 const SEARCHED_MAX: usize = 4_096;
 
 impl<S: LogStore> Log<S> {
-    /// Searches the log for the original of a retried batch that is older than the batches in the
-    /// producer state. Returns `None` if it finds none.
+    /// Searches the log for the first copy of a batch that a producer has sent again. This is
+    /// needed when that copy is older than the batches that the producer state remembers. Returns
+    /// `None` if it is not found.
     pub(super) fn find_original_batch(
         &self,
         store: &mut S,

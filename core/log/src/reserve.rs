@@ -23,8 +23,9 @@ pub fn take<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(
     if bytes == 0 { give_back(store, directory) } else { grow(store, directory, bytes) }
 }
 
-/// Recreates the file that reserves `bytes` of space, after the disk was full. Fails unless the
-/// free space left afterwards is at least `bytes` and at least `SPARE_BYTES_MIN`.
+/// Recreates the file that reserves `bytes` of disk space, after the disk was full. Fails unless
+/// additional space remains free besides that file: `bytes` or `SPARE_BYTES_MIN`, whichever is
+/// larger.
 pub fn take_with_spare<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
     grow(store, directory, bytes.saturating_add(bytes.max(SPARE_BYTES_MIN)))?;
     let file = store.open(&path(directory))?;

@@ -144,8 +144,9 @@ impl Scan {
         Ok(digest.finalize())
     }
 
-    /// Returns the buffered bytes at the position: at least `wanted`, unless the file ends first or
-    /// the buffer is smaller.
+    /// Returns the segment's bytes from the scan's current position, refilling the read buffer if
+    /// it holds fewer than `wanted`. The result is shorter than `wanted` only at the end of the
+    /// file, or if `wanted` exceeds the buffer's size.
     fn fill<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -169,7 +170,8 @@ impl Scan {
     }
 }
 
-/// Returns the algorithm of an entry's checksum, and the first byte that the checksum covers.
+/// Returns the CRC algorithm of a batch or legacy message, and the byte position in it at which the
+/// checksummed data begins.
 pub(crate) fn checksummed_part(header: &BatchHeader) -> (CrcAlgorithm, usize) {
     match header.is_legacy() {
         true => (CrcAlgorithm::Crc32IsoHdlc, LEGACY_CRC_START),

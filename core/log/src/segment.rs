@@ -306,8 +306,8 @@ impl<F: Clone> Segment<F> {
             self.bytes_since_last_index_entry.saturating_add(header.size_in_bytes() as u64);
     }
 
-    /// Writes the buffered index entries to their files. With `closing`, the newest timestamp gets
-    /// an entry first. Returns false if nothing was buffered.
+    /// Writes the buffered index entries to their files. If the segment is `closing`, its largest
+    /// timestamp is first added to the time index. Returns false if nothing was buffered.
     pub fn write_out_indexes<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -400,8 +400,9 @@ impl<F: Clone> Segment<F> {
     }
 
     /// Finds the last batch boundary in the byte range `start..=end`; `start` must be a boundary
-    /// itself. The offset index is searched from entry number `slot`, which must lie at or before
-    /// `start`. The result holds the `slot` for the next call.
+    /// itself. `slot` is the number of the offset index entry at which to begin searching, and that
+    /// entry must point at or before `start`. The result includes the entry number to pass to the
+    /// next call.
     pub fn batch_boundary<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -674,6 +675,8 @@ impl<F: Clone> Segment<F> {
         }))
     }
 
+    /// Removes the aborted transactions that end at or after `offset` from the segment's
+    /// transaction index, and updates the index's checksum.
     pub(super) fn truncate_txn_index<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,

@@ -76,7 +76,8 @@ pub trait LogStore: Debug {
     fn truncate(&mut self, file: &Self::File, len: u64) -> Result<(), StoreError>;
     /// Renames a file or directory, replacing a file that is there.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), StoreError>;
-    /// Removes a file, or a directory with all it holds. Existing slices keep their bytes.
+    /// Removes a file, or a directory with all its contents. Slices (byte ranges) already taken
+    /// from a removed file stay readable.
     fn remove(&mut self, path: &str) -> Result<(), StoreError>;
 
     /// Removes a file or directory, but may return before it is gone. Its name must already mark it
@@ -119,8 +120,9 @@ pub trait LogStore: Debug {
         Ok(bytes)
     }
 
-    /// Replaces a small file: written beside it as `.tmp`, then renamed over it. Durable once both
-    /// the file (before the rename) and its directory are synced; see [`SyncTarget`].
+    /// Replaces a small file by writing a `.tmp` file beside it and renaming that over it. The
+    /// change is durable once the file has been synced before the rename, and its directory
+    /// afterwards; see [`SyncTarget`].
     fn write_replacing(&mut self, path: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let temporary = format!("{path}.tmp");
         match self.remove(&temporary) {

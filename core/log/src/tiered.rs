@@ -116,8 +116,8 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Returns the offset below which the closed segments are past local retention, or 0 if there
-    /// are none. Segments up to and including one with damage that no replica can repair also count
-    /// as expired. Remote storage may still have an intact copy of the damaged records.
+    /// are none. A segment with damage that no replica can repair also counts as expired, as do
+    /// those before it. Remote storage may still have an intact copy of the damaged records.
     pub fn locally_expired_end(&self, now: Now, retention: Retention) -> i64 {
         let damaged = self.damage().filter(|damage| damage.has_no_copy).last();
         let damaged_end = damaged.map_or(0, |damage| damage.offsets.end);
@@ -226,6 +226,7 @@ impl<S: LogStore> Log<S> {
         Ok(producers)
     }
 
+    /// Returns the path of the producer state snapshot for `offset`.
     pub(super) fn snapshot_path(&self, offset: i64) -> String {
         self.path(&with_offset(offset, SNAPSHOT_SUFFIX))
     }

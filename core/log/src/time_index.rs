@@ -55,7 +55,9 @@ impl<F: Clone> TimeIndex<F> {
         self.last
     }
 
-    /// Tells whether `segment.index.bytes` leaves room only for the entry that closes the segment.
+    /// Tells whether the index has room for at most one more entry within `segment.index.bytes`.
+    /// That last entry is reserved for the largest timestamp, which is added when the segment is
+    /// closed.
     pub fn is_full(&self, segment_index_bytes: u64) -> bool {
         u64::from(self.entries()).saturating_add(1)
             >= segment_index_bytes.checked_div(TIME_INDEX_ENTRY_SIZE as u64).unwrap_or(0)
@@ -142,6 +144,7 @@ impl<F: Clone> TimeIndex<F> {
         Ok(last.unwrap_or(TimestampOffset { timestamp: -1, offset: self.base_offset }))
     }
 
+    /// Decodes an entry of this time index into its timestamp and absolute offset.
     fn parse(&self, entry: [u8; TIME_INDEX_ENTRY_SIZE]) -> TimestampOffset {
         parse(self.base_offset, entry)
     }

@@ -25,7 +25,8 @@ pub const LOGGERS: [&str; 7] = [
     "state.change.logger",
 ];
 
-/// A log level. Each level includes the messages of those before it.
+/// A logging level, from `Fatal` to `Trace`. Each level also logs the messages of the more severe
+/// ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Equivalent to `Error`, since no message is more severe.

@@ -115,6 +115,8 @@ impl<'a> Survey<'a> {
         self.image().features.metadata_version.is_some()
     }
 
+    /// Returns the sorted ids of the quorum's voters other than this node. For a static quorum they
+    /// include the voters remembered on disk, since the configured list may have been edited.
     pub fn other_voters(&self) -> Vec<i32> {
         let mut ids = self.voters.ids();
         if self.stored.voters.is_none() {

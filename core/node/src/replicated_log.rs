@@ -152,7 +152,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
     }
 
-    /// Returns the coordinator's runtime, while this replica leads.
+    /// Returns the runtime of the coordinator that writes this log, or `None` unless this replica
+    /// is the leader.
     pub fn runtime(&self) -> Option<&Runtime<C>> {
         self.leader().map(|leader| &leader.runtime)
     }
@@ -183,7 +184,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         self.runtime().map_or(self.committed(), Runtime::tip)
     }
 
-    /// Starts leading in `epoch`. The whole log must have been replayed.
+    /// Makes this replica the log's leader in `epoch`, and starts `coordinator` on the committed
+    /// state. The whole log must have been replayed.
     pub fn lead(&mut self, epoch: i32, coordinator: C, now: Now, rng: Rng) {
         let runtime = Runtime::loaded(coordinator, self.committed().clone(), now, rng);
         let leader = Leader { epoch, runtime, uncommitted: VecDeque::new(), appended_at: now.wall };
@@ -288,14 +290,15 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 }
 
 impl<S: LogStore> Written<S> {
-    /// Returns the write's quorum effects, or fails if any of it hit a storage error. Use it for
-    /// records that a node cannot continue without.
+    /// Returns the quorum effects of a write to the replicated log, or the storage error if any
+    /// part of the write failed. Use it for records that a node cannot continue without.
     pub fn whole(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         self.1.map_or(Ok(self.0), Err)
     }
 
-    /// Returns the quorum effects of this write, even if it ran into a full disk. A full disk only
-    /// fails the request, since space may be freed later. Any other storage error is returned.
+    /// Converts this write's outcome to the quorum effects to carry out, or to its storage error. A
+    /// full disk does not count as an error here. It only fails the request, since space may be
+    /// freed later.
     pub fn even_if_full(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         Self(self.0, self.1.filter(|error| !matches!(error, LogError::Store(StoreError::NoSpace)))).whole()
     }

@@ -82,8 +82,9 @@ impl JavaPattern {
         Ok(replaced + &text[copied..])
     }
 
-    /// Visits each match. Unlike Rust's iterators, Java finds an empty match right after another
-    /// match.
+    /// Calls `visit` with the byte range and capture groups of each match in `text`. As in Java,
+    /// and unlike with Rust's regex iterators, an empty match directly after another match is
+    /// included.
     fn each_match(
         &self,
         text: &str,

@@ -57,7 +57,8 @@ pub(crate) fn translate(text: &str, dialect: Dialect) -> Result<Translated, Patt
     fits.then_some(translated).ok_or_else(|| TOO_LARGE.into())
 }
 
-/// Expands `\Q…\E`, which both dialects resolve before anything else.
+/// Replaces each quoted section `\Q…\E` of a regular expression with escaped literal characters.
+/// Both Java and RE2 resolve these sections before any other syntax.
 fn expand_quotes(mut rest: &str) -> String {
     let mut unquoted = String::new();
     while let Some((before, after)) = rest.split_once('\\') {
@@ -117,7 +118,8 @@ struct Translator<'a> {
 }
 
 impl Translator<'_> {
-    /// Translates up to a closing parenthesis or the end of the pattern.
+    /// Translates a regular expression's alternatives, separated by `|`, up to a closing
+    /// parenthesis or the end of the pattern.
     fn alternatives(&mut self) -> Result<Piece, PatternError> {
         let mut all = Piece::assertion("");
         while let Some(letter) = self.peek().filter(|letter| *letter != ')') {
@@ -338,8 +340,9 @@ impl Translator<'_> {
         }
     }
 
-    /// Translates `$` or `\Z`, which with `of_any_line` matches at the end of every line. Otherwise
-    /// it matches at the end of the text, and in Java also before a final line break.
+    /// Translates the anchor `$` or `\Z`. With `of_any_line`, the result matches at the end of
+    /// every line. Otherwise it matches at the end of the text, and in Java's dialect also before a
+    /// final line break.
     fn line_end(&self, of_any_line: bool) -> String {
         let end = if of_any_line { "" } else { r"\z" };
         match self.dialect {

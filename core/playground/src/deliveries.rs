@@ -46,6 +46,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// Tells whether two deliveries have the same share group, topic and partition.
     pub fn is_of_same_partition(&self, other: &Self) -> bool {
         (&self.group, self.topic, self.partition) == (&other.group, other.topic, other.partition)
     }
@@ -142,8 +143,9 @@ impl Deliveries {
         Some(())
     }
 
-    /// Records a member's acknowledgement of the records that it holds at `offsets`. `codes` has
-    /// one acknowledge type for each offset, or one for all.
+    /// Records a share group member's acknowledgement of the records that it has acquired at
+    /// `offsets`. `place` is the member's process, the topic id and the partition. `codes` has one
+    /// acknowledge type for each offset, or one for all.
     fn answer(&mut self, place: (ProcessId, Uuid, i32), offsets: RangeInclusive<i64>, codes: &[i8]) {
         let held = self
             .all

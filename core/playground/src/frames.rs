@@ -35,7 +35,8 @@ pub struct FieldView {
     pub to: u32,
 }
 
-/// Decodes the message behind a frame's header.
+/// Decodes the body of a captured Kafka request or response, skipping its header. Returns `None` if
+/// its API is unknown or decoding fails.
 pub fn body<M: Message>(flight: &Flight) -> Option<M> {
     let question = flight.question?;
     let mut decoder = Decoder::new(flight.frame.clone());
@@ -136,7 +137,9 @@ fn produce_response_summary(flight: &Flight, names: Names<'_>) -> Option<Vec<Str
     Some(topics.collect())
 }
 
-/// Lists a Fetch's partitions. In a fetch session it names only those that have changed.
+/// Summarises a Fetch request for display, as its partitions and their fetch offsets, without
+/// internal topics. An incremental fetch in a fetch session names only the partitions that have
+/// changed.
 fn fetch_request_summary(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
     let request: FetchRequest = body(flight)?;
     let topics = request.topics.iter().map(|topic| (name_of(names, &topic.topic, topic.topic_id), topic));

@@ -17,7 +17,8 @@ pub struct Headline {
     pub broker: Option<i32>,
 }
 
-/// A [`Headline`] in one language.
+/// The text of a playground [`Headline`] in one language: a short label for the timeline, a
+/// sentence and further detail.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wording {

@@ -11,7 +11,7 @@ use super::{Machines, frames};
 /// The most frames in a history.
 const FRAMES_MAX: usize = 40;
 
-/// The recent frames and broker events.
+/// The recent requests, responses and broker events that the playground's sequence diagram shows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryView {
     /// The frames that are not routine, the oldest first.

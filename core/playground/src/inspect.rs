@@ -87,7 +87,7 @@ pub fn inspect(world: &Machines, subject: &Subject) -> Option<Detail> {
     }
 }
 
-/// Builds a name and value pair for a `Detail`.
+/// Builds one name and value pair for the inspector's detail panel.
 pub fn fact(name: &str, value: impl ToString) -> (String, String) {
     (name.to_owned(), value.to_string())
 }

@@ -48,6 +48,8 @@ impl Job {
             || self.python().is_some_and(|process| process.reads_input)
     }
 
+    /// Passes an event to the program that this job runs, such as a command-line tool, a Streams
+    /// instance or a Python process.
     pub fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
         match self {
             Self::Tool(tool) => tool.handle(cx, event),

@@ -421,7 +421,8 @@ impl Progress {
         }
     }
 
-    /// Whether the next check of the goals is due.
+    /// Tells whether it is time to check the lesson's goals again, and if so schedules the
+    /// following check. Returns false once the lesson is over.
     pub fn is_due(&mut self, now_us: u64) -> bool {
         let is_over = self.reached.done_us.len() == self.goals.len() || self.reached.broken.is_some();
         let is_due = !is_over && now_us >= self.look_at_us;

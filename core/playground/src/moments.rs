@@ -163,8 +163,8 @@ impl Watcher {
         self.deeds.push_back(DeedView { at_us, broker, kind, partition });
     }
 
-    /// Adds an entry to the timeline with only a kind and the description `what`, and no structured
-    /// `Event`.
+    /// Adds an entry of this `kind` to the playground's timeline, described by the text `what`. The
+    /// entry carries no structured `Event`.
     pub fn note(&mut self, at_us: u64, kind: MomentKind, what: String) {
         self.add(Moment { at_us, kind, what, event: None });
     }

@@ -24,8 +24,9 @@ pub enum Operation {
     Reconnect,
 }
 
-/// Applies the operation, or returns a shell-style error about the broker's state. A start reads
-/// the broker's current configuration file.
+/// Performs an operation on a simulated broker, such as killing, pausing or starting it. Starting
+/// reads the broker's current configuration file. Returns a shell-style error if the broker's state
+/// does not allow the operation.
 pub fn carry_out(
     world: &mut Machines,
     files: &Files,

@@ -86,9 +86,10 @@ impl FileEdit {
         Self { path: path.to_owned(), before: before.map(str::to_owned), after: after.map(str::to_owned) }
     }
 
-    /// Returns the path under which to save the edit in the browser's storage. If the stored file
-    /// has changed meanwhile, for example in another tab, this is a new path for a copy. Returns
-    /// `None` if the edit would delete such a changed file.
+    /// Returns the path under which to save the edit in the browser's storage, normally the file's
+    /// own. If the stored file has changed meanwhile, for example in another tab, returns a new
+    /// path so that both versions are kept. If the edit is a deletion, such a conflict gives
+    /// `None`.
     pub fn destination(&self, stored: &dyn Fn(&str) -> Option<String>) -> Option<String> {
         let is_free = |path: &str| [&None, &self.before, &self.after].contains(&&stored(path));
         if is_free(&self.path) {
@@ -122,8 +123,8 @@ impl OwnFiles {
         std::mem::take(&mut self.edits)
     }
 
-    /// Lists the playground files with changes that are not saved in the browser's storage until
-    /// the user agrees.
+    /// Lists the changed playground files that await the user's consent before they are saved in
+    /// the browser's storage.
     pub fn unsaved_paths(&self) -> Vec<String> {
         self.unsaved.iter().map(|edit| edit.path.clone()).collect()
     }
@@ -175,8 +176,8 @@ impl OwnFiles {
         (!changes.is_empty()).then_some(Input::Files { terminal, changes, keeps_others })
     }
 
-    /// Returns the id of the terminal in which `input` was entered, if it may read or write the
-    /// visitor's stored files.
+    /// Returns the id of the terminal in which `input` was entered, if that input may read or write
+    /// the user's files stored in the browser. Otherwise returns `None`.
     fn terminal_using_files(&self, playground: &Playground, input: &Input) -> Option<u8> {
         match input {
             Input::ShellLine { terminal, text } => {
@@ -208,9 +209,9 @@ impl OwnFiles {
         }
     }
 
-    /// Undoes the last typed line, as [`Session::undo`] does, and reverts its changes to the
-    /// visitor's files. The first `setup` inputs are kept. Returns false if there is nothing to
-    /// undo.
+    /// Undoes the last line typed in the playground, as [`Session::undo`] does, and reverts that
+    /// line's changes to the user's files. `setup` is the number of initial inputs that cannot be
+    /// undone. Returns false if there is nothing to undo.
     pub fn undo(&mut self, session: &mut Session, setup: usize) -> bool {
         let before = snapshot_files(&session.playground().files);
         let inputs = session.inputs().inputs;

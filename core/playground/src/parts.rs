@@ -54,7 +54,8 @@ const SAMPLES: [(&str, &str); 4] = [
 /// The playground's optional components, Connect and SQL. An implementation starts their processes
 /// and holds the state that they share.
 pub trait Parts: Debug + Send {
-    /// Clones the state for a checkpoint.
+    /// Clones the shared state of the playground's Connect and SQL components, for a checkpoint of
+    /// the simulation.
     fn fork(&self) -> Box<dyn Parts>;
 
     /// Starts a command's process, or returns its output if it exits at once.
@@ -180,8 +181,9 @@ fn unavailable_command_exit(name: &str, is_simulated: bool) -> Exit {
     Exit { stdout: String::new(), stderr: format!("{name}: {reason}\n"), code: 127 }
 }
 
-/// Looks for a terminal whose last line is the error that Connect and SQL are not loaded. Returns
-/// the view with that line replaced by a loading notice, or `None` if there is no such terminal.
+/// Returns the view to show while the playground downloads Connect and SQL. In it, a loading notice
+/// replaces the "not loaded" error on a terminal's last line. Returns `None` if no terminal ends
+/// with that error.
 pub fn while_loading(mut view: View) -> Option<View> {
     let has_missed = |line: &mut LineView| line.kind == LineKind::Err && line.text.ends_with(NOT_LOADED);
     let terminal =

@@ -26,8 +26,8 @@ const LINKS_MAX: usize = 64;
 /// Short frames that a later one can refer to.
 const RECENT_MAX: usize = 32;
 
-/// A Python program's actions at one instant, recorded so that it can be replayed. Shared session
-/// links contain it, so its encoding must not change.
+/// A Python program's actions at one instant, recorded so that its run can be replayed. The
+/// encoding must not change, since it is part of the URLs that share a playground session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
     /// How many more of its events it has been given since its last turn.
@@ -101,8 +101,8 @@ pub(crate) enum Frame {
     Like(u8, Vec<(u8, u8)>),
 }
 
-/// A Python program's most recent short requests, newest first, against which later ones are
-/// delta-encoded.
+/// The most recent short request frames that a Python program has sent, newest first. Later
+/// requests are delta-encoded against them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct RecentFrames(VecDeque<Vec<u8>>);
 
@@ -222,8 +222,8 @@ impl Process {
         self.effects.extend(self.links.remove(&link).then_some(LinkEffect::Close { link: LinkId(link) }));
     }
 
-    /// Updates the state of the program's Kafka client, and notes the records consumed since the
-    /// last update.
+    /// Stores the latest state that a Python program has reported for its Kafka client. Also
+    /// records which offsets the client has consumed since its previous report.
     pub(crate) fn describe(&mut self, client: Client) {
         for (topic, partition, from) in self.client.take().into_iter().flat_map(|client| client.positions) {
             let to =

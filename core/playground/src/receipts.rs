@@ -112,7 +112,7 @@ impl Receipts {
             && self.of_topic(topic).any(|receipt| receipt.offset == cell.offset)
     }
 
-    /// Whether a batch with a producer id was sent to a topic more than once.
+    /// Tells whether an idempotent producer has sent the same batch to `topic` more than once.
     pub fn is_resent_idempotently(&self, topic: &str) -> bool {
         let mut seen = SmallSet::default();
         self.sent.iter().any(|sent| sent.topic == topic && sent.is_idempotent && !seen.insert(&sent.record))
@@ -174,7 +174,8 @@ impl Receipts {
         self.acknowledged_statuses(topic).filter(|(is_there, is_since)| !is_there && *is_since).count()
     }
 
-    /// Counts the acknowledged records of a topic that have survived an election.
+    /// Counts a topic's records that were acknowledged before a leader election and are still in
+    /// the log after it.
     pub fn kept(&self, topic: &TopicView) -> usize {
         self.acknowledged_statuses(topic).filter(|(is_there, is_since)| *is_there && *is_since).count()
     }
@@ -208,7 +209,7 @@ fn is_produce(flight: &Flight) -> bool {
     flight.is_over && flight.question.is_some_and(|question| question.api == ApiKey::Produce)
 }
 
-/// Whether a frame is a response that has reached a producer.
+/// Tells whether a frame on the simulated network is a Produce response to a client.
 pub fn is_produce_answer(flight: &Flight) -> bool {
     is_produce(flight) && matches!(flight.to, Party::Process(_))
 }

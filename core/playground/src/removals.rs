@@ -16,8 +16,9 @@ pub enum Removal {
 }
 
 impl Removal {
-    /// Recognises a removal of records in a partition leader's trace event, and returns its cause,
-    /// topic and headline. Returns `None` for other events and for internal topics.
+    /// Checks whether a trace event shows that a partition's leader, the broker `host`, has removed
+    /// records. If so, returns the cause, the topic and a headline for the page. Returns `None` for
+    /// other events and for internal topics.
     pub fn of<'a>(world: &Machines, host: i32, event: &'a TraceEvent) -> Option<(Self, &'a str, Headline)> {
         let (partition, (removal, headline)) = match event {
             TraceEvent::LogCleaned { partition, records_before, records_after, .. }

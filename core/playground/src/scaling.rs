@@ -37,8 +37,8 @@ struct Move {
 }
 
 impl Scaling {
-    /// Compares the newest metadata with the previous one, and returns a headline if a broker has
-    /// left or joined, or a reassignment has completed.
+    /// Checks the cluster's metadata for changes since the last call. Returns a caption for the
+    /// page if a broker has left or joined, or a reassignment has completed.
     pub fn look(&mut self, world: &Machines) -> Option<Headline> {
         let image = &view::newest(world)?.image;
         let now_us = world.now().monotonic.0;
@@ -184,7 +184,8 @@ fn broker_joined_headline(image: &MetadataImage, id: i32) -> Headline {
     )
 }
 
-/// Returns the headline for an unregistered broker; `others` is the number that remain.
+/// Builds the playground's announcement that broker `id` has been unregistered. `others` is the
+/// number of brokers that remain.
 fn broker_left_headline(id: i32, others: usize) -> Headline {
     Headline::new(
         ["등록 해제", &format!("브로커 {id}의 등록을 해제했습니다"), &format!("남은 브로커 {others}대")],

@@ -175,7 +175,8 @@ impl Session {
         self.position
     }
 
-    /// Returns the recording up to the current time.
+    /// Returns a recording of the session's seed and user inputs so far, from which the session can
+    /// be replayed.
     pub fn record(&mut self) -> Recording {
         // Run the events that are due now, because a replay up to this instant runs them too.
         self.run(self.now_us());
@@ -389,7 +390,8 @@ impl Session {
         self.branch.ends_us = self.branch.ends_us.max(self.now_us());
     }
 
-    /// Returns the interval between checkpoints, which grows with the session's length.
+    /// Returns the virtual time between the snapshots that the session keeps for rewinding. The
+    /// interval grows with the session's length.
     fn checkpoint_us(&self) -> u64 {
         (self.branch.ends_us / (CHECKPOINTS_MAX as u64 / 2)).max(CHECKPOINT_US)
     }
@@ -414,7 +416,7 @@ impl Session {
 }
 
 impl Input {
-    /// Whether it is the line `undo`, which asks for [`Session::undo`].
+    /// Tells whether this input is the typed command `undo`, which requests [`Session::undo`].
     pub fn is_undo(&self) -> bool {
         matches!(self, Self::Line { text, .. } if text.trim() == "undo")
     }

@@ -341,7 +341,7 @@ impl Terminal {
         self.running.is_some() && self.is_reading_input(world)
     }
 
-    /// Parses a command line and queues its steps for execution.
+    /// Parses a shell command line and queues its commands for execution.
     fn read_command(&mut self, text: &str) -> Result<(), SyntaxError> {
         if self.dialect == Dialect::Current {
             let script = syntax::parse(text)?;
@@ -537,8 +537,8 @@ impl Terminal {
         }
     }
 
-    /// Stores the records that a consumer has printed, replacing the last entry if it is from the
-    /// same process.
+    /// Adds the records that a consumer has printed to the terminal's list of recent consumer runs.
+    /// The newest entry is replaced if it is from the same process.
     fn store_printed_records(&mut self, reading: Reading) {
         self.readings.pop_if(|last| last.process == reading.process);
         self.readings.push(reading);

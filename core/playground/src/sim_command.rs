@@ -109,8 +109,8 @@ pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<
     Ok(done?)
 }
 
-/// Turns `was`, which says whether a `sim` command found its message still in flight, into a
-/// result. If it is false, the error is "that message is not in flight".
+/// Fails with "that message is not in flight" unless `was` is true. `was` says whether the network
+/// message that a `sim` command refers to was still in flight.
 fn on_its_way(was: bool) -> Result<(), String> {
     was.then_some(()).ok_or_else(|| "that message is not in flight".to_owned())
 }

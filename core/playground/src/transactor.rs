@@ -54,7 +54,7 @@ impl Transactor {
     }
 
     /// Ticks the producer, reports a finished transaction and handles the next input line. Returns
-    /// `None` if it has to wait or has failed.
+    /// `None` if no line was handled, because there is none or the producer is busy or has failed.
     fn step(&mut self, cx: &mut ToolCx<'_>) -> Option<()> {
         self.producer.tick(cx.now, cx.compressors);
         match self.producer.transaction_status()? {

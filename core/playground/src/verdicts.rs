@@ -132,7 +132,8 @@ impl Verdicts {
         }
     }
 
-    /// Returns the lag status and its reason for each partition on which a group has not caught up.
+    /// Returns the lag status of each partition on which a group has not caught up. Each comes with
+    /// its reason, in the language that `sheet` selects.
     pub fn view(&self, sheet: Sheet) -> Vec<VerdictView> {
         let all = self
             .report
@@ -157,8 +158,9 @@ impl Verdicts {
         self.report.group(group)?.partitions.iter().find(|partition| partition.status.name() == status)
     }
 
-    /// Builds the announcement that a group has this lag status, highlighting the oldest unread
-    /// record. Returns `None` if no partition has the status, or it is OK.
+    /// Builds the playground's headline saying that a consumer group has the lag status `status`,
+    /// highlighting the oldest unread record. Returns `None` if `status` is OK or none of the
+    /// group's partitions has it.
     pub fn headline(&self, group: &str, status: &str) -> Option<Headline> {
         let (found, group) = (
             self.find(group, status).filter(|partition| partition.status > Status::Ok)?,

@@ -286,7 +286,8 @@ pub enum LineKind {
     English,
 }
 
-/// The source or destination of a frame.
+/// The sender or receiver of a network frame in the playground: a broker, or the program in a
+/// terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Place {
     /// By id.
@@ -339,7 +340,8 @@ pub struct EdgeView {
     pub count: u32,
 }
 
-/// Adds the terminals and their traffic to a cluster's view.
+/// Completes a view of the cluster with the playground's open terminals, the clients that run in
+/// them, and the network traffic.
 pub fn of(mut view: View, world: &Machines, terminals: &[Terminal]) -> View {
     let open = terminals.iter().filter(|terminal| terminal.is_open());
     view.clients = open.clone().filter_map(|terminal| clients::of(world, terminal)).collect();
@@ -487,6 +489,8 @@ fn view_topic(world: &Machines, topic: &TopicImage) -> TopicView {
     }
 }
 
+/// Builds the page's view of `broker`'s replica of partition `index`: its offsets and newest
+/// records. The view is empty if the replica's log is not open.
 fn view_replica(world: &Machines, topic: &TopicImage, index: i32, broker: i32) -> ReplicaView {
     let found = find_replica(world, topic, index, broker).map(|(partition, store)| {
         let log = partition.log();
@@ -648,7 +652,8 @@ fn cells(partition: &Partition<MemoryStore>, store: &MemoryStore) -> Option<Vec<
     Some(cells)
 }
 
-/// The batches that hold the newest records of a partition.
+/// Reads the batches that hold a partition's newest records, for display. Returns `None` if the log
+/// cannot be read.
 pub fn tail(partition: &Partition<MemoryStore>, store: &MemoryStore) -> Option<Vec<Bytes>> {
     // A read changes the log's state, so it works on clones, which share their data.
     let (mut log, mut store) = (partition.log().clone(), store.clone());

@@ -58,10 +58,12 @@ impl ApiKey {
         generated::ALL
     }
 
+    /// Returns the API with this numeric key, or `None` if the key is unknown.
     pub fn from_key(key: i16) -> Option<Self> {
         generated::from_key(key)
     }
 
+    /// Returns the API's number in the Kafka protocol.
     pub const fn key(self) -> i16 {
         self as i16
     }

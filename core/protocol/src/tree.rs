@@ -98,7 +98,8 @@ pub fn message_tree(
     }
 }
 
-/// A tree under construction. `open` holds the unfinished nodes, the outermost first.
+/// A builder of the tree that shows a decoded protocol message's fields and their byte ranges.
+/// `open` holds the unfinished nodes, the outermost first.
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
     done: Vec<Node>,

@@ -72,9 +72,9 @@ impl Known {
         *self = Self { acknowledged: Some(value), or: Vec::new() };
     }
 
-    /// Records that a deletion got a "not found" response. The earlier value still counts as
-    /// possibly present: as in Apache Kafka, the response may come from a coordinator that does not
-    /// know it has been replaced.
+    /// Records that a simulated admin client's deletion got a "not found" response, so the value is
+    /// now expected to be absent. The earlier value remains possible too. As in Apache Kafka, the
+    /// response may come from a coordinator that does not know it has been replaced.
     fn is_not_found(&mut self) {
         if let Some(before) = self.acknowledged.replace(ABSENT) {
             self.add_possible(before);
@@ -126,8 +126,8 @@ pub struct AdminClient {
 }
 
 impl Chore {
-    /// Returns the partition counts or committed offsets that this operation sets, with `ABSENT`
-    /// for those that it deletes.
+    /// Returns the state expected after this admin operation: a topic's partition count, or a
+    /// group's committed offsets. A deleted topic or offset has the value `ABSENT`.
     fn results(&self) -> Vec<(Subject, i64)> {
         match self {
             Self::CreateTopic(topic, count) | Self::GrowTopic(topic, count) => {

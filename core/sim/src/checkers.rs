@@ -28,7 +28,7 @@ const TIMES_MAX: usize = 3;
 /// The suffixes of temporary files, which must be gone once a log has been opened.
 const LEFTOVERS: [&str; 4] = [".deleted", ".cleaned", ".swap", ".tmp"];
 
-/// An invariant of a single node.
+/// An invariant that the single-node simulation checks, such as that a crash loses no records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Checker {
     /// After a process crash every log holds the same records as before.
@@ -129,7 +129,8 @@ impl Checker {
     ];
 }
 
-/// How much of a node's data must survive a fault.
+/// The amount of a node's data that must survive an injected fault: all of it, or only a prefix of
+/// each log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kept {
     /// Exactly the data that the node had.
@@ -140,7 +141,8 @@ pub enum Kept {
     Prefix,
 }
 
-/// The state that a node must keep across a restart, at one moment.
+/// A snapshot of the state that a simulated node must keep across a restart, such as its logs,
+/// topics and committed offsets.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     /// The wall-clock time of the snapshot.
@@ -219,8 +221,9 @@ pub struct Checkers {
 }
 
 impl Checkers {
-    /// Creates the checkers for a cluster, where only idempotent producers are guaranteed order.
-    /// Uncommitted records may vanish, and each replica runs retention and compaction by itself.
+    /// Creates the invariant checkers with the weaker rules that hold for several brokers. Only
+    /// idempotent producers are guaranteed order, and uncommitted records may vanish. Each replica
+    /// also runs retention and compaction by itself.
     pub fn of_cluster() -> Self {
         Self { is_cluster: true, ..Self::default() }
     }
@@ -242,7 +245,7 @@ impl Checkers {
         self.damage = Some(Damage { partition, offset, fresh_from, is_cold, is_told: false });
     }
 
-    /// Returns whether any log has a flipped bit.
+    /// Returns whether the simulation has deliberately corrupted any log by flipping a bit.
     pub fn has_damage(&self) -> bool {
         self.damage.is_some()
     }
@@ -254,8 +257,8 @@ impl Checkers {
         self.damage.as_ref().is_some_and(is_it)
     }
 
-    /// Notes that the broker truncated or refused the log of partition `name`. Returns whether that
-    /// is the log that the simulation corrupted by flipping a bit.
+    /// Notes that the broker has truncated or refused the log of partition `name`. Returns true if
+    /// this was expected, because the simulation had flipped a bit in that log.
     pub fn refused(&mut self, name: &str) -> bool {
         let Some(damage) = &mut self.damage else { return false };
         let is_it = damage.partition.to_string() == name;
@@ -263,7 +266,8 @@ impl Checkers {
         is_it
     }
 
-    /// Counts the failed partitions on a device.
+    /// Counts the host's failed partitions in the log directory with the index `device`. Returns 0
+    /// if the host is missing or not running.
     pub fn failed_in(&self, host: Option<&Host<SimDisk>>, device: usize) -> usize {
         let shards = host.and_then(|host| host.node()).map(|node| node.shards.iter()).into_iter().flatten();
         shards
@@ -272,7 +276,8 @@ impl Checkers {
             .count()
     }
 
-    /// Counts the check, and records a violation if it fails.
+    /// Counts one check of the invariant `checker`. If `holds` is false, records a violation with
+    /// the message that `say` builds.
     pub fn check(&mut self, checker: Checker, holds: bool, say: impl FnOnce() -> String) {
         *self.exercised.entry(checker).or_default() += 1;
         if !holds {
@@ -294,8 +299,8 @@ impl Checkers {
     }
 
     /// Notes that an administrator or retention deletes the records before offset `below`, so that
-    /// groups may skip them. An isolated leader can advance its log start alone, and make groups
-    /// skip records that the next leader still has.
+    /// a group that skips them violates no invariant. This holds even if the next leader still has
+    /// them, since an isolated leader can advance its log start alone.
     pub fn deletes_records(&mut self, partition: &TopicPartition, below: i64) {
         let pass = |up_to: &mut i64| *up_to = (*up_to).max(below);
         pass(self.forgiven.entry(partition.clone()).or_default());
@@ -320,8 +325,8 @@ impl Checkers {
         });
     }
 
-    /// Returns whether every group has read a record, or may skip it after a power loss or a
-    /// deletion.
+    /// Tells whether each of the consumer `groups` has read the record identified by `tag`. Also
+    /// returns true if they may skip that record because of a power loss or a deletion.
     pub fn all_have_read(&self, tag: Tag, groups: &[(&'static str, usize)]) -> bool {
         let is_forgiven = |ack: &Acknowledged| {
             let below = self.forgiven.get(&ack.partition).copied().unwrap_or(0);
@@ -393,10 +398,10 @@ impl Checkers {
         }
     }
 
-    /// Counts a group member's rewind from `next` to `offset`, and returns whether it is within the
-    /// limit, which is the number of power losses. On a topic whose records get deleted, the limit
-    /// is the number of restarts if that is higher. The reason is that an isolated leader may
-    /// advance its log start alone, so readers may later reset to another leader's lower one.
+    /// Counts a group member's rewind from the offset `next` to `offset`, and returns whether it is
+    /// allowed. One rewind is allowed per power loss. On a topic whose records get deleted, one per
+    /// restart is allowed if that is more. There an isolated leader may advance its log start
+    /// offset alone, so a reader may later reset to another leader's lower start offset.
     fn may_go_back(&mut self, member: usize, partition: &TopicPartition, offset: i64, next: i64) -> bool {
         let times = self.went_back.entry((member, partition.clone())).or_default();
         *times += 1;
@@ -413,8 +418,8 @@ impl Checkers {
         Some(snapshot)
     }
 
-    /// Takes a snapshot of the node, and checks that its logs are sound. Returns `None` if the node
-    /// is not running.
+    /// Captures the current contents of the node's logs, and checks their invariants, such as that
+    /// no high watermark is past the log end. Returns `None` if the node is not running.
     pub fn look(&mut self, host: &Host<SimDisk>, now: Timestamp) -> Option<Snapshot> {
         let mut sound = host.clone();
         sound.store = host.store.untroubled();
@@ -793,14 +798,14 @@ impl Checkers {
         }
     }
 
-    /// Notes that the broker is about to be restarted.
+    /// Counts a restart of the simulated broker, before it takes place.
     pub fn starts_again(&mut self) {
         self.restarts += 1;
     }
 
     /// Checks that a node has kept its data across a kill and restart, by comparing snapshots of
-    /// its logs. `death` says how much must survive. `weak` is the index of a failed disk, on which
-    /// only synced data must survive.
+    /// its logs. `death` says whether each whole log must survive, or only its synced prefix.
+    /// `weak` is the index of a failed disk, on which only synced data must survive.
     pub fn restarted(&mut self, before: &Snapshot, after: &Snapshot, death: Kept, weak: Option<usize>) {
         for (name, log) in &after.logs {
             self.check(Checker::NothingLeftOver, log.leftovers.is_empty(), || {

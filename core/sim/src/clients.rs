@@ -33,7 +33,8 @@ struct Member {
 }
 
 impl Clients {
-    /// Starts only the admin client, which begins to create the topics.
+    /// Creates the simulation's set of clients, with no producers or consumers yet. It starts the
+    /// admin client, which begins to create the topics.
     pub fn new(world: &mut World, bootstrap: Vec<Target>) -> Self {
         let admin = world.spawn(Client::admin(&bootstrap, 1));
         for topic in TOPICS.into_iter().chain([OFFSETS_TOPIC]) {

@@ -110,7 +110,7 @@ pub struct Findings {
 }
 
 impl History {
-    /// Notes that a tombstone for a key was sent.
+    /// Counts a tombstone that was sent for `key`.
     pub fn deletes(&mut self, key: u64) {
         *self.deletions.entry(key).or_default() += 1;
     }
@@ -208,8 +208,8 @@ impl History {
         }
     }
 
-    /// Checks that compaction kept each key's newest record, and a tombstone for
-    /// `delete.retention.ms`.
+    /// Checks that compaction has kept each key's newest record, and adds the results to
+    /// `findings`. A tombstone may be missing only after `delete.retention.ms`.
     fn look_at_keys(&self, log: &StoredLog, now: Timestamp, findings: &mut Findings) {
         let mut newest: BTreeMap<u64, (i64, &KnownRecord)> = BTreeMap::new();
         for (offset, known) in &self.known {

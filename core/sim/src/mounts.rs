@@ -25,8 +25,8 @@ impl Host<SimDisk> {
         }
     }
 
-    /// Returns the path and content of every file below `log_dirs`, and below the directory that
-    /// stands for an unmounted disk.
+    /// Returns the path and content of every file below `log_dirs`. It includes the files of a disk
+    /// that the simulation has unmounted, which are kept below `UNMOUNTED`.
     pub(crate) fn files(&self, log_dirs: &[String]) -> Vec<(String, Vec<u8>)> {
         let (mut store, mut files) = (self.store.untroubled(), Vec::new());
         let mut directories = [log_dirs, &[UNMOUNTED.to_owned()]].concat();
@@ -49,9 +49,9 @@ pub(crate) fn without_log_dir(log_dirs: &[String], index: usize, is_dropped: boo
 }
 
 impl Scenario {
-    /// Restarts the broker with one of its disks missing. It must either refuse to start and change
-    /// no file, or keep every record. After a refusal, it is started with all its disks in another
-    /// order.
+    /// Restarts the simulated broker with one of its log directories missing. Checks that the
+    /// broker either keeps every record, or refuses to start and changes no file. After a refusal,
+    /// starts it with all its directories listed in a different order.
     pub(super) fn mix_up_disks(&mut self) {
         let own = self.host().map(|host| host.config.log_dirs.clone()).unwrap_or_default();
         if own.len() < 2 {

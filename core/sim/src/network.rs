@@ -9,7 +9,7 @@ const AGAIN_US: u64 = 200_000;
 /// The limit of the retransmission time-out, in µs.
 const AGAIN_US_MAX: u64 = 120_000_000;
 
-/// The delay and loss rate of messages.
+/// The simulated network's range of message delays and its loss rate.
 #[derive(Clone, Copy, Debug)]
 pub struct Network {
     /// The shortest delay, in µs.
@@ -27,8 +27,8 @@ impl Default for Network {
 }
 
 impl Network {
-    /// Draws the arrival time of a message sent now. It is never before `last`, the previous
-    /// arrival.
+    /// Picks a random arrival time for a message sent now, and stores it in `last`. The result is
+    /// never before the previous arrival in `last`, so messages stay in order.
     pub fn arrival(&self, now: Instant, last: &mut Instant, rng: &mut Rng) -> Instant {
         let spread = self.delay_max_us.saturating_sub(self.delay_min_us).saturating_add(1);
         let mut arrival = Instant(now.0 + self.delay_min_us + rng.below(spread));

@@ -339,8 +339,9 @@ impl Run {
         self.write(log, now, &batch, AppendOrigin::Coordinator, Some(!is_commit))
     }
 
-    /// Appends a batch to the log and to the model. `aborts` is `Some` only for a transaction
-    /// marker.
+    /// Appends a batch to the log under test, and to the model of its expected contents. For a
+    /// transaction marker, `aborts` says whether it is an abort marker; for other batches it is
+    /// `None`.
     fn write(
         &mut self,
         log: &mut Log<SimDisk>,
@@ -367,6 +368,7 @@ impl Run {
         Ok(())
     }
 
+    /// Syncs the parts of the log that `scope` selects to the simulated disk.
     fn flush(&mut self, log: &mut Log<SimDisk>, now: Now, scope: FlushScope) -> Result<(), LogError> {
         let plan = log.plan_flush(&mut self.disk, now, scope)?;
         self.execute_flush(log, &plan)
@@ -452,7 +454,9 @@ impl Run {
         }
     }
 
-    /// Runs steps until the process dies. Returns the model's state from before the fatal step.
+    /// Runs random log operations until the simulated process dies. Returns the expected batches,
+    /// durable offset and checkpoint from before the fatal operation, or `None` if the process
+    /// survives `DYING_STEPS` operations.
     fn run_until_dead(&mut self) -> Option<(Vec<AppendedBatch>, i64, Checkpoint)> {
         for _ in 0..DYING_STEPS {
             let before = (self.model.clone(), self.durable, self.checkpoint);

@@ -53,9 +53,9 @@ impl Scenario {
         self.trouble = Some(Injected { device, fault, has_struck: false });
     }
 
-    /// Advances time, and checks the effects of any active disk fault. If the broker exits, returns
-    /// `Phase::Down` with `left`, the number of steps that remain. An exit is allowed only if a log
-    /// directory that the broker needs has failed.
+    /// Advances time, and checks the effects of any active disk fault. Returns `None` if the broker
+    /// still runs. Otherwise returns `Phase::Down`, with `left` as the number of simulation steps
+    /// that remain. The broker may exit only if a log directory that it needs has failed.
     pub(super) fn pass_in_trouble(&mut self, left: u64, microseconds: u64) -> Option<Phase> {
         let Some(trouble) = self.trouble else {
             self.advance(microseconds);
@@ -92,8 +92,8 @@ impl Scenario {
         }
     }
 
-    /// Checks that the partitions of a failed directory are offline, and that all others are
-    /// online.
+    /// Checks that a log directory's failure affects only that directory: its partitions must be
+    /// offline, and all others online.
     fn directory_goes_alone(&mut self) {
         let Some(Injected { device, fault, has_struck: true }) = self.trouble else { return };
         let Some(node) = self.host().and_then(|host| host.node()) else { return };

@@ -73,7 +73,8 @@ pub fn settings(topic: &str) -> Vec<(&'static str, String)> {
     settings
 }
 
-/// Identifies a record of the workload by its producer and its number.
+/// The identity of a record in a simulated workload: its producer, and its number among that
+/// producer's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tag {
     /// The producer's id in the workload.
@@ -234,7 +235,8 @@ pub struct Order {
 }
 
 impl Order {
-    /// Returns the record's key as bytes.
+    /// Returns the key of the record that a simulated producer is to send, as text such as `key 7`.
+    /// Returns `None` for a record without a key.
     pub fn key_bytes(&self) -> Option<Bytes> {
         self.key.map(|key| Bytes::from(format!("key {key}")))
     }
@@ -510,7 +512,8 @@ pub fn broker(rng: &mut Rng, directories: &[&str]) -> Arc<BrokerConfig> {
     configured(rng, directories, &[])
 }
 
-/// Configures a broker like [`broker`], with additional settings.
+/// Builds a simulated broker's configuration, as [`broker`] does, with the log directories
+/// `directories` and the additional settings `more`.
 pub fn configured(rng: &mut Rng, directories: &[&str], more: &[(&str, String)]) -> Arc<BrokerConfig> {
     const SETTINGS: [(&str, &str); 18] = [
         ("offsets.topic.num.partitions", "3"),

@@ -66,8 +66,8 @@ enum State {
     Asked,
 }
 
-/// The admin client's instruction to its tool: wait, send requests, handle their replies or give
-/// up.
+/// The action that a command-line tool must take next, as its admin client directs: wait, send
+/// requests, handle their replies or give up.
 #[derive(Clone, Debug)]
 pub enum Turn {
     /// Wait for the next event.
@@ -103,9 +103,9 @@ impl Admin {
         }
     }
 
-    /// Creates an admin client for a tool that accepts `--zookeeper`, whose value is `connect`.
-    /// Ottla also serves Kafka requests on its ZooKeeper port, so they are sent there. They go to
-    /// the brokers instead if `connect` is `None`, or `needs` is `ClusterRequirement::Brokers`.
+    /// Creates an admin client for a tool that accepts `--zookeeper`. It sends its Kafka requests
+    /// to that option's address, `connect`, since Ottla also serves them on its ZooKeeper port. It
+    /// uses the brokers instead if `connect` is `None` or `needs` is `ClusterRequirement::Brokers`.
     pub(crate) fn by_zookeeper(
         config: SessionConfig,
         connect: Option<&str>,
@@ -123,7 +123,8 @@ impl Admin {
         self.port.as_deref().map(ZooKeeperPort::connect)
     }
 
-    /// Handles an event of a connection, or a tick if `event` is `None`.
+    /// Advances the admin client by handling a network event, or a timer tick if `event` is `None`.
+    /// Then collects the replies that have arrived.
     pub fn take(&mut self, now: Instant, event: Option<LinkEvent>) {
         self.give_up.get_or_insert(now.plus_ms(PATIENCE_MS));
         self.step_began.get_or_insert(now);
@@ -199,7 +200,8 @@ impl Admin {
         }
     }
 
-    /// Returns what the tool has to do next. Call it until it returns [`Turn::Wait`].
+    /// Returns the tool's next action: sending its requests, handling their responses, giving up or
+    /// waiting. Call it until it returns [`Turn::Wait`].
     pub fn turn(&mut self, now: Instant) -> Turn {
         if self.exit_code.is_some() {
             return Turn::Wait;
@@ -267,8 +269,8 @@ impl Admin {
         Turn::Answers(replies)
     }
 
-    /// Sends a request as part of the current step, a group of requests whose replies `turn`
-    /// returns together.
+    /// Sends an admin request to `to`, in an API version within the range `versions`. The request
+    /// joins the current group of requests, whose replies `Admin::turn` returns together.
     pub fn ask<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -334,7 +336,7 @@ impl Admin {
         }
     }
 
-    /// Moves the next scheduled group of requests forward, so that it is sent no later than `by`.
+    /// Shortens any wait before the tool's next requests, so that they are sent no later than `by`.
     pub fn hurry(&mut self, by: Instant) {
         if let State::Due(at) = &mut self.state {
             *at = by.min(*at);
@@ -363,6 +365,8 @@ impl Admin {
         self.network().close();
     }
 
+    /// Returns the network client in use: that for the `--zookeeper` addresses if there is one, and
+    /// otherwise that of the broker session.
     fn network(&mut self) -> &mut Network {
         match &mut self.port {
             Some(port) => &mut port.network,

@@ -93,7 +93,8 @@ pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> 
     Ok(Runner::new(admin_session(&options, environment)?, steps))
 }
 
-/// Returns the settings to alter. An empty value unsets its key.
+/// Converts `--interval`, `--metrics` and `--match` to the configuration changes of a client
+/// metrics subscription. An empty value gives `None`, which unsets the key.
 fn settings(options: &Options) -> Result<Vec<(Str, Option<Str>)>, &'static str> {
     if options.value("interval").is_some_and(|text| !text.is_empty() && text.parse::<i32>().is_err()) {
         return Err("Invalid interval value. Enter an integer, or leave empty to reset.");

@@ -66,7 +66,7 @@ enum Action {
     Describe(DescribeDelegationTokenRequest),
 }
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-delegation-tokens` and starts the tool.
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let options = MANUAL.read(arguments, |message| MANUAL.usage(&message))?;
     let chosen = options.only(&ACTIONS.map(|(name, ..)| name));
@@ -82,7 +82,8 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     Ok(Runner::new(admin_session(&options, environment)?, action).greets(greeting))
 }
 
-/// Builds the request, and the text that the tool prints before sending it.
+/// Builds the request for the `kafka-delegation-tokens` action `name`, such as `create` or `renew`.
+/// Also returns the text that the tool prints before sending it.
 fn action(name: &str, options: &Options) -> Result<(Action, String), String> {
     let period = |option| options.number::<i64>(option).map(Option::unwrap_or_default);
     let listed = |option| options.values(option).map(str::trim).collect::<Vec<_>>().join(", ");

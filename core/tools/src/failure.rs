@@ -31,7 +31,8 @@ impl Refusal {
         Self { class: "java.util.concurrent.ExecutionException".into(), message: self.to_string() }
     }
 
-    /// Formats the error as most tools print it: the message, then a line with class and message.
+    /// Formats the error as most of Kafka's tools print it. The first line is the message. If the
+    /// error has a Java exception class, a second line gives that class and the message again.
     pub fn complaint(&self) -> String {
         let message = &self.message;
         if self.class.is_empty() { format!("{message}\n") } else { format!("{message}\n{self}\n") }

@@ -120,7 +120,8 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
 }
 
 impl Features {
-    /// Builds the action from the subcommand's name and options.
+    /// Parses a `kafka-features` subcommand, such as `describe` or `upgrade`, from its name and
+    /// options.
     fn from_options(name: &'static str, options: &Options) -> Result<Self, String> {
         if name == "describe" {
             let node: Option<i32> = options.number("node-id").ok().flatten();

@@ -171,6 +171,7 @@ impl Rule {
         Ok(Self { topics: Self::topics(topics)?, partitions })
     }
 
+    /// Tells whether this `kafka-get-offsets` filter selects the given topic and partition.
     fn matches(&self, topic: &str, partition: i32) -> bool {
         self.topics.matches(topic)
             && match &self.partitions {

@@ -16,8 +16,7 @@ pub fn is_wanted(options: &Options) -> bool {
 }
 
 /// Checks that `--output`, if given, is `json`, `table` or `text`. `applies` says whether the
-/// chosen action can print JSON. If it cannot, `json` fails with a message that it goes only with
-/// `--list`.
+/// chosen action can print JSON. If not, `--output json` is refused as valid only with `--list`.
 pub fn check(options: &Options, applies: bool) -> Result<(), String> {
     match options.value("output") {
         Some("json") if !applies => Err("--output json goes only with --list.".into()),
@@ -30,6 +29,7 @@ pub fn object<const N: usize>(members: [(&str, Json); N]) -> Json {
     Json::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
+/// Wraps text as a JSON string value.
 pub fn string(text: &str) -> Json {
     Json::Text(text.to_owned())
 }

@@ -131,7 +131,8 @@ pub struct Output {
     pub stderr: String,
 }
 
-/// The context in which a tool handles an event.
+/// The context in which a command-line tool handles an event: the current time, the compression
+/// codecs and the tool's output buffer.
 #[derive(Debug)]
 pub struct ToolCx<'a> {
     /// The current monotonic and wall-clock time.
@@ -157,7 +158,7 @@ pub struct Environment {
     pub takes_bytes: bool,
 }
 
-/// A running tool.
+/// A running Kafka command-line tool, such as `kafka-topics` or `kafka-console-consumer`.
 #[derive(Clone, Debug)]
 pub enum Tool {
     /// `kafka-topics`
@@ -333,7 +334,8 @@ impl Tool {
         self.prompt().is_some()
     }
 
-    /// Returns whether the tool must receive Ctrl-C, because it has work to finish before it exits.
+    /// Tells whether Ctrl-C must be passed to the tool instead of killing it, because the tool has
+    /// work to finish before it exits.
     pub fn ends_by_interrupt(&self) -> bool {
         match self {
             Self::Topics(_) | Self::Other(_) => false,
@@ -342,7 +344,8 @@ impl Tool {
         }
     }
 
-    /// Returns the number of input lines that still await delivery as records.
+    /// Returns the number of a console producer's input lines whose records have not been delivered
+    /// yet. It is 0 for any other tool.
     pub fn undelivered(&self) -> usize {
         match self {
             Self::ConsoleProducer(tool) => tool.undelivered(),

@@ -106,7 +106,8 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
 }
 
 impl MetadataQuorum {
-    /// Builds the action from the subcommand and its options.
+    /// Parses a `kafka-metadata-quorum` subcommand, such as `describe` or `add-controller`, from
+    /// its name and options.
     fn from_options(command: &str, options: &Options, environment: &Environment) -> Result<Self, Refusal> {
         let dry_run = options.has("dry-run");
         let human_readable = options.has("human-readable");

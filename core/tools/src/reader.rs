@@ -123,7 +123,8 @@ impl Reader {
         positions.filter_map(|partition| Some((partition.clone(), consumer.position(partition)?))).collect()
     }
 
-    /// Runs the consumer's due work. Call it after polling.
+    /// Lets the reader's Kafka consumer do the work that is due, once it is consuming. Call it
+    /// after polling for records.
     pub fn tick(&mut self, cx: &ToolCx<'_>) {
         if let Phase::Consuming(consumer) = &mut self.phase {
             consumer.tick(cx.now, cx.compressors);

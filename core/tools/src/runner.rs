@@ -31,7 +31,8 @@ pub enum Next {
 /// [`Steps::answered`] once all responses have arrived. A step without requests is answered at
 /// once.
 pub trait Steps: Debug + Send + Sync + Boxed {
-    /// Sends the requests of the current step. It is called again for each retry.
+    /// Sends the admin requests that the command-line tool needs answered next. This method is
+    /// called again for each retry.
     fn ask(&mut self, now: Instant, admin: &mut Admin);
 
     /// Handles the replies to the requests that the tool sent last, and returns what to do next.
@@ -49,7 +50,8 @@ pub trait Steps: Debug + Send + Sync + Boxed {
         Next::Proceed
     }
 
-    /// Returns whether standard output is JSON. An error then goes to standard error, with code 1.
+    /// Tells whether the tool prints JSON on standard output. If so, errors are printed on standard
+    /// error instead, with exit code 1.
     fn prints_json(&self) -> bool {
         false
     }
@@ -103,12 +105,14 @@ impl Clone for Runner {
 }
 
 impl Runner {
-    /// Creates a runner whose client has these session settings.
+    /// Creates a runner for the command-line tool that `steps` implements, with an admin client
+    /// configured by `session`.
     pub fn new(session: SessionConfig, steps: impl Steps + 'static) -> Self {
         Self::with_admin(Admin::with(session), steps)
     }
 
-    /// Creates a runner that executes `steps` with an existing admin client.
+    /// Creates a runner for the command-line tool whose logic is `steps`, using an existing admin
+    /// client.
     pub(crate) fn with_admin(admin: Admin, steps: impl Steps + 'static) -> Self {
         Self {
             admin,
@@ -120,7 +124,7 @@ impl Runner {
         }
     }
 
-    /// Sets the output to print before any other.
+    /// Sets a greeting that is printed before the tool's own output.
     pub fn greets(mut self, greeting: Output) -> Self {
         self.greeting = greeting;
         self
@@ -169,7 +173,8 @@ impl Runner {
         }
     }
 
-    /// Prints an error, to standard error if the output is JSON, and returns the exit code.
+    /// Prints the tool's error and returns its exit code. If the tool's output is JSON, the error
+    /// always goes to standard error.
     fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {
         if !self.steps.prints_json() {
             return self.steps.refused(output, refusal);

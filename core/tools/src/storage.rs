@@ -180,7 +180,8 @@ pub fn run(arguments: &[String], rng: &mut Rng, disks: &mut impl Disks) -> Exit 
     }
 }
 
-/// Runs `ottla format`.
+/// Runs `ottla format`, which formats a node's storage directories like `kafka-storage format` but
+/// with more lenient defaults.
 pub fn run_own_format(arguments: &[String], disks: &mut impl Disks) -> Exit {
     match OWN_GRAMMAR.read(arguments) {
         Ok((_, options)) => format(&options, true, disks),

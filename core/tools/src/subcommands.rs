@@ -33,7 +33,8 @@ pub struct Command {
     pub exclusive: &'static [(&'static [&'static str], bool)],
 }
 
-/// The numeric type that a command-line option's value must have, or the integers that it may be.
+/// A constraint on a command-line option's value: it must be an integer, a long, a double, or one
+/// of a list of integers.
 #[derive(Clone, Copy, Debug)]
 pub enum Typed {
     Integer,
@@ -205,7 +206,7 @@ impl Grammar {
         Ok(matching.pop())
     }
 
-    /// Formats an option's name with its letter, such as `--id/-i`.
+    /// Formats an option's long name together with its short form, if it has one, as in `--id/-i`.
     fn label(&self, name: &str) -> String {
         let letter = self.letters.iter().find(|(_, option)| *option == name);
         letter.map_or(format!("--{name}"), |(letter, _)| format!("--{name}/-{letter}"))

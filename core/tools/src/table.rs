@@ -1,6 +1,6 @@
 //! Columns of text.
 
-/// How a column is laid out.
+/// The width rule of a column in a tool's text table: fitted to its cells, fixed, or unpadded.
 #[derive(Clone, Copy, Debug)]
 pub enum Column {
     /// As wide as its widest cell below the header, and at least this wide.
@@ -32,8 +32,9 @@ pub fn columns(layout: &[Column], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Formats a table whose first column is a group's id. Each of `heads` holds a title, a layout, and
-/// whether the column is shown only with `verbose`.
+/// Formats a table whose first column, `GROUP`, repeats the id `group` in every row. `heads`
+/// describes the other columns: each has a title, a layout, and a flag that is true if it is shown
+/// only with `verbose`.
 pub fn of_group<const N: usize>(
     group: &str,
     heads: [(&str, Column, bool); N],

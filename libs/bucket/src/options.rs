@@ -85,6 +85,8 @@ impl Options<'_> {
         ["1", "true", "on", "yes", "y"].contains(&&*self.text(key).to_lowercase())
     }
 
+    /// Parses the option `key` as a duration such as `30s`, capped at `DURATION_MAX`. Returns
+    /// `None` if it is not set.
     pub(crate) fn duration(&self, key: Key) -> Result<Option<Duration>, InvalidOption> {
         Ok(self.parse::<humantime::Duration>(key)?.map(|duration| DURATION_MAX.min(*duration)))
     }

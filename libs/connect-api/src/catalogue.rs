@@ -150,14 +150,15 @@ impl Catalogue {
         keys.filter(|key| key.kind == ConfigType::Password).map(|key| key.name).collect()
     }
 
-    /// Lists the files that a configuration names, as `(key, path)`.
+    /// Lists the file paths in a connector's configuration, as `(key, path)` pairs.
     pub fn paths(&self, config: &Properties) -> Vec<(String, String)> {
         let keys = self.defined_keys(config).into_iter().filter(|key| key.is_path);
         keys.flat_map(|key| paths(&config[&key.name]).into_iter().map(move |path| (key.name.clone(), path)))
             .collect()
     }
 
-    /// Returns the definitions of the keys that a configuration sets.
+    /// Returns the definition of each key that is set in a connector's `config`. The definitions
+    /// come from the connector and its converters, transforms and predicates.
     fn defined_keys(&self, config: &Properties) -> Vec<ConfigKey> {
         let mut all = self.connector(config).map(|connector| connector.definition()).unwrap_or_default();
         for role in Role::ALL {
@@ -246,7 +247,8 @@ impl Catalogue {
         Ok(Step { is_inherited: true, ..self.step(classes, key, prefix, &inherited)? })
     }
 
-    /// Resolves the plugin class that `class_key` names, with its settings under `prefix`.
+    /// Looks up the plugin class named by the setting `class_key`, and pairs it with the settings
+    /// under `prefix`. Fails if the class is not found.
     fn step<P: Clone>(
         &self,
         classes: &Classes<P>,

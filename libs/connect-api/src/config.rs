@@ -54,7 +54,8 @@ impl ConfigDef {
         self
     }
 
-    /// Adds keys that a form shows together, in this order.
+    /// Adds `keys` to the definition. A configuration form shows them together under the heading
+    /// `group`, in the given order.
     #[must_use]
     pub fn group(self, group: &str, keys: impl IntoIterator<Item = ConfigKey>) -> Self {
         keys.into_iter().zip(1..).fold(self, |all, (key, order)| all.define(key.in_group(group, order)))
@@ -100,8 +101,8 @@ impl ConfigDef {
         Ok(Config { values, originals: properties.clone(), is_strict: IS_STRICT })
     }
 
-    /// Creates the definition of a plugin that runs in another process, which validates the values
-    /// itself. `paths` lists the keys that name files.
+    /// Creates the configuration definition for a plugin that runs in another process and validates
+    /// its values there. `paths` lists the keys whose values are file paths.
     #[cfg(feature = "native")]
     pub(crate) fn remote(keys: Vec<ConfigKey>, paths: &[String]) -> Self {
         let keys = keys.into_iter().map(|key| if paths.contains(&key.name) { key.path() } else { key });

@@ -50,8 +50,9 @@ pub trait Connector: Send + Sync {
         Ok(vec![config.originals().clone(); count])
     }
 
-    /// Starts the connector. To keep state until it stops, such as a connection, return a new
-    /// instance; the worker then gets the task configurations from that one.
+    /// Starts the connector. The default returns `None`. A connector that needs state while it
+    /// runs, such as a connection, returns a new instance that holds the state. The worker then
+    /// asks that instance for the task configurations.
     fn start(&self, _config: &Config, _context: &Context) -> Result<Option<Arc<dyn Connector>>> {
         Ok(None)
     }
@@ -148,8 +149,9 @@ pub trait SourceTask {
         Duration::from_millis(100)
     }
 
-    /// Tells the task where its oldest unacknowledged records were written. There is one entry for
-    /// each record, in poll order; `None` means that it was filtered or skipped.
+    /// Reports to the task that records it has produced were written to Kafka. `_written` has the
+    /// partition and offset of each, in poll order, starting with the oldest one not yet reported.
+    /// `None` means that the record was filtered or skipped.
     fn acknowledged(&mut self, _written: &[Option<Written>]) -> Result<()> {
         Ok(())
     }

@@ -128,7 +128,8 @@ impl Context {
         &self.0.environment.worker
     }
 
-    /// Returns whether the worker is waiting for the current call to return, to stop the task.
+    /// Returns whether the worker wants to stop the task, and is waiting for the task's current
+    /// call to return.
     pub fn is_stopping(&self) -> bool {
         self.0.stopping.load(Ordering::Relaxed)
     }

@@ -40,7 +40,8 @@ pub const SOURCE_CREDIT_BATCHES: usize = 256;
 /// The worker sends a sink no [`Command::Put`] while this many await their [`Event::Taken`].
 pub const SINK_CREDIT_BATCHES: usize = 4;
 
-/// Identifies a plugin instance: a connector, a task or a single call.
+/// The id of a running plugin instance, which serves a connector, a task or a one-off call from the
+/// worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InstanceId(pub u64);
 
@@ -189,9 +190,10 @@ pub struct Notices {
 // `Command` and `Event` are public and exhaustive, so `TopicInfo` and `Notices` are carried in
 // existing variants.
 impl TopicInfo {
-    /// Builds the command that tells a sink task a partition's start offset and this topic
-    /// metadata. It is sent before the open partition's first record. If the topic is recreated, it
-    /// is sent again once the task has processed all pending `put` calls.
+    /// Builds the command that tells a sink task at which offset `partition` starts, along with the
+    /// topic's id and partition count. The task gets it before the first record of a newly opened
+    /// partition. If the topic is recreated, the task gets it again after processing all pending
+    /// `put` calls.
     pub fn position(&self, partition: &TopicPartition, offset: i64) -> Command {
         let partition = json!({"topic": *partition.topic, "partition": partition.partition});
         let offset = json!({"offset": offset, "id": self.id, "partitions": self.partitions});
@@ -215,8 +217,9 @@ impl TopicInfo {
 }
 
 impl Notices {
-    /// Wraps the warnings and counters in an event for the worker. The event is an
-    /// `Event::Retrying`, although nothing is retried.
+    /// Wraps the warnings and counters in an event for the Connect worker. They are attached to the
+    /// placeholder error of an `Event::Retrying`, so this event does not mean that anything failed
+    /// or is retried.
     pub(crate) fn into_event(self) -> Event {
         Event::Retrying(Error {
             notices: Some(Box::new(self)),

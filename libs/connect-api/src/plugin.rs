@@ -61,7 +61,8 @@ pub trait Converter {
         self.decode(topic, bytes)
     }
 
-    /// Serializes a key or a value whose format reads or adds headers.
+    /// Serialises a key or value with access to the record's headers, for formats that read or add
+    /// headers. The default ignores the headers and calls `encode`.
     #[doc(hidden)]
     fn encode_with_headers(
         &mut self,

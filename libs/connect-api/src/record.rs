@@ -102,8 +102,8 @@ pub struct SourceRecord {
     pub(crate) verdict: Option<EarlyOutcome>,
 }
 
-/// A mark on a source record that was dropped or failed before it reached the worker's pipeline. It
-/// comes from the task, or from a transform or converter in the plugin process.
+/// The outcome of a source record that was dropped or failed before it reached the worker's
+/// pipeline. The outcome is set by the task, or by a transform or converter in the plugin process.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a native worker has other processes"))]
 pub(crate) enum EarlyOutcome {

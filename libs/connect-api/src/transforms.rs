@@ -72,7 +72,8 @@ fn plugin<T: Transform + 'static>(
     TransformPlugin::new(class, definition, move |config, _| Ok(Box::new(new(config)?)))
 }
 
-/// Builds the plugins `NAME$Key` and `NAME$Value` of a transform.
+/// Builds a transform's two plugins: `NAME$Key`, which transforms record keys, and `NAME$Value`,
+/// which transforms record values.
 fn key_value_plugins<T: PartTransform + 'static>(
     name: &str,
     definition: ConfigDef,

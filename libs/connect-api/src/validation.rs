@@ -35,7 +35,8 @@ pub struct ConfigInfo {
     pub value: ConfigValue,
 }
 
-/// The value of a key in a [`Validation`].
+/// The result for one configuration key in a [`Validation`]: its parsed value, recommended values,
+/// errors and visibility.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ConfigValue {
@@ -160,9 +161,10 @@ impl Validation {
         }
     }
 
-    /// Validates a transform's or predicate's `type` and `plugin.version` keys under `prefix`, and
-    /// the keys in `more`. Adds the results to `group`, with `classes` as the recommended values
-    /// for `type`.
+    /// Validates the keys that select a transform's or predicate's class: `type` and
+    /// `plugin.version` under `prefix`. The keys in `more` are validated too. The results are
+    /// listed under the configuration group `group`, with `classes` as the recommended values for
+    /// `type`.
     fn add_class(
         &mut self,
         group: &str,
@@ -278,7 +280,9 @@ impl Validation {
     }
 }
 
-/// Implements the default [`Connector::validate_keys`]. Calls `validate` only if all keys parse.
+/// Validates a connector's configuration, and returns each key's value and errors. The connector's
+/// own `validate` runs only if all keys parse. This is the default implementation of
+/// [`Connector::validate_keys`].
 pub(crate) fn validate_keys(
     connector: &(impl Connector + ?Sized),
     config: &Properties,

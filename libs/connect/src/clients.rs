@@ -265,6 +265,8 @@ impl ClientKeys {
             .map_err(|_| self.0.blame(BOOTSTRAP_SERVERS, "it is host:port, with commas between several"))
     }
 
+    /// Builds the configuration of a Kafka client session, including its bootstrap servers, from
+    /// these client settings.
     fn session_config(&self, client_id: &str) -> Result<SessionConfig, String> {
         Ok(SessionConfig { bootstrap: self.bootstrap()?, ..self.properties(&[]).session(client_id)? })
     }
@@ -280,6 +282,8 @@ impl ClientKeys {
         Ok((config, options))
     }
 
+    /// Builds a consumer's configuration from these client settings. Auto-commit is always off,
+    /// since a sink commits only what it has flushed.
     fn consumer_config(&self, client_id: &str) -> Result<ConsumerConfig, String> {
         // A sink commits only what it has flushed.
         let mut config = ConsumerConfig {
@@ -304,7 +308,8 @@ fn is_monitoring_interceptor(class: &str) -> bool {
     .any(|package| class.starts_with(package))
 }
 
-/// Wraps an error message of [`ClientKeys`], which already names its key.
+/// Converts an error message from [`ClientKeys`] into a configuration error. The message already
+/// names the invalid setting.
 pub(crate) fn setting_error(sentence: String) -> Error {
     Error::new(ErrorKind::Setting, sentence)
 }

@@ -119,6 +119,7 @@ impl Group {
         self.generation
     }
 
+    /// Tells whether this worker has joined the Connect group and holds an assignment.
     pub(crate) fn is_member(&self) -> bool {
         self.assignment.is_some()
     }
@@ -128,7 +129,7 @@ impl Group {
         self.assignment.iter().flat_map(|assignment| &assignment.assigned)
     }
 
-    /// Returns whether the job is assigned to this worker.
+    /// Returns whether the connector or task `job` is assigned to this worker.
     pub(crate) fn has(&self, job: &Job) -> bool {
         self.assignment.as_ref().is_some_and(|assignment| assignment.assigned.contains(job))
     }
@@ -156,7 +157,8 @@ impl Group {
         matches!(self.leader(), Some(Leader::This)) && !self.has_revoked && !self.is_outdated(config)
     }
 
-    /// Returns the URL of the worker that runs a job. Only the leader knows it.
+    /// Returns the URL of the worker that runs a connector or task. Only the Connect group's leader
+    /// knows these URLs.
     pub(crate) fn owner_url(&self, job: &Job) -> Option<&str> {
         self.assignor.owner_url(job)
     }
@@ -392,7 +394,8 @@ impl Group {
         }
     }
 
-    /// Drops the assignment, so that this worker's jobs stop until it has joined again.
+    /// Drops this worker's assignment, and logs `why` as the reason. Its connectors and tasks stop
+    /// until the worker has rejoined the group.
     fn drop_assignment(&mut self, io: &mut Io, why: &str) {
         if self.assignment.take().is_some() {
             tracing::warn!("{why}: its connectors and tasks stop here until it has joined again");

@@ -145,6 +145,8 @@ impl Io {
         }
     }
 
+    /// Removes one of the worker's Kafka clients, and queues the effects that close it and its
+    /// connections.
     fn close(&mut self, client: ClientId) {
         if let Some(Links { open, .. }) = self.clients.remove(&client) {
             self.effects.extend(open.into_iter().map(|link| Effect::Link(LinkEffect::Close { link })));

@@ -17,6 +17,7 @@ impl Job {
         Self { connector: name.to_owned(), task: None }
     }
 
+    /// Creates the identifier of the connector's task with the number `task`.
     pub(crate) fn task(connector: &str, task: i32) -> Self {
         Self { connector: connector.to_owned(), task: Some(task) }
     }

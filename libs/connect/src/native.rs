@@ -151,7 +151,7 @@ fn standalone(arguments: &[String]) -> Result<(), String> {
     })
 }
 
-/// Runs `connect-distributed`.
+/// Runs a Connect worker in distributed mode, as the `connect-distributed` command does.
 fn distributed(arguments: &[String]) -> Result<(), String> {
     serve(Mode::Distributed, &options::settings(DISTRIBUTED.name, arguments, 1)?, |_| Ok(()))
 }
@@ -220,7 +220,8 @@ fn load_catalogue(worker: &Properties) -> Arc<Catalogue> {
     Arc::new(catalogue)
 }
 
-/// Runs the workers. Stops all of them gracefully on shutdown, or as soon as one exits.
+/// Runs the Connect workers in `shells` until all have ended. A shutdown signal, or the exit of one
+/// worker, stops them all gracefully.
 async fn run(shells: Vec<Shell>) -> Result<(), String> {
     let handles: Vec<_> = shells.iter().map(Shell::handle).collect();
     let mut running: JoinSet<_> = shells.into_iter().map(Shell::run).collect();

@@ -105,7 +105,8 @@ pub(crate) enum PutKind {
     Patch,
 }
 
-/// The change that a request makes to a connector's offsets. `None` only reads them.
+/// The change that a REST request makes to a connector's offsets: altering them, resetting them, or
+/// none if it only reads them.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum OffsetsChange {
     None,
@@ -119,7 +120,8 @@ impl Request {
         Self { method: method.to_owned(), target: target.to_owned(), body: body.into(), ..Self::default() }
     }
 
-    /// Returns whether this is an internal request: to store task configurations, or to fence.
+    /// Tells whether this is an internal request from one worker to another, which stores task
+    /// configurations or fences zombie source tasks.
     pub fn is_between_workers(&self) -> bool {
         matches!(route(self), Ok(Route::Operation(Operation::PutTasks(..) | Operation::Fence(_))))
     }
@@ -147,6 +149,7 @@ impl Response {
         Self::new(status, None, serde_json::to_vec(body).unwrap_or_default().into())
     }
 
+    /// Creates a response with this HTTP status and no body.
     pub(crate) fn empty(status: u16) -> Self {
         Self::new(status, None, Bytes::new())
     }

@@ -143,6 +143,8 @@ impl Run {
         if let Phase::Sink(sink) = &self.phase { Some(sink.lag()) } else { None }
     }
 
+    /// Tells the connector or task to pause or resume. Does nothing if it has not started, is
+    /// stopping, or is already in that state.
     pub(crate) fn set_paused(&mut self, io: &mut Io, is_paused: bool) {
         if self.flow.has_started && !self.flow.is_ending && self.flow.is_paused != is_paused {
             self.flow.is_paused = is_paused;

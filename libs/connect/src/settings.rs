@@ -124,13 +124,15 @@ impl Settings {
         ottla_connect_api::properties(self.keys.iter())
     }
 
-    /// Returns the group id if exactly-once source support is enabled.
+    /// Returns the Connect cluster's `group.id` if `exactly.once.source.support` is enabled, and
+    /// `None` otherwise.
     pub(crate) fn exactly_once_group(&self) -> Option<&str> {
         let cluster = self.cluster.as_ref()?;
         (cluster.exactly_once == ExactlyOnce::Enabled).then_some(&cluster.group_id)
     }
 
-    /// Describes a source offsets topic with the worker's `offset.storage.*` settings.
+    /// Builds the specification for creating the source offsets topic `name`, from the worker's
+    /// `offset.storage.*` settings.
     pub(crate) fn offsets_topic(&self, name: &str) -> Result<NewTopic, String> {
         internal_topic(&self.keys, name, OFFSETS)
     }
@@ -194,8 +196,8 @@ fn exactly_once(keys: &Keys) -> Result<ExactlyOnce, String> {
     })
 }
 
-/// Returns the client settings that the policy lets connectors override, or `None` if it allows
-/// all.
+/// Returns the Kafka client settings that connectors may override under
+/// `connector.client.config.override.policy`, or `None` if they may override all.
 fn overridable_keys(keys: &Keys) -> Result<Option<Vec<String>>, String> {
     key::OVERRIDE_POLICY.get(keys, |class| {
         let name = class.trim_start_matches("org.apache.kafka.connect.connector.policy.");

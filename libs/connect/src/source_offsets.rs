@@ -116,7 +116,8 @@ impl SourceOffsets {
         Ok(())
     }
 
-    /// Polls the save in progress. Returns `true` if it has finished or there is none.
+    /// Polls the pending write of the source offsets. Returns `true` if it has finished, or if no
+    /// write is pending.
     pub(crate) fn poll_save(&mut self, io: &mut Io, stores: &Stores) -> Result<bool> {
         let mut writer = self.own.as_mut().and_then(|own| own.writer.as_mut());
         writer.iter_mut().for_each(|writer| writer.tick(io));

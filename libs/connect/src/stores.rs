@@ -50,7 +50,8 @@ pub(crate) struct Entry {
     pub(crate) value: Option<Bytes>,
 }
 
-/// A handle to a read or write in progress, for [`Stores::outcome`].
+/// A handle to a pending read or write of one of the worker's stores, such as its configurations or
+/// offsets. Pass it to [`Stores::outcome`] to get the result.
 #[derive(Clone, Debug)]
 pub(crate) enum Ticket {
     Done,
@@ -205,7 +206,8 @@ impl Stores {
         }
     }
 
-    /// Writes to the config store. The ticket completes when the entries have been read back.
+    /// Writes entries to Connect's config store. Returns a ticket with which to wait until they
+    /// have been read back from the store.
     pub(crate) fn write_config(&mut self, io: &mut Io, entries: Vec<Entry>) -> Ticket {
         io.wake();
         if let Backend::Topics(topics) = &mut self.backend {
@@ -271,7 +273,8 @@ impl Stores {
         }
     }
 
-    /// Advances reads and writes. An error is fatal to the worker.
+    /// Advances the pending reads and writes of the Connect worker's config, offset and status
+    /// stores. An error is fatal to the worker.
     pub(crate) fn tick(&mut self, io: &mut Io) -> Result<()> {
         match &mut self.backend {
             Backend::Topics(topics) => return topics.tick(io, &mut self.state),

@@ -90,7 +90,8 @@ impl TopicCreation {
         Self { topic, step: Step::Look, call: Call::default(), give_up: None }
     }
 
-    /// Advances the creation. Returns `true` once the topic exists.
+    /// Continues looking up the topic and creating it if it is missing, without blocking. Returns
+    /// `true` once the topic exists.
     pub(crate) fn poll(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>) -> Result<bool> {
         loop {
             let next = match self.step {
@@ -194,7 +195,8 @@ impl TopicCreation {
         }
     }
 
-    /// Checks for `cleanup.policy=compact`: deleting old records would lose connectors and offsets.
+    /// Checks that the topic has `cleanup.policy=compact`, since deleting old records would lose
+    /// connectors and offsets. Returns `None` while waiting for the broker's response.
     fn check_policy(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>) -> Result<Option<Step>> {
         let request = || {
             let resource = DescribeConfigsResource {

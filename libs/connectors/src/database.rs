@@ -186,11 +186,12 @@ impl Patterns {
         items.map(str::trim).filter(|text| !text.is_empty()).map(compile).collect::<Result<_, _>>().map(Self)
     }
 
+    /// Tells whether any of the patterns matches `name`.
     pub(crate) fn matches(&self, name: &str) -> bool {
         self.position(name).is_some()
     }
 
-    /// Returns the index of the first expression that matches.
+    /// Returns the index of the first regular expression that matches `name`.
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
         self.0.iter().position(|pattern| pattern.matches(name).unwrap_or(false))
     }

@@ -28,7 +28,8 @@ pub(crate) use self::heartbeat::MirrorHeartbeatConnector;
 pub(crate) use self::records::fuzz;
 pub(crate) use self::source::MirrorSourceConnector;
 
-/// Work that is repeated every `NAME.interval.seconds`, unless `NAME.enabled` is false.
+/// The schedule of a periodic MirrorMaker job. The job runs every `NAME.interval.seconds` unless
+/// `NAME.enabled` is false, where `NAME` is the prefix of its settings.
 struct PeriodicJob {
     interval: Option<Duration>,
     due_ms: i64,
@@ -104,8 +105,8 @@ impl ByteSchemas {
     }
 }
 
-/// Validates offsets that are set through REST. Each source partition must have all of `keys`. On
-/// success the result is always `true`.
+/// Validates the source offsets that a user sets through the REST API. Each source partition must
+/// have all the fields named in `keys`. Returns `Ok(true)` or an error, never `Ok(false)`.
 fn check_offsets(offsets: &[SourceOffset], keys: &[&str]) -> Result<bool> {
     for SourceOffset { partition, offset } in offsets {
         let Some(offset) = offset else { continue };

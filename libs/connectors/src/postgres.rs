@@ -147,7 +147,7 @@ impl Connection {
         self.rows(sql, parameters)?.pop().and_then(|[text]| text.parse().ok()).ok_or_else(unexpected_response)
     }
 
-    /// The digits after the point that `money` has in the session's locale.
+    /// Queries how many decimal places PostgreSQL's `money` type has in the session's locale.
     pub(crate) fn money_digits(&mut self) -> Result<i32> {
         self.query_value("SELECT pg_catalog.scale(0::pg_catalog.money::numeric)", &[])
     }
@@ -181,9 +181,9 @@ impl Connection {
         self.socket.send()
     }
 
-    /// Starts one of the connector's own queries, with only `pg_catalog` in its search path if
-    /// `restrict_search_path` was called. `next_row` reads its rows, but `columns` does not
-    /// describe them.
+    /// Starts one of the connector's internal queries. If `restrict_search_path` was called, the
+    /// query runs with only `pg_catalog` in its search path. Read its rows with `next_row`; the
+    /// method `columns` does not describe its result.
     pub(crate) fn start_restricted<'a>(
         &mut self,
         sql: &str,
@@ -287,7 +287,8 @@ impl Connection {
         self.socket.send()
     }
 
-    /// The next message of a replication stream, or none if the server is silent for `wait`.
+    /// Returns the next message of PostgreSQL's replication stream, or `None` if none arrives
+    /// within `wait`.
     pub(crate) fn next_copy_data(&mut self, wait: Duration) -> Result<Option<Bytes>> {
         loop {
             match self.socket.receive_within(wait)? {

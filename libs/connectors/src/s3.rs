@@ -85,7 +85,8 @@ impl Connector for S3Sink {
     }
 }
 
-/// Defines a key that accepts one of `classes` in `package`.
+/// Defines a configuration key whose value must be the full name of one of the Java `classes` in
+/// `package`.
 fn class_key(name: &str, package: &str, classes: &[&str]) -> ConfigKey {
     let classes: Vec<String> = classes.iter().map(|class| format!("{package}.{class}")).collect();
     ConfigKey::class(name).one_of(&classes.iter().map(String::as_str).collect::<Vec<_>>()).high()

@@ -16,7 +16,8 @@ use crate::{ErrorFormat, hosts, plain_error};
 /// Further names by which clients may call the server, beside those of `listeners`.
 pub(crate) const HOST_NAMES: &str = "ottla.http.host.names";
 
-/// The settings for the checks that a request passes before it reaches its route.
+/// The settings for the checks that an HTTP request passes before it reaches its route, such as
+/// those of its login and body size.
 #[derive(Clone, Debug)]
 pub(crate) struct Checks {
     pub(crate) own_names: Vec<String>,

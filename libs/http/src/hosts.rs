@@ -16,8 +16,9 @@ pub fn is_own(headers: &HeaderMap, own_names: &[String]) -> bool {
     name.parse::<IpAddr>().is_ok() || is_loopback(&name) || own_names.contains(&name)
 }
 
-/// Returns the host name from the request's `Host` header, in lower case and without the port.
-/// Returns `None` if it is empty or contains a dot.
+/// Returns the host in the request's `Host` header if it is a name without dots, such as
+/// `localhost`. The result is in lower case, without the port. Returns `None` for an empty or
+/// dotted name.
 pub(crate) fn local_name(headers: &HeaderMap) -> Option<String> {
     let name = host_of(authority(headers));
     (!name.is_empty() && !name.contains('.')).then(|| name.to_ascii_lowercase())
@@ -45,8 +46,8 @@ pub fn is_same_origin(headers: &HeaderMap) -> bool {
     headers.get_all(header::ORIGIN).iter().all(|origin| origin.to_str().is_ok_and(is_own))
 }
 
-/// Returns whether a request comes directly from this machine. A request through a proxy does not
-/// count. It is recognised by a forwarding header, or by a `Host` that is not loopback.
+/// Tells whether a request comes directly from this machine, and not through a proxy. A request
+/// counts as proxied if it has a forwarding header, or a `Host` that is not loopback.
 pub fn is_on_this_machine(client: IpAddr, headers: &HeaderMap) -> bool {
     let is_passed_on = headers.contains_key(header::FORWARDED) || headers.contains_key("x-forwarded-for");
     client.is_loopback() && is_loopback(host_of(authority(headers))) && !is_passed_on

@@ -30,7 +30,8 @@ pub fn start() -> Result<(), String> {
     tracing_subscriber::registry().with(filter).with(log).try_init().map_err(|error| error.to_string())
 }
 
-/// Changes the level of all targets that begin with `target`; `None` is the root.
+/// Sets the log level of all logging targets whose names begin with `target`. With `None`, sets the
+/// default level instead.
 pub fn set_level(target: Option<&str>, level: LevelFilter) {
     let Some(filter) = FILTER.get() else { return };
     // This fails only if the subscriber is gone, and the global one never is.

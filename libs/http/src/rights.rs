@@ -160,7 +160,7 @@ impl Cluster {
         })
     }
 
-    /// Whether callers have to log in.
+    /// Tells whether HTTP callers must authenticate.
     pub fn has_logins(&self) -> bool {
         self.has_logins
     }

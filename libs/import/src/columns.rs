@@ -55,8 +55,8 @@ impl Interpretation {
         }
     }
 
-    /// Tells whether a converted number has a fraction, or a converted date a time of day. All
-    /// values of its column are then written with one.
+    /// Tells whether `result`, a cell in normalised form, is a number with a fraction or a date
+    /// with a time of day. If so, all values of its column are written in that longer form.
     fn is_long(self, result: &str) -> bool {
         result.contains(if matches!(self, Self::Time(_)) { 'T' } else { '.' })
     }
@@ -70,8 +70,8 @@ impl Interpretation {
         }
     }
 
-    /// Returns the command-line option that selects this interpretation, which is empty for
-    /// booleans.
+    /// Returns the command-line option that makes the import read a column this way, such as
+    /// `--dates dmy`. Booleans have no option, and give an empty string.
     fn option(self) -> &'static str {
         match self {
             Self::Boolean => "",
@@ -312,8 +312,9 @@ impl ColumnStatistics {
         options.decimal.is_none() && (table.separator == b',' || self.first_with_comma.is_none())
     }
 
-    /// Returns the one notation, such as a decimal mark or date order, that fits this column beyond
-    /// doubt. It settles ambiguous columns of the same file.
+    /// Returns the notation of this column's values, such as their decimal mark or date order, if
+    /// only one fits beyond doubt. The importer uses it to choose a notation for the ambiguous
+    /// columns of the same file.
     fn unambiguous_interpretation(&self, table: &Table, options: &Options) -> Option<Interpretation> {
         match self.matching_candidates()[..] {
             [only] if only.reading == COMMA && self.is_comma_ambiguous(table, options) => None,
@@ -520,7 +521,8 @@ fn refuse_doubtful_title(input: &Input, all: &[ColumnStatistics], table: &Table,
     Err(input.line_error(*above, format_args!("{} may be a title or the header. {advice}", quoted(title))))
 }
 
-/// Refuses to read a key as a number if that could make two keys equal, such as `3.1` and `3.10`.
+/// Fails if the key column `name` is to be imported as numbers and that would change a value's
+/// spelling. Distinct keys, such as `3.1` and `3.10`, could then become equal.
 fn refuse_respelled_key(
     input: &Input,
     name: &str,

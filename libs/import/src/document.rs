@@ -16,8 +16,8 @@ pub(crate) struct Record {
     pub(crate) value: String,
 }
 
-/// The record count, largest record and use of keys in a file, against which the target topic is
-/// checked.
+/// A summary of a file to import: its record count, its largest record and whether its records have
+/// keys. It is used to check that the target topic can accept the file.
 #[derive(Default)]
 pub(crate) struct FileStatistics {
     pub(crate) records: u64,

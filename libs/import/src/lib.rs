@@ -74,12 +74,13 @@ fn print(document: &Document<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Gives a number its noun, as in "1 record" and "2 records".
+/// Formats a number followed by `noun` in the singular or plural, as in "1 record" and "2 records".
 fn pluralize(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Quotes the start of a text from the file, so that it cannot control a terminal.
+/// Quotes up to 40 characters of imported text for a message. Control characters are escaped, so
+/// that they cannot affect the terminal.
 fn quoted(text: &str) -> String {
     const LETTERS_MAX: usize = 40;
     match text.char_indices().nth(LETTERS_MAX) {

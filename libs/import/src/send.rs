@@ -170,7 +170,8 @@ impl Sender {
         Ok(None)
     }
 
-    /// Waits for the pending records, and returns the number of all that are stored.
+    /// Waits for the outcomes of the records still in flight, and returns the total number of
+    /// records written successfully.
     async fn finish(&mut self) -> u64 {
         while let Some((line, delivery)) = self.pending.pop_front() {
             self.record_outcome(line, delivery.await.map(drop));

@@ -29,8 +29,8 @@ impl Row {
         self.fields.iter().filter(|field| !field.trim().is_empty()).count()
     }
 
-    /// Counts the columns that the row would name if it were the header. A lone empty first field
-    /// counts too, since pandas leaves its index unnamed.
+    /// Counts the row's non-empty fields, which would be the column names if it were the header. If
+    /// only the first field is empty, it counts too, since pandas leaves its index column unnamed.
     fn header_name_count(&self) -> usize {
         let filled = self.filled_fields();
         if filled + 1 == self.fields.len() && self.fields[0].is_empty() { filled + 1 } else { filled }
@@ -166,8 +166,9 @@ impl Sample {
         Ok(sample)
     }
 
-    /// Scores how well the candidate CSV separator splits the sampled rows. Finds the most common
-    /// field count above one, and returns the number of rows with that count, then the count.
+    /// Scores how well the candidate CSV separator splits the sampled rows. It finds the most
+    /// common number of fields per row, ignoring rows with one field. Returns how many rows have
+    /// that many fields, followed by the number of fields.
     fn score(&self) -> (usize, usize) {
         let mut rows_by_width = BTreeMap::new();
         for row in self.rows.iter().filter(|row| row.fields.len() > 1) {

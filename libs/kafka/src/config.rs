@@ -240,6 +240,8 @@ impl fmt::Debug for Config {
     }
 }
 
+/// Iterates over the client configuration keys that this library recognises, including the security
+/// keys.
 fn known_keys() -> impl Iterator<Item = &'static str> {
     NUMBERS.iter().map(|(key, _)| *key).chain(OTHERS.iter().chain(SECURITY_KEYS).copied())
 }

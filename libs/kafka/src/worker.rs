@@ -61,6 +61,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
+    /// Reads the current monotonic and wall-clock time.
     pub(crate) fn now(&self) -> Now {
         process::now(self.started)
     }
@@ -186,10 +187,10 @@ impl<C: ClientMachine> Worker<C> {
         std::future::poll_fn(|cx| self.poll(cx, &mut seen_refusals, &mut attempt)).await
     }
 
-    /// Polls an operation on the client by calling `attempt` once, and registers the waker if there
-    /// is no result yet. Fails if a login was refused since the operation's first poll, which
-    /// `seen_refusals` tracks. Earlier refusals are ignored, so a caller that retries waits for the
-    /// next reconnection.
+    /// Polls an operation on the Kafka client by calling `attempt` once, and registers the waker if
+    /// there is no result yet. Fails if a broker has refused the client's login since the operation
+    /// began; `seen_refusals` keeps the count of refusals between polls. Earlier refusals are
+    /// ignored, so a retried operation waits for the next reconnection.
     pub(crate) fn poll<T>(
         &self,
         cx: &Context<'_>,
@@ -326,6 +327,7 @@ fn compressors() -> Compressors {
     Compressors::default()
 }
 
+/// Locks the mutex, even if it is poisoned.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -233,7 +233,8 @@ fn format_tables(tables: &[Json]) -> String {
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Formats a table's progress as a whole percentage.
+/// Formats the `progress` field of a lake table's status, a fraction from 0 to 1, as a whole
+/// percentage.
 fn percent(table: &Json) -> String {
     format!("{}%", (table["progress"].as_f64().unwrap_or(0.0) * 100.0).floor())
 }

@@ -30,7 +30,8 @@ const SAMPLE_MAX: usize = 100;
 const VALUE_BYTES_MAX: usize = 64 << 20;
 const SCHEMAS_MAX: usize = 64;
 
-/// A decoder of one topic's records into table rows, by the table's mode.
+/// A decoder of one topic's Kafka records into rows of its lake table, according to the table's
+/// settings and mode.
 #[derive(Debug)]
 pub(crate) struct Decoder {
     topic: String,
@@ -105,8 +106,8 @@ impl Decoder {
         }
     }
 
-    /// Returns the known field names of values and of keys, in that order; `None` until a record
-    /// has had a schema.
+    /// Returns the field names seen in the schemas of record values and of record keys, in that
+    /// order. Returns `None` until a record with a schema has been decoded.
     pub(crate) fn names(&self) -> Option<[&Names; 2]> {
         let both = [&self.versions, &self.keys.versions];
         both.iter().any(|versions| !versions.aligned.is_empty()).then(|| both.map(|versions| &versions.names))
@@ -184,8 +185,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Decodes the key of an `ottla capture` record to its row id, and tells whether the source
-    /// table may have several equal rows.
+    /// Decodes the key of a change event written by `ottla capture` into the id of the changed row.
+    /// Also returns whether the source table may hold duplicate rows.
     pub(crate) fn captured_key(&mut self, record: &ConsumerRecord) -> Result<(Vec<u8>, bool), RowError> {
         let key =
             self.keys.read_as_named(record.key.as_deref().ok_or_else(missing_key_error)?, &record.headers)?;
@@ -335,8 +336,8 @@ impl Decoder {
 }
 
 impl Versions {
-    /// Returns the schema with its fields renamed to match those of earlier schema versions. The
-    /// result is cached, and is passed to `declare` on a cache miss.
+    /// Returns the schema with each renamed field under the name that it had in earlier versions.
+    /// Results are cached. `declare` is called with the result whenever it was not in the cache.
     fn align(&mut self, schema: &Schema, has_logical_types: bool, declare: impl FnOnce(&Schema)) -> Schema {
         if let Some((_, aligned)) = self.aligned.iter().rfind(|(known, _)| known == schema) {
             return aligned.clone();
@@ -366,15 +367,17 @@ fn wrap_in_object(name: &str, json: &[u8]) -> Vec<u8> {
     [b"{\"", name.as_bytes(), b"\":", json, b"}"].concat()
 }
 
-/// Builds the refusal for a record that cannot become a row.
+/// Builds the error for a Kafka record that cannot be decoded into a table row.
 fn bad_record_error(reason: impl std::fmt::Display) -> RowError {
     RowError::Bad(reason.to_string())
 }
 
+/// Builds the error for a record without a key, which a table with `keep=latest` cannot accept.
 fn missing_key_error() -> RowError {
     bad_record_error("the record has no key, which keep=latest needs")
 }
 
+/// Builds the error for a record whose value exceeds `VALUE_BYTES_MAX` bytes.
 fn too_large_error() -> RowError {
     bad_record_error(format_args!("the value has more than {VALUE_BYTES_MAX} bytes"))
 }

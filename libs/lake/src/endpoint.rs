@@ -82,8 +82,9 @@ impl HttpResponse {
     }
 }
 
-/// Validates an HTTP or HTTPS URL, and returns whether it is HTTPS. Characters that need quoting
-/// are refused, since the URL appears in query engines' commands to attach the catalog.
+/// Validates an HTTP or HTTPS URL, and returns whether it is HTTPS. Characters that would need
+/// quoting are refused, since the URL is embedded in the code snippets that connect query engines
+/// to the catalog.
 pub(crate) fn is_https(url: &str) -> Result<bool, String> {
     let is_https = http_client::is_https(url)?;
     match url.chars().find(|letter| !letter.is_ascii_alphanumeric() && !":/.-_[]%~".contains(*letter)) {

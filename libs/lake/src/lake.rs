@@ -224,7 +224,8 @@ impl Lake {
         }
     }
 
-    /// Stops the table's writer, and waits for its last commit.
+    /// Marks the table of `topic` as removed, which stops its writer. Waits up to `LAST_COMMIT_MAX`
+    /// for the writer's last commit, then tries to delete its consumer group.
     pub(crate) async fn remove(&self, topic: &str) -> Result<(), AdminError> {
         let decide = || async {
             let entry =
@@ -264,8 +265,9 @@ impl Lake {
     }
 }
 
-/// Fails if the lake has no room for another table, or the topic's table would have another's name.
-/// Case is ignored, as engines and some file systems ignore it.
+/// Fails if adding a table for `topic` would exceed `TABLES_MAX`, or if its name would clash with
+/// another topic's table. Names are compared ignoring case, since query engines and some file
+/// systems ignore it.
 fn check_can_add(tables: &Tables, topic: &str, entry: Option<&Entry>) -> Result<(), AdminError> {
     let [own, _] = TableName::records_and_errors(topic, entry.and_then(|entry| entry.table.as_ref()));
     let is_same = |other: &&String| {

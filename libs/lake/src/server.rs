@@ -126,8 +126,8 @@ impl Service {
         }
     }
 
-    /// Fetches the start and end offsets of the topics that have tables, as far as the brokers
-    /// report them in time.
+    /// Fetches the start and end offsets of the topics that are written to lake tables, skipping
+    /// any topic with a leaderless partition. Returns an empty map if a request fails or times out.
     async fn measure(&self) -> HashMap<String, TopicOffsets> {
         if self.lake.state.read().entries.is_empty() {
             return HashMap::new();
@@ -148,7 +148,9 @@ impl Service {
         self.extents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The address by which the sender of a request reaches this instance.
+    /// Returns the base URL at which the client that sent `headers` can reach this lake instance.
+    /// It is the advertised URL if one is configured, or else is built from the `Host` header. The
+    /// fallback is the instance's own URL.
     fn url_for(&self, headers: &HeaderMap) -> String {
         let scheme = self.url.split(':').next().unwrap_or_default();
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());

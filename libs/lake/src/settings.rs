@@ -125,8 +125,8 @@ impl Settings {
         })
     }
 
-    /// Returns whether a name or pattern in the `topics` setting selects this topic. One that
-    /// begins with `_` is selected only by its exact name.
+    /// Tells whether a name or pattern in the `topics` setting selects this topic. A topic whose
+    /// name begins with `_` is never selected by a pattern, only by its exact name.
     pub(crate) fn selects_topic(&self, topic: &str) -> bool {
         let matches = |pattern: &JavaPattern| !topic.starts_with('_') && pattern.matches(topic) == Ok(true);
         self.patterns.iter().any(|(text, pattern)| text == topic || !is_topic_name(text) && matches(pattern))
@@ -138,7 +138,8 @@ impl Settings {
         format!("{}-{topic}", self.group)
     }
 
-    /// The settings of a client that reads committed records, and creates no topic.
+    /// Builds the configuration of the lake's Kafka clients. They read only committed records, have
+    /// no group id, and create no topics automatically.
     pub(crate) fn client_config(&self) -> ottla_kafka::Config {
         ottla_kafka::Config::from_keys(&self.keys.without("group.id").without("group.instance.id"))
             .set("isolation.level", "read_committed")

@@ -138,9 +138,9 @@ impl GroupMembership {
     }
 }
 
-/// Polls the lake's consumer group, and publishes its members' client ids to `members`, always
-/// including this instance's `name`. It loops until the future is dropped. The `String` is never
-/// produced, and only matches the caller's error type.
+/// Polls the lake's consumer group until the future is dropped. It publishes the client ids of the
+/// group's members to `members`, always including this instance's `name`. The return type is
+/// `String` only to match the caller's error type; no value is ever returned.
 async fn watch_members(lake: &Lake, name: &str, members: watch::Sender<BTreeSet<String>>) -> String {
     loop {
         let mut names = match lake.admin.describe_group(&lake.settings.group).await {

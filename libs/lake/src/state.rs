@@ -20,8 +20,9 @@ const VERSION: u32 = 1;
 pub(crate) const TABLES_MAX: usize = 1_000;
 const ERROR_CHARS_MAX: usize = 1_000;
 
-/// The tables and captures that all lake instances share, with the tables' statuses and locations.
-/// They are rebuilt by replaying the lake's state topic.
+/// The state that all instances of the lake service share: the registered tables and database
+/// captures, and the tables' statuses and locations. It is rebuilt by replaying the lake's state
+/// topic.
 #[derive(Debug, Default)]
 pub(crate) struct Tables {
     pub(crate) entries: BTreeMap<String, Entry>,
@@ -32,7 +33,8 @@ pub(crate) struct Tables {
     pub(crate) is_newer: bool,
 }
 
-/// The stored registration of a topic's table, with its settings.
+/// The stored record that registers a topic to be written to a lake table, with that table's
+/// settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) settings: RawSettings,

@@ -61,8 +61,9 @@ pub(crate) struct Table {
     upkeep: MaintenanceState,
 }
 
-/// The state that decides when a table's files are next compacted or deleted. Both read every
-/// manifest, so they are not done at every commit.
+/// The state that decides when a table's data files are next compacted, and when its unreferenced
+/// files are next deleted. Both jobs read every Iceberg manifest, so they do not run at every
+/// commit.
 #[derive(Debug)]
 struct MaintenanceState {
     files_since_merge: usize,
@@ -165,6 +166,8 @@ impl Table {
             .unwrap_or(self.metadata().properties())
     }
 
+    /// Commits `schema` as the Iceberg table's current schema, unless the table already has exactly
+    /// these columns.
     pub(crate) async fn set_schema(&mut self, schema: &Schema) -> Result {
         if schema.as_struct() == self.metadata().current_schema().as_struct() {
             return Ok(());
@@ -263,8 +266,8 @@ impl Table {
         self.metadata().last_updated_ms() > now_ms().saturating_add(CLOCK_SKEW_MS)
     }
 
-    /// Builds the metadata without committing it, to learn the ids of its new schema and partition
-    /// spec.
+    /// Builds the Iceberg table metadata that `builder` would produce, without committing it. This
+    /// reveals the ids that the new schema and partition spec will get.
     fn preview(&self, builder: TableMetadataBuilder) -> Result<TableMetadata> {
         let dated = Snapshot::builder()
             .with_snapshot_id((rng().next_u64() >> 1).cast_signed())
@@ -341,7 +344,8 @@ impl Table {
         Summary { operation, additional_properties: summary }
     }
 
-    /// Starts building the next metadata from the current version.
+    /// Returns a builder for the Iceberg table's next metadata version, initialised from the
+    /// current one.
     fn builder(&self) -> TableMetadataBuilder {
         self.metadata().clone().into_builder(Some(self.version.location.clone()))
     }

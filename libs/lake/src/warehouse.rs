@@ -51,9 +51,9 @@ pub(crate) enum StorageKind {
 }
 
 impl Warehouse {
-    /// Opens the configured directory or S3 bucket. With `is_served`, a directory's files get S3
-    /// URLs in [`SERVED_BUCKET`], which the lake serves itself. An error names the configuration
-    /// file, line and key at fault.
+    /// Opens the configured directory or S3 bucket that stores the lake's files. `is_served` means
+    /// that the lake serves a local directory over the S3 API, so its files get URLs in
+    /// [`SERVED_BUCKET`]. An error names the configuration file, line and key at fault.
     pub(crate) fn new(keys: &Keys, is_served: bool) -> Result<Self, String> {
         let given = WAREHOUSE.get(keys);
         let in_directory = |path: &str| Self::in_directory(path.as_ref(), is_served);
@@ -121,6 +121,7 @@ impl Warehouse {
         path.and_then(|path| Path::parse(path).ok()).ok_or_else(|| Error::MissingFile(url.to_owned()))
     }
 
+    /// Reads the whole file at `url`. Fails with `Error::MissingFile` if it does not exist.
     pub(crate) async fn get(&self, url: &str) -> Result<Bytes> {
         match self.store.get(&self.path(url)?).await {
             Ok(file) => Ok(file.bytes().await?),
@@ -129,11 +130,12 @@ impl Warehouse {
         }
     }
 
+    /// Writes `bytes` to the object at `url`, replacing any existing one.
     pub(crate) async fn put(&self, url: &str, bytes: Bytes) -> Result {
         Ok(self.store.put(&self.path(url)?, bytes.into()).await.map(drop)?)
     }
 
-    /// The names of the files in a folder.
+    /// Lists the names of the files in the folder with this URL.
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>> {
         let files = self.store.list(Some(&self.path(folder)?));
         Ok(files.map_ok(|file| file.location.filename().unwrap_or_default().to_owned()).try_collect().await?)
@@ -144,6 +146,8 @@ impl Warehouse {
         self.remove_path(&self.path(url)?).await
     }
 
+    /// Deletes the object at `path` in the warehouse's object store. A missing object is not an
+    /// error.
     async fn remove_path(&self, path: &Path) -> Result {
         match self.store.delete(path).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
@@ -213,8 +217,9 @@ fn config_error_message(keys: &Keys, Fault { setting, sentence }: Fault) -> Stri
     keys.blame(key, sentence)
 }
 
-/// Deletes a table's partly written files that `is_dead` selects, given their name and time in ms.
-/// A killed writer leaves them as `NAME#1`, which `object_store` neither lists nor deletes.
+/// Deletes partly written files from a table's directory. `is_dead` chooses which, given each one's
+/// name and modification time in ms. A killed writer leaves such files with the suffix `#1`, and
+/// `object_store` neither lists nor deletes them.
 fn remove_unfinished(table: &std::path::Path, is_dead: &impl Fn(&str, i64) -> bool) {
     let folders = ["data", "metadata"].map(|folder| std::fs::read_dir(table.join(folder)));
     for file in folders.into_iter().flatten().flatten().flatten() {

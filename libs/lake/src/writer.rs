@@ -45,8 +45,8 @@ pub(crate) struct Writer {
     failures: u32,
 }
 
-/// One attempt to copy a topic into its lake tables, with the open tables and the consumer. It
-/// starts at the offsets stored in the table.
+/// The state of one attempt to copy a topic into its lake tables: the open tables and the topic's
+/// consumer. The attempt resumes from the offsets that the topic's table has stored.
 struct Run<'a> {
     tables: TopicTables,
     consumer: Consumer,
@@ -337,7 +337,8 @@ impl Writer {
         }
     }
 
-    /// Updates the status from the tables, and writes it to the state topic if it has changed.
+    /// Refreshes this writer's status from the topic's Iceberg tables, and writes the status to the
+    /// state topic if it has changed.
     async fn publish(&mut self, tables: &mut TopicTables) -> Result {
         tables.describe(&mut self.status);
         self.write_status().await

@@ -15,8 +15,8 @@ const ZSTD_LEVEL: i32 = 3;
 /// A context that has grown beyond this for one frame is not kept.
 const CONTEXT_BYTES_MAX: usize = 4 << 20;
 
-/// Returns the native codecs. Their output differs from that of [`Compressors::default`], and
-/// between machines.
+/// Returns the compression codecs for native builds. Their compressed bytes may differ between
+/// machines, and from those of the portable [`Compressors::default`].
 pub fn compressors() -> Compressors {
     let portable = Compressors::default();
     Compressors {

@@ -72,8 +72,9 @@ struct QueuedFrame {
 }
 
 impl Connections {
-    /// Creates an empty set of links. `tell` receives each event, with an error message if the link
-    /// has closed because its handshake or login was refused.
+    /// Creates an empty set of broker connections. The callback `tell` receives each connection
+    /// event. It also gets an error message if a connection has closed because its handshake or
+    /// login was refused.
     pub fn new(
         runtime: Handle,
         dialer: Dialer,

@@ -48,7 +48,8 @@ impl Client {
         Self::new(Dialer { tls, proxies: Proxies::from_environment(), connect_timeout: None })
     }
 
-    /// Creates a client for a library that has its own TLS, proxy and timeout settings.
+    /// Creates an HTTP client with the given TLS settings, proxies and connect timeout. It is meant
+    /// for a library that has its own configuration for these.
     pub fn configured(tls: rustls::ClientConfig, proxies: Proxies, connect_timeout: Duration) -> Self {
         Self::with_pool(tls, proxies, connect_timeout, &Self::pool())
     }
@@ -136,8 +137,9 @@ impl Client {
     }
 }
 
-/// Converts hyper's error to its cause, which hyper's own message leaves out. Only a failure to
-/// connect keeps its `ErrorKind`, so callers can tell that nothing was sent.
+/// Converts a `hyper` client error to an I/O error that states the underlying cause, which
+/// `hyper`'s own message omits. Only a failure to connect keeps its `ErrorKind`, so callers can
+/// tell that nothing was sent.
 pub fn io_error(error: &legacy::Error) -> io::Error {
     let cause = error.source().unwrap_or(error);
     match cause.downcast_ref::<io::Error>().filter(|_| error.is_connect()) {

@@ -54,7 +54,8 @@ pub struct Sender {
     is_within_frame: bool,
 }
 
-/// The receiving half of a link. It has to be read for a re-authentication to complete.
+/// The receiving half of a connection to a broker. Its owner must keep reading from it, or a SASL
+/// re-authentication cannot complete.
 #[derive(Debug)]
 pub struct Receiver {
     reader: Reader,
@@ -92,7 +93,7 @@ impl Dialer {
         Self::of_client(keys, file.section("KafkaClient"))
     }
 
-    /// Whether links have neither TLS nor a login.
+    /// Tells whether the connections that this dialer opens use neither TLS nor a login.
     pub fn is_plain(&self) -> bool {
         self.tls.is_none() && self.login.is_none()
     }
@@ -151,6 +152,7 @@ impl Sender {
         !self.is_within_frame
     }
 
+    /// Writes the whole frame to the connection and flushes it.
     async fn write(&mut self, mut frame: impl Buf) -> io::Result<()> {
         self.writer.write_all_buf(&mut frame).await?;
         self.writer.flush().await

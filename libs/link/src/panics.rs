@@ -24,7 +24,8 @@ pub fn exit_unless_contained() {
     exit_on_panic_if(|| !IS_CONTAINED.get());
 }
 
-/// Makes the process exit on every panic, for a program that has no status in which to report one.
+/// Makes any panic exit the process. This is for programs that have no way to report a panic while
+/// they keep running.
 pub fn exit_always() {
     exit_on_panic_if(|| true);
 }

@@ -30,7 +30,8 @@ enum Provider {
     Installed,
 }
 
-/// The value of `allowed.paths`. Without it, every path is allowed.
+/// The paths that a config provider may read, as set by `allowed.paths`. If that is not set, every
+/// path is allowed.
 #[derive(Debug)]
 struct AllowedPaths(Option<String>);
 
@@ -46,7 +47,8 @@ impl AllowedPaths {
 }
 
 impl Providers {
-    /// Reads the providers from a configuration, in which `get` looks up a key.
+    /// Creates the configuration providers that `config.providers` lists, such as
+    /// `FileConfigProvider`. `get` returns the value of a configuration key.
     pub fn of<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Self, String> {
         let mut providers = Vec::new();
         for name in get(KEY).unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty()) {
@@ -117,7 +119,9 @@ impl Providers {
         Ok(expanded)
     }
 
-    /// Resolves one reference of the form `provider:[path:]key`.
+    /// Resolves a configuration provider reference of the form `provider:[path:]key`. `installed`
+    /// does the lookup for providers from `plugin.path`. Returns `None` if there is no such
+    /// provider or value.
     fn look_up(&self, reference: &str, installed: &LookUp<'_>) -> Result<Option<String>, String> {
         let Some((name, place)) = reference.split_once(':') else { return Ok(None) };
         let Some((_, provider)) = self.0.iter().find(|(other, _)| other == name) else { return Ok(None) };

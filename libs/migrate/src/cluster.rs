@@ -132,8 +132,8 @@ impl Cluster {
         self.topics().get(topic).map_or(0, |topic| topic.partitions.len() as i32)
     }
 
-    /// Returns the fewest replicas of any partition, since a reassignment adds replicas for a
-    /// while.
+    /// Returns the topic's replication factor, or `None` if the topic is unknown. It takes the
+    /// smallest replica count among the partitions, since a reassignment adds replicas for a while.
     pub(crate) fn replication_factor(&self, topic: &str) -> Option<usize> {
         self.topics().get(topic)?.partitions.iter().map(|partition| partition.replicas.len()).min()
     }

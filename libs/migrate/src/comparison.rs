@@ -119,9 +119,9 @@ struct Unmatched {
 }
 
 impl Unmatched {
-    /// Notes the record's offset if `is_unmatched`, which means that the other cluster lacks it. In
-    /// a compacted topic, a later record with the same key cancels that note. It has to be called
-    /// for every record, in order.
+    /// Tracks the records that the other cluster lacks, by storing this record's offset if
+    /// `is_unmatched`. In a compacted topic, only the latest record of each key counts. Call it for
+    /// every record, in order.
     fn pass(&mut self, record: &Record, is_unmatched: bool, is_compacted: bool) {
         match &record.key {
             _ if !is_compacted => self.first = self.first.or(is_unmatched.then_some(record.offset)),

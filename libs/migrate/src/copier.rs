@@ -105,7 +105,8 @@ impl Copier {
         }
     }
 
-    /// Returns the lag, in source offsets, of each planned partition that is behind.
+    /// Returns the number of source offsets left to copy for each partition of the migration
+    /// `plan`. Partitions that have caught up or have been switched over are left out.
     pub(crate) fn lags(&self, plan: &Plan) -> Vec<i64> {
         let lags = plan.partitions.iter().filter(|(_, partition)| partition.status != Status::Switched).map(
             |(at, planned)| {
@@ -150,8 +151,8 @@ impl Copier {
         Ok(has_more)
     }
 
-    /// Fetches and queues batches for the partitions whose queue is empty. Returns whether it made
-    /// progress and the source has more.
+    /// Fetches batches from the source cluster for each partition that has none queued for copying.
+    /// Returns true only if it has made progress and the source still has unread records.
     async fn fetch(&mut self, migration: &Migration, settings: &Settings) -> Result<bool> {
         let queued = self.cursors.values().flat_map(|cursor| &cursor.queue).map(|batch| batch.bytes.len());
         if queued.sum::<usize>() > QUEUED_BYTES_MAX {

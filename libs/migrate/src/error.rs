@@ -39,6 +39,8 @@ impl fmt::Display for Error {
     }
 }
 
+/// Tells whether a retry may succeed, because the cluster was unreachable or returned a retriable
+/// error code.
 pub(crate) fn is_transient(error: &ottla_kafka::Error) -> bool {
     match error {
         ottla_kafka::Error::Refused(code, _) => code.is_retriable(),

@@ -47,8 +47,8 @@ pub(crate) struct Fetched {
     pub(crate) last_stable_offset: i64,
 }
 
-/// Fetches once from each leader, without waiting for new records. The partitions that come first
-/// are served first.
+/// Reads the partitions at the given offsets with one Fetch request to each leader, without waiting
+/// for new records. Partitions earlier in `positions` are served first.
 pub(crate) async fn fetch(
     cluster: &Cluster,
     positions: &[(TopicIdPartition, i64)],
@@ -150,6 +150,7 @@ fn committed_batches(data: &PartitionData, offset: i64) -> RequestResult<Fetched
     }
 }
 
+/// Decompresses and decodes all of the batch's records. Fails if the batch is corrupt.
 fn records(batch: &Batch) -> RequestResult<Vec<Record>> {
     let records = batch.records(&compressors()).and_then(Iterator::collect);
     records.map_err(|error| corrupt_batch_error(batch.base_offset, error))
@@ -173,6 +174,7 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// Creates a reader of the records at `offsets` in one partition of `cluster`.
     pub(crate) fn new(cluster: &'a Cluster, partition: &'a TopicPartition, offsets: Range<i64>) -> Self {
         let (fetch_offset, batches, records) = (offsets.start, VecDeque::new(), VecDeque::new());
         Self { cluster, partition, offsets, fetch_offset, batches, records, bytes: 0 }

@@ -98,8 +98,8 @@ pub(crate) fn translate(
     Some(translated.min(planned.target.end))
 }
 
-/// The last target offset that was in sync with the source cluster's committed offset, for each
-/// group and partition.
+/// The committed offset in a migration's target cluster at the last synchronisation with the source
+/// cluster, for each group and partition.
 #[derive(Default)]
 pub(crate) struct SyncedOffsets(BTreeMap<(String, TopicPartition), i64>);
 
@@ -166,10 +166,10 @@ impl SyncedOffsets {
     }
 }
 
-/// Decides whether to overwrite `actual`, a group's offset in the target cluster, with `wanted`,
-/// its translated source offset. If `actual` still equals `agreed`, the offset last synchronised,
-/// it is overwritten even by a lower one. Otherwise the group has committed it, so it is never
-/// lowered. An offset reset made after the switch to the target is also kept.
+/// Decides whether a migration overwrites a group's offset in the target cluster (`actual`) with
+/// its translated source offset (`wanted`). It always does if `actual` still equals the offset last
+/// synchronised (`agreed`), even if that lowers it. An offset that the group has committed in the
+/// target is never lowered. After the switch to the target, an offset reset made there is kept too.
 fn should_commit(wanted: i64, actual: Option<i64>, agreed: Option<i64>, is_switched: bool) -> bool {
     actual == agreed || actual <= Some(wanted) && !(is_switched && agreed == Some(wanted))
 }

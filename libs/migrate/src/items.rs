@@ -52,15 +52,16 @@ impl Kind {
         }
     }
 
-    /// Adds to an error the advice to leave this kind out with `--without`.
+    /// Adds advice to `error`: pass `--without` to leave this kind of metadata, such as ACLs, out
+    /// of the migration.
     fn add_exclusion_hint(self, error: Error) -> Error {
         let value = self.to_possible_value().expect("no kind is skipped");
         error.with_advice(format_args!("Pass --without {} to leave them out.", value.get_name()))
     }
 }
 
-/// The ACLs, schemas, quotas or group settings of both clusters as keys and values, with any
-/// conflicts between them.
+/// The items of one kind in a migration's source and target clusters, with any conflicts between
+/// the two. The items are ACLs, schemas, quotas or group settings, held as key-value pairs.
 #[derive(Default)]
 pub(crate) struct Inventory {
     pub(crate) source: Items,
@@ -127,10 +128,10 @@ impl Inventory {
         migration.store(after).await
     }
 
-    /// Returns the metadata items, such as ACLs, to set in or remove from the target cluster. An
-    /// item is removed if it was `copied` earlier, is unchanged in the target, and is gone from the
-    /// source. With `only_new`, items that the source has not changed since they were copied are
-    /// skipped, except Deny ACLs.
+    /// Returns the metadata items, such as ACLs, to set in or remove from the target cluster.
+    /// `copied` holds the items copied earlier; one is removed if it is gone from the source and
+    /// unchanged in the target. With `only_new`, a copied item is set again only if it has changed
+    /// in the source or is a Deny ACL.
     fn changes(&self, copied: &Items, only_new: bool) -> Changes {
         let set = self.source.iter().filter(|(key, value)| {
             self.target.get(*key) != Some(value)

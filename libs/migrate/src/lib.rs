@@ -48,6 +48,8 @@ fn run(arguments: &[String]) -> Result<(), String> {
     })
 }
 
+/// Runs `ottla migrate`: checks the clusters for `--check`, verifies the copy for `--verify`, and
+/// otherwise copies from the source cluster to the target.
 async fn migrate(options: Options) -> Result<()> {
     let mut migration = unless_interrupted(Migration::open(options)).await?;
     if migration.options.check {

@@ -69,8 +69,8 @@ impl Migration {
         self.state.maps.get(partition).filter(|map| map.topic_ids == self.topic_ids(&partition.topic))
     }
 
-    /// Returns whether `name`, a topic id or an ACL key, existed in the new cluster before the
-    /// migration. The first run records that list; until then this is always true.
+    /// Tells whether the topic id or ACL key `name` existed in the target cluster before the
+    /// migration. Always returns true until the migration's first run has recorded what existed.
     pub(crate) fn is_preexisting(&self, name: &str) -> bool {
         self.state.preexisting.as_ref().is_none_or(|names| names.contains(name))
     }

@@ -60,7 +60,9 @@ impl CopyPeriod {
         low
     }
 
-    /// Returns the producer's sequence number for the record at `target_offset`.
+    /// Returns the idempotent producer's sequence number for the record that is copied to
+    /// `target_offset` in the target cluster. Numbering starts at 0 with the first record of this
+    /// period of copying.
     pub(crate) fn sequence(&self, target_offset: i64) -> i32 {
         (target_offset - self.starts.target) as i32 & i32::MAX
     }

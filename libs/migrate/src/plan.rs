@@ -31,7 +31,8 @@ pub(crate) struct Plan {
     pub(crate) is_target_in_use: bool,
 }
 
-/// A planned partition's offset range in each cluster, and the status of its copy.
+/// One partition in a migration plan: its offset ranges in the source and target clusters, and the
+/// status of its copy.
 pub(crate) struct Partition {
     /// The topic's ids in OLD and NEW, from before the offsets were listed.
     pub(crate) topic_ids: [Uuid; 2],
@@ -129,9 +130,9 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Tells whether clients may have switched to the topic's copy in the target cluster, which is
-    /// then needed even if the source is emptied. Returns false before `--verify`, or if producers
-    /// have since written only to the source.
+    /// Tells whether clients may already use the topic's copy in the target cluster. If so, the
+    /// copy is needed even if the source topic is emptied. Returns false before `--verify` has run,
+    /// or if producers have since written only to the source.
     pub(crate) fn may_be_switched(&self, migration: &Migration, topic: &str) -> bool {
         let has_grown = |at: TopicPartition| {
             let ends = migration.offset_map(&at).and_then(|map| map.current.verified);
@@ -153,8 +154,9 @@ pub(crate) fn fail_on_conflicts(conflicts: &[String]) -> Result<()> {
     if conflicts.is_empty() { Ok(()) } else { Err(Error::Fatal(conflicts.join("\n"))) }
 }
 
-/// Returns whether the migration copies the topic. The schemas topics are left out. With `--back`
-/// and no topic patterns, so are topics that only the new cluster ever had.
+/// Tells whether the migration copies the topic. The schema registries' topics are left out. When
+/// migrating back (`--back`) without topic patterns, topics that only the new cluster ever had are
+/// left out too.
 pub(crate) fn should_copy(migration: &Migration, topic: &TopicDescription) -> bool {
     let Migration { source, target, options, state } = migration;
     let belongs_to_new = options.back
@@ -257,9 +259,9 @@ enum ResumeConflict {
     Emptied(i64),
 }
 
-/// Checks that only the migration has written to the target partition since this copy began; if
-/// not, returns why copying cannot resume. Checking the last batch is enough. Another producer's
-/// record would have put its offset out of step with its sequence number.
+/// Returns the reason why copying a partition cannot resume, if any, such as another producer
+/// having written to the target partition. Checking the target's last batch is enough, since any
+/// foreign record would have put that batch's offset out of step with its sequence number.
 async fn find_resume_conflict(
     migration: &Migration,
     partition: &TopicPartition,
@@ -288,7 +290,8 @@ async fn find_resume_conflict(
     })
 }
 
-/// Finds the source's first record in `offsets` that the target's retention would have kept.
+/// Returns the offset of the first source record in `offsets` that is recent enough for the target
+/// topic's retention time.
 async fn first_retained(
     Migration { source, target, .. }: &Migration,
     partition: &TopicPartition,

@@ -125,7 +125,8 @@ impl TopicSettings {
         }
     }
 
-    /// Lists each key whose values differ, with the wanted value and the target's.
+    /// Lists the settings in which the target topic differs from what it should have, each as its
+    /// key, the wanted value and the actual value.
     pub(crate) fn differences(&self) -> impl Iterator<Item = [&str; 3]> {
         let all = self.wanted.iter().map(|(key, wanted)| [&**key, &wanted.value, &self.target[key].value]);
         all.filter(|[_, wanted, actual]| wanted != actual)
@@ -194,8 +195,9 @@ struct Topic {
 }
 
 impl Topic {
-    /// Returns the settings to alter on the target topic so that it matches the source.
-    /// Restrictions that are suspended during copying get their relaxed values instead.
+    /// Returns the settings to alter on the target topic so that it matches the source topic. A
+    /// setting that is temporarily relaxed to accept the copied records gets its relaxed value
+    /// instead.
     fn changes(&self) -> Vec<(String, String)> {
         let TopicSettings { wanted, target, .. } = &self.settings;
         let change = |(key, config): (&String, &configs::Config)| {
@@ -243,8 +245,8 @@ impl Settings {
         ["max.message.bytes", "segment.bytes"].into_iter().filter_map(limit).fold(1 << 20, i64::min) as usize
     }
 
-    /// Marks a restriction of the target topic, such as its size limit, as one to lift for the
-    /// migration, from the next write on. Returns whether the topic's configuration now has to be
+    /// Notes that a restriction of the target topic, such as its message size limit, must be lifted
+    /// from the migration's next write on. Returns whether the topic's configuration now has to be
     /// changed.
     pub(crate) fn suspend(&mut self, topic: &str, rule: Restriction) -> bool {
         self.0.get_mut(topic).is_some_and(|topic| {
@@ -327,8 +329,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Applies `changes`, listed by topic, to the cache of the target's settings. `known` converts
-    /// each new value to the text to cache.
+    /// Records configuration `changes`, listed by topic, in the local cache of the target cluster's
+    /// topic settings. Each new value is cached as `known(value)`.
     fn cache_changes(
         &mut self,
         changes: &BTreeMap<&str, Vec<(String, String)>>,

@@ -107,22 +107,24 @@ pub(crate) fn state_topic_name(old: &Cluster) -> String {
 }
 
 impl State {
-    /// Reads the saved state of the migration from `old`, which is kept in a topic of the `new`
-    /// cluster.
+    /// Loads the saved state of the migration from the cluster `old` to the cluster `new`. The
+    /// state is kept in a topic in `new`.
     pub(crate) async fn load(old: &Cluster, new: &Cluster) -> Result<Self> {
         let mut state = Self { topic: state_topic_name(old), ..Self::default() };
         state.refresh(new).await.map(|()| state)
     }
 
-    /// Gives this run an id, and records it in the log as the migration's owner.
+    /// Gives this run of the migration tool an id, and records the run as the migration's owner.
+    /// The record goes to the state topic in the target cluster `new`.
     pub(crate) async fn claim(&mut self, new: &Cluster) -> Result<()> {
         let now_ms = ottla_link::process::now_ms().unsigned_abs();
         self.run = Some(now_ms << 22 | u64::from(std::process::id()));
         self.store(new, vec![Event::Claim]).await
     }
 
-    /// Appends the events and reads them back. It fails if another run has taken over, even if
-    /// there are no events.
+    /// Appends `events` to the migration's state topic in the new cluster, and then updates this
+    /// state by reading that topic. Fails if another `ottla migrate` has taken over the migration,
+    /// even if `events` is empty.
     pub(crate) async fn store(&mut self, new: &Cluster, events: Vec<Event>) -> Result<()> {
         let cannot = new.error_context(format!("write to the topic {}", self.topic));
         if self.is_absent(new) {
@@ -151,7 +153,8 @@ impl State {
         Ok(())
     }
 
-    /// Returns whether the state topic has not been created yet.
+    /// Tells whether the migration's state topic has not yet been created in the target cluster
+    /// `new`.
     fn is_absent(&self, new: &Cluster) -> bool {
         self.next_offset == 0 && new.partition_count(&self.topic) == 0
     }

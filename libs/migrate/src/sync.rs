@@ -81,7 +81,9 @@ struct Run {
 }
 
 impl Run {
-    /// Synchronises everything but records if that is due, then copies one round of records.
+    /// Runs one iteration of a cluster migration. First synchronises the clusters' state other than
+    /// records, if it is time to. Then copies the next records, or sleeps briefly if there were
+    /// none.
     async fn step(&mut self, migration: &mut Migration) -> Result<()> {
         if !self.has_started {
             start(migration).await?;

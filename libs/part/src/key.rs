@@ -35,8 +35,8 @@ pub struct Key<K: ?Sized> {
     pub kind: K,
 }
 
-/// A configuration key with its help text. The text is kept apart from the key, so that the browser
-/// playground does not download it.
+/// A configuration key paired with its help text. The text is not part of `Key` itself, so that the
+/// browser playground can use keys without downloading their help.
 #[derive(Debug)]
 pub struct Declaration {
     pub key: &'static Key<dyn Kind>,
@@ -128,6 +128,8 @@ impl Key<List> {
 }
 
 impl Key<Flag> {
+    /// Returns this boolean setting from `keys`, or its default if it is not set. Fails unless the
+    /// value is `true` or `false`.
     pub fn get(&self, keys: &Keys) -> Result<bool, String> {
         keys.flag(self.name, self.kind.0)
     }
@@ -160,13 +162,15 @@ impl Key<Choice> {
         keys.get(self.name).unwrap_or(self.kind.0)
     }
 
-    /// Returns the error message for a value that is not allowed, without its file and line.
+    /// Returns the part of an error message that says which values this setting accepts. It does
+    /// not include the setting's file and line.
     pub fn expectation(&self) -> String {
         format!("it is {}", self.kind.1)
     }
 }
 
 impl Key<OptionalText> {
+    /// Returns this setting's value in `keys`, or `None` if it is unset or empty.
     pub fn get<'a>(&self, keys: &'a Keys) -> Option<&'a str> {
         keys.get(self.name)
     }

@@ -48,8 +48,8 @@ pub fn settings(command: &str, arguments: &[String], files_max: usize) -> Result
     Ok(settings)
 }
 
-/// Stores settings passed down by `ottla up`, each as key, value and origin. They override this
-/// process's own when [`settings`] reads those.
+/// Stores the settings that the parent process, `ottla up`, has passed down, each as key, value and
+/// origin. [`settings`] later gives them precedence over this process's own.
 pub fn inherit(settings: Vec<[String; 3]>) {
     _ = INHERITED.set(settings);
 }

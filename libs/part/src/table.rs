@@ -17,8 +17,8 @@ pub struct Table {
     pub not_built: &'static [&'static [NotBuilt]],
 }
 
-/// A setting that Ottla does not implement, although the product that it replaces has it. Setting
-/// it causes an error or a warning instead of being silently ignored.
+/// An unsupported setting, which exists in a product that Ottla replaces but not in Ottla. Using it
+/// causes an error or a warning instead of being silently ignored.
 #[derive(Debug)]
 pub struct NotBuilt {
     name: &'static str,
@@ -27,8 +27,8 @@ pub struct NotBuilt {
     is_refused: bool,
 }
 
-/// The description of a key, for help texts. A name that ends in a dot stands for all keys that
-/// begin with it.
+/// The description of a configuration key, for help texts. A name that ends in a dot stands for all
+/// keys with that prefix.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Row {
@@ -119,8 +119,9 @@ impl NotBuilt {
         Self { replacement: Some(replacement), ..self }
     }
 
-    /// Fails if `keys` sets one of the unsupported configuration keys that `lists` marks as
-    /// refused. A key is tolerated if its value is `false` or `none`, or if its replacement is set.
+    /// Fails if `keys` sets an unsupported configuration key that is marked as refused in `lists`.
+    /// Such a key is tolerated if its value is `false` or `none`, or if the key that replaces it is
+    /// set too.
     pub fn check(lists: &[&[Self]], keys: &Keys) -> Result<(), String> {
         let is_on = |name: &str| {
             keys.get(name)

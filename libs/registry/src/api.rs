@@ -144,7 +144,8 @@ impl Store {
 }
 
 impl Request {
-    /// Returns the permissions that the caller needs, all of them.
+    /// Lists the permissions that this schema registry request requires. The caller must have every
+    /// one of them.
     pub fn needs(&self) -> Vec<Need> {
         match &self.route {
             Route::DeleteContext(_) => vec![Need::AlterCluster],
@@ -223,7 +224,9 @@ impl<'a> Call<'a> {
         self.scene.readable.as_ref().is_none_or(|readable| readable.contains(subject))
     }
 
-    /// Builds the response body for a version, in the format that the request asks for.
+    /// Builds the response body that describes one version of a subject's schema. The request's
+    /// `format` and `referenceFormat` parameters decide how the schema and its references are
+    /// written.
     fn version_body<'v>(self, subject: &'v str, version: &'v Version) -> Result<Shown<'v>, Error> {
         let (content, format) = (&*version.content, self.request.parameter("format").unwrap_or_default());
         let mut references = content.references.clone();
@@ -261,8 +264,9 @@ impl<'a> Call<'a> {
         names.filter_map(move |name| Some(&**self.store.subjects.get_key_value(&*name)?.0))
     }
 
-    /// Builds an error from `code` and `message`, or "subject not found" if the subject has no
-    /// versions. Soft-deleted versions count only if `with_deleted` is set.
+    /// Builds the error for something that was not found under `subject`. It is "subject not found"
+    /// if the subject has no versions at all, and otherwise has `code` and `message`. Soft-deleted
+    /// versions count only with `with_deleted`.
     fn not_found_error(self, subject: &str, with_deleted: bool, code: Code, message: String) -> Error {
         match self.store.versions(subject).iter().any(|version| with_deleted || !version.is_deleted) {
             true => Error::new(code, message),

@@ -87,7 +87,8 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// Merges `later` into this metadata. Its entries win.
+    /// Merges `later` into this schema metadata. Where both have the same key, the entry of `later`
+    /// wins.
     pub(crate) fn merged(mut self: Box<Self>, later: Self) -> Box<Self> {
         self.tags.extend(later.tags);
         self.properties.extend(later.properties);
@@ -105,7 +106,8 @@ impl Metadata {
         self.properties.insert(VERSION_PROPERTY.to_owned(), version.to_string());
     }
 
-    /// Whether `stored` equals `given`, ignoring a version property that only `stored` has.
+    /// Tells whether the schema metadata in a request, `given`, equals the `stored` metadata. A
+    /// version property is ignored if only `stored` has one.
     pub(crate) fn matches(given: Option<&Self>, stored: Option<&Self>) -> bool {
         match stored {
             Some(stored) if stored.has_version() && !given.is_some_and(Self::has_version) => {

@@ -12,7 +12,8 @@ use crate::subject;
 /// The longest chain of references. It also stops a cycle, which only an import can create.
 const REFERENCE_DEPTH_MAX: usize = 64;
 
-/// A parser for one request, which parses each referenced version only once.
+/// A parser of the schemas needed for one registry request. It caches the schema versions that they
+/// reference, so that each is parsed only once.
 pub(crate) struct Parser<'a> {
     store: &'a Store,
     parsed: BTreeMap<(String, i32), ParsedSchema>,

@@ -174,6 +174,7 @@ impl Request {
         }))
     }
 
+    /// Returns the first value of the query parameter `name`, if any.
     pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
         self.parameters(name).next()
     }
@@ -231,6 +232,8 @@ fn subject_route(method: &str, path: &[&str]) -> Result<Option<SubjectRoute>, Er
 }
 
 impl VersionId {
+    /// Parses a subject's version in a request: a positive number, or `latest` or `-1` for the
+    /// newest.
     fn parse(text: &str) -> Result<Self, Error> {
         match text.trim().parse() {
             Ok(number @ 1..) => Ok(Self::Number(number)),

@@ -46,6 +46,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
     process::run(Builder::new_current_thread().max_blocking_threads(DECIDING_THREADS_MAX), work)
 }
 
+/// Loads the schemas topic and serves the registry's REST API, until it is shut down or fails.
 async fn serve(settings: Settings) -> Result<(), String> {
     let Settings { listener, client, topic, defaults, host_name } = settings;
     let (cluster, dialer) = (Arc::new(Cluster::new(&client)?), Dialer::of_program(&client)?);
@@ -135,7 +136,8 @@ impl Registry {
             .await
     }
 
-    /// Computes a request's response and records on a blocking thread, without writing them.
+    /// Computes, on a blocking thread, a request's response and any records that it adds to the
+    /// schemas topic. The records are not written yet.
     async fn compute_response(self: &Arc<Self>, call: &Arc<(Request, Scene)>) -> Result<Answer, Error> {
         let (registry, call) = (Arc::clone(self), Arc::clone(call));
         let decided = tokio::task::spawn_blocking(move || registry.state.read().answer(&call.0, &call.1));

@@ -31,6 +31,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// Reads and validates the schema registry's settings, as given by its command-line arguments.
     pub(crate) fn read(arguments: &[String]) -> Result<Self, String> {
         let given = options::settings(key::COMMAND, arguments, 1)?;
         key::TABLE.check(&given, |_| false)?;

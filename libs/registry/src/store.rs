@@ -44,7 +44,8 @@ impl Default for Defaults {
     }
 }
 
-/// Subjects with their versions, ids, configurations and modes.
+/// The schema registry's in-memory state: all subjects with their versions, schema ids,
+/// configurations and modes.
 #[derive(Debug, Default)]
 pub struct Store {
     pub(crate) defaults: Defaults,
@@ -121,7 +122,8 @@ impl Store {
         self.versions(subject).iter().rfind(|version| !version.is_deleted)
     }
 
-    /// Lists the versions that have this id, each with its subject.
+    /// Iterates over the subject versions that use the schema `id` in the schema context `context`,
+    /// each with its subject's name.
     pub(crate) fn uses(&self, context: &str, id: i32) -> impl Iterator<Item = (&str, &Version)> + use<'_> {
         let from = self.contexts.get(context).map(|context| context.uses.range((id, (Arc::default(), 0))..));
         let uses = from.into_iter().flatten().take_while(move |(other, _)| *other == id);
@@ -159,7 +161,8 @@ impl Store {
         members
     }
 
-    /// Returns the effective configuration of a scope, including inherited settings.
+    /// Returns the effective configuration of a subject, a context or the whole registry, including
+    /// inherited settings.
     pub(crate) fn config_in_scope(&self, scope: &str) -> Config {
         // Each configuration was validated before it was stored.
         Config::from_members(&self.members_in_scope(scope)).unwrap_or_default()

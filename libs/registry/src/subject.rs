@@ -51,8 +51,8 @@ pub(crate) fn is_in_scope(subject: &str, scope: &str) -> bool {
     subject == scope || scope == GLOBAL_SCOPE || name.is_empty() && context_of(subject) == context
 }
 
-/// Tells whether `subject` matches the `subjectPrefix` filter of a listing. It must be in the
-/// prefix's context, unless the prefix names any context.
+/// Tells whether `subject` matches `prefix`, the `subjectPrefix` filter of a listing. Both must be
+/// in the same schema context, unless `prefix` begins with the wildcard for all contexts.
 pub(crate) fn has_prefix(subject: &str, prefix: &str) -> bool {
     let (context, name) = split(subject);
     match prefix.strip_prefix(ANY_CONTEXT) {

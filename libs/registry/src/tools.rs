@@ -338,7 +338,8 @@ fn collect_properties<'a>(properties: impl Iterator<Item = (&'a str, &'a str)>) 
     keys
 }
 
-/// Whether a flag is on. As in Kafka's tools, any value but `true` is false.
+/// Tells whether the boolean setting `key` is true. As in Kafka's tools, any value but `true` is
+/// false.
 fn is_set(keys: &Keys, key: &str) -> bool {
     keys.flag(key, false) == Ok(true)
 }

@@ -58,7 +58,8 @@ impl Budget {
         self.spend(1 + text.len() / size_of::<Value>())
     }
 
-    /// Copies a default value, and charges the budget for it.
+    /// Clones a field's default value, and subtracts its size from this budget. Fails if too little
+    /// is left.
     pub(crate) fn copy(&mut self, value: &Value) -> Result<Value, DataError> {
         self.spend(Self::cost(value)).map(|()| value.clone())
     }

@@ -146,8 +146,9 @@ impl Codec {
         &self.parsed
     }
 
-    /// Returns the schema of the values that [`Codec::decode`] gives, or the reason why there is
-    /// none: a type is recursive, or is not stated. Records are then maps without a schema.
+    /// Returns the Connect schema of the values that [`Codec::decode`] gives. Fails if there is
+    /// none, because the source schema has a recursive or unspecified type. In that case records
+    /// are decoded as maps without a schema.
     pub fn schema(&self) -> Result<&Schema, &DataError> {
         self.schema.as_ref()
     }
@@ -323,7 +324,7 @@ fn json_text_schema() -> Schema {
     Schema::string().with_name(JSON_TEXT)
 }
 
-/// Whether a struct stands for one of Avro's unions.
+/// Tells whether this Connect schema is the struct that represents an Avro union.
 pub(crate) fn is_avro_union(schema: &Schema) -> bool {
     schema.name() == Some(avro::UNION)
 }

@@ -7,7 +7,7 @@ use crate::{Schema, Value, java};
 /// The longest name of a field that a path repeats in full.
 const MAX_NAME_BYTES: usize = 200;
 
-/// A value could not be read, written or converted. Trying again does not help.
+/// An error in reading, writing or converting a value. Retrying does not help.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataError(Box<Inner>);
 
@@ -53,7 +53,8 @@ impl DataError {
         &self.0.message
     }
 
-    /// Returns the fields that lead to the value, joined by dots. It is empty for the whole value.
+    /// Returns the dotted path of the nested field in which the error occurred. It is empty if the
+    /// error concerns the top-level value.
     pub fn path(&self) -> &str {
         &self.0.path
     }

@@ -28,7 +28,8 @@ pub fn parse(text: &str) -> Result<BigDecimal, DataError> {
     Ok(BigDecimal::new(if mantissa.starts_with('-') { -unscaled } else { unscaled }, scale))
 }
 
-/// Reads an unscaled value in big-endian two's complement.
+/// Decodes a decimal with the given `scale` from its unscaled integer, which is in big-endian two's
+/// complement.
 pub fn from_bytes(bytes: &[u8], scale: i64) -> Result<BigDecimal, DataError> {
     if bytes.is_empty() {
         return Err(DataError::new("a decimal has no bytes"));

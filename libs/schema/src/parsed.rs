@@ -386,8 +386,8 @@ impl SchemaError {
         Self::new("", format!("the schema is too deep: types lie more than {MAX_DEPTH} levels inside"))
     }
 
-    /// Prepends a step of a JSON pointer to the error's place, as it propagates out of a nested
-    /// type.
+    /// Prepends one segment to the JSON pointer that locates the error in the schema. Called as the
+    /// error propagates out of a nested type.
     fn within(self, step: impl fmt::Display) -> Self {
         Self::new(format!("/{step}{}", self.place), self.message)
     }

@@ -513,7 +513,7 @@ impl Type {
         }
     }
 
-    /// Whether this is not an array, map or struct.
+    /// Tells whether this type is anything other than an array, a map or a struct.
     pub fn is_primitive(self) -> bool {
         !matches!(self, Self::Array | Self::Map | Self::Struct)
     }

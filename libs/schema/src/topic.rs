@@ -28,7 +28,7 @@ use crate::{DataError, Schema, Value};
 
 pub type Headers = [(Bytes, Option<Bytes>)];
 
-/// Reads the keys or the values of one topic.
+/// A decoder of either the keys or the values of one topic's records.
 #[derive(Debug, Default)]
 pub struct Reader {
     is_key: bool,
@@ -120,7 +120,8 @@ impl Reader {
         Some(opened.and_then(|opened| Ok(opened.codec.read(opened.payload)?)))
     }
 
-    /// Returns `None`, since decoding by a registry's schema needs the feature `formats`.
+    /// Returns `None` always. This stub replaces the decoding of records with a registry schema in
+    /// a build without the feature `formats`.
     #[cfg(not(feature = "formats"))]
     fn registered<'a>(&self, _: &'a [u8], _: &Headers) -> Option<Result<Decoded<'a>, Error>> {
         None
@@ -145,8 +146,9 @@ impl Decoded<'_> {
     }
 }
 
-/// Returns the schema id that a key or value names. Ids below 1 do not count, since small integers
-/// also begin with zeros.
+/// Reads the schema id of a record's key or value, from the record's headers or else from the start
+/// of `bytes`. Ids below 1 are ignored, since a small serialised integer also begins with zero
+/// bytes.
 #[inline]
 pub fn schema_id(bytes: &[u8], headers: &Headers, is_key: bool) -> Option<SchemaId> {
     let prefix = Some(schema_id_header(headers, is_key).unwrap_or(bytes))

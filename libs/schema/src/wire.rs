@@ -27,7 +27,8 @@ pub fn header_name(is_key: bool) -> &'static str {
     if is_key { "__key_schema_id" } else { "__value_schema_id" }
 }
 
-/// Splits a record or a header into its schema id and the bytes after that.
+/// Splits a serialised key, value or schema id header into its schema id and the remaining bytes.
+/// Fails unless it begins with the schema registry's magic byte and an id or GUID.
 pub fn split(bytes: &[u8]) -> Result<(SchemaId, &[u8]), DataError> {
     let found = match bytes.split_first() {
         Some((0, rest)) => {

@@ -52,6 +52,8 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
+    /// Creates a holder for a Kafka admin client and producer. Each is created from `config` on
+    /// first use.
     pub(crate) fn new(config: Config) -> Arc<Self> {
         Arc::new(Self { config, admin: OnceLock::new(), producer: OnceLock::new() })
     }
@@ -116,8 +118,8 @@ impl Context {
         Ok(access.caller.need_on_cluster(operation).await?)
     }
 
-    /// Fails unless the caller has permission for `operation` on the topic. Nothing is checked
-    /// without a server.
+    /// Fails unless the caller has permission for `operation` on the topic. Nothing is checked when
+    /// statements run locally, without a SQL server.
     pub(crate) async fn need_on_topic(&self, operation: Operation, topic: &str) -> Result {
         let Some(access) = &self.access else { return Ok(()) };
         Ok(access.caller.need_on_topic(operation, topic).await?)

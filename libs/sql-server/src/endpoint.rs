@@ -101,6 +101,8 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
+    /// Creates a reader that splits a streamed HTTP body into lines, with `bytes_max` as the limit
+    /// on a line's length.
     pub(crate) fn new(body: Body, bytes_max: usize) -> Self {
         Self { chunks: body.into_data_stream(), buffer: Vec::new(), bytes_max, has_ended: false }
     }

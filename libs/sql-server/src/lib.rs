@@ -57,6 +57,7 @@ fn run(command: impl Future<Output = Result<(), String>>) -> Result<(), String> 
     ended
 }
 
+/// Locks the mutex, ignoring poisoning.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

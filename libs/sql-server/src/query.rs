@@ -94,9 +94,9 @@ fn spawn_unbounded<Work: Future<Output = Result> + Send + 'static>(
     }))
 }
 
-/// Waits until the caller loses Read permission on one of the topics, checking periodically.
-/// Brokers also end a query whose user loses that permission. But they cannot enforce ACLs on the
-/// caller's address, so this check is needed too.
+/// Waits until the user who runs a query loses Read permission on one of the topics, checking
+/// periodically. The brokers' own checks are not enough, since they cannot enforce ACLs that depend
+/// on the user's address.
 async fn wait_for_revocation(caller: &Caller, topics: &[String]) -> Refusal {
     loop {
         tokio::time::sleep(RECHECK_INTERVAL).await;

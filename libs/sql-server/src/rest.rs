@@ -39,6 +39,7 @@ pub(crate) const FIRST_LINE: HeaderName = HeaderName::from_static("ottla-first-l
 /// How long a request waits for the command that its `commandSequenceNumber` names.
 const SEQUENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Builds the router for the SQL server's ksqlDB-compatible REST API.
 pub(crate) fn routes(server: &Arc<Server>) -> Router {
     Router::new()
         .route("/", get(async || Redirect::temporary("/info")))
@@ -65,7 +66,8 @@ pub(crate) fn routes(server: &Arc<Server>) -> Router {
         .with_state(Arc::clone(server))
 }
 
-/// The body of `/ksql`, `/query` and `/query-stream`, which name some of its fields differently.
+/// The JSON body of a request to `/ksql`, `/query` or `/query-stream`. These endpoints use
+/// different names for some fields, and all of those are accepted.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Request {

@@ -53,7 +53,8 @@ pub(crate) fn redacted_text(parsed: &Parsed) -> String {
     }
 }
 
-/// Executes a statement and returns its response entity, or `None` after inserting a record.
+/// Executes a SQL statement and returns its JSON response. Returns `None` for a statement that only
+/// inserts a record.
 async fn execute_to_entity(context: &Context, session: &Session, parsed: &Parsed) -> Result<Option<Json>> {
     match (Executor::new(context, session)?.execute(parsed).await?, parsed.statement()) {
         (Outcome::Entity(entity), _) => Ok(Some(entity)),

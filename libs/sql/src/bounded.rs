@@ -140,7 +140,8 @@ impl Plan {
         Plan::of(&query.into(), inputs, options)
     }
 
-    /// Plans any bounded query. `inputs` has one entry for each of [`Select::relations`].
+    /// Plans a bounded query, which is one that ends instead of waiting for new records. `inputs`
+    /// has one entry for each of [`Select::relations`].
     #[doc(hidden)]
     pub fn of(select: &Select, inputs: Vec<Input>, options: Options) -> Result<Plan> {
         planner::plan(select, inputs, options)
@@ -170,8 +171,8 @@ impl Plan {
         &self.columns
     }
 
-    /// Returns a flag for each result column. It is true for a declared table's key columns and
-    /// window bounds.
+    /// Tells, for each result column, whether it is a key column or a window bound of a declared
+    /// table.
     #[doc(hidden)]
     pub fn keys(&self) -> &[bool] {
         &self.keys
@@ -277,7 +278,8 @@ impl Plan {
         self.advance(READY_ROWS_MAX)
     }
 
-    /// Runs the plan until `rows` rows are ready, a record is needed, or the result ends.
+    /// Runs the query until `rows` result rows are ready, the caller has to supply another input
+    /// record, or the query has finished.
     fn advance(&mut self, rows: usize) -> Result<()> {
         let mut run =
             ExecutionContext { context: &mut self.context, readers: &mut self.readers, memory: &self.memory };

@@ -74,7 +74,7 @@ pub struct Request<'a> {
     pub registry: Option<&'a dyn Registry>,
 }
 
-/// A lookup of the cluster's topics.
+/// A source of Kafka topic metadata, which looks up a topic by name.
 pub trait Cluster {
     /// Returns a topic's metadata, or `None` if there is no such topic.
     fn topic(&self, name: &str) -> Option<TopicFacts>;

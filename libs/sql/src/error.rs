@@ -123,7 +123,8 @@ impl Error {
         self
     }
 
-    /// Returns PostgreSQL's SQLSTATE, if that is more specific than the kind.
+    /// Returns the PostgreSQL SQLSTATE code set for this error. It is set only where it is more
+    /// specific than the error's `ErrorKind`.
     #[doc(hidden)]
     pub fn state(&self) -> Option<&'static str> {
         self.0.state
@@ -133,7 +134,8 @@ impl Error {
         self.0.is_unknown_function
     }
 
-    /// Adds "Did you mean …?" if one of the known names is near.
+    /// Appends "Did you mean …?" to the message if one of the `known` names is spelt much like
+    /// `name`.
     pub fn suggest<'a>(mut self, name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
         let known: Vec<&str> = known.into_iter().collect();
         let folded: Vec<String> = known.iter().map(|known| known.to_uppercase()).collect();

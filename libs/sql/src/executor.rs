@@ -49,7 +49,7 @@ pub trait Host {
     /// clock.
     fn environment(&self) -> Environment;
 
-    /// Returns a persistent query's status, or `None` without a server.
+    /// Returns a persistent query's status, or `None` if there is no SQL server to run the query.
     fn status(&self, query: &PersistentQuery) -> Option<Status>;
 
     /// Returns the topics that the caller may describe.
@@ -81,8 +81,8 @@ pub trait Host {
         Vec::new()
     }
 
-    /// Returns the default properties of a new session, and further ones that only `SHOW
-    /// PROPERTIES` lists.
+    /// Returns a new SQL session's default settings, and a list of extra names and values that
+    /// appear only in `SHOW PROPERTIES`.
     fn properties(&self) -> (Settings, &[(String, String)]) {
         Default::default()
     }

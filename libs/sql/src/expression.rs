@@ -80,8 +80,9 @@ impl Expression {
         self.0.root.ty.as_ref()
     }
 
-    /// Returns the date or timestamp type that the result stands for, such as `TIMESTAMP` for a
-    /// string that holds timestamps. Returns `None` if it has no such implied type: see `times.rs`.
+    /// Returns the date or timestamp type that the expression's values represent although they are
+    /// stored as another type, such as `TIMESTAMP` for a string column of timestamps. Returns
+    /// `None` if there is no such implied type.
     pub(crate) fn times(&self) -> Option<&Type> {
         self.0.root.times.as_deref()
     }
@@ -283,11 +284,14 @@ impl<E: std::error::Error> From<E> for EvaluationError {
 /// The result of evaluating an expression or a function.
 pub(crate) type ValueResult = Result<Value, EvaluationError>;
 
+/// Returns an expression evaluation error with the message `reason` and the SQLSTATE of a data
+/// error.
 #[cold]
 pub(crate) fn fail<T>(reason: impl Into<String>) -> Result<T, EvaluationError> {
     Err(EvaluationError(reason.into(), state::DATA))
 }
 
+/// Builds the error for a result that is too large for its SQL type.
 #[cold]
 pub(crate) fn out_of_range() -> EvaluationError {
     EvaluationError("the result is too large for its type".into(), state::OUT_OF_RANGE)

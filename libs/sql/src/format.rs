@@ -68,7 +68,8 @@ pub struct Encoding {
     pub(crate) written: Option<WrittenSchema>,
 }
 
-/// The way in which Protobuf tells a null from a zero.
+/// The Protobuf representation of nullable columns, which keeps a null distinct from a zero:
+/// `optional` fields or wrapper messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Nullables {
     Optional,
@@ -184,7 +185,8 @@ impl Encoding {
         Self { is_wrapped: (is_single && has_choice).then_some(false), ..Self::new(format) }
     }
 
-    /// Checks whether records of one encoding can be read with the other, ignoring columns.
+    /// Tells whether records written in this encoding can be read with `other`. It compares the
+    /// formats and their options, such as the delimiter, but not the columns.
     pub(crate) fn is_compatible_with(&self, other: &Self) -> bool {
         let traits = |encoding: &Self| {
             (encoding.format, encoding.delimiter, encoding.is_unwrapped(), encoding.nullables)

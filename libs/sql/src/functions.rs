@@ -206,7 +206,8 @@ impl Form {
         Form { each, ..self }
     }
 
-    /// Makes the implementation receive NULL arguments, instead of the call giving NULL.
+    /// Makes this SQL function's implementation run even when an argument is NULL. By default, such
+    /// a call returns NULL without running it.
     const fn takes_null(self) -> Form {
         Form { takes_null: true, ..self }
     }

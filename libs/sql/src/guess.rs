@@ -31,8 +31,8 @@ impl Guesser {
         self.add_by_part(record, lines, |bytes, _| registered(bytes));
     }
 
-    /// Appends the lines that `PRINT` shows for a record. `decode` is called for a key or value
-    /// that has a schema id, with true as its second argument for a key.
+    /// Appends the lines that SQL's `PRINT` shows for a record. A key or value that has a schema id
+    /// is decoded by calling `decode(bytes, is_key)`.
     pub fn add_by_part(
         &mut self,
         record: &ConsumerRecord,

@@ -71,9 +71,10 @@ pub(crate) struct Input {
 }
 
 impl Plan {
-    /// Plans a push or persistent query. `sources` has one entry for each of its relations, and
-    /// `partitions` has their partition counts. An empty `partitions` treats all sources as
-    /// co-partitioned, as in a single task and in version 1 of the planner.
+    /// Plans a push or persistent query. `sources` has the stream or table for each of the query's
+    /// relations, and `partitions` has their partition counts. If `partitions` is empty, all
+    /// sources count as co-partitioned, which suits a query run in a single task and matches
+    /// version 1 of the planner.
     pub(crate) fn new(
         query: &Query,
         sources: Vec<Source>,
@@ -315,7 +316,8 @@ fn conjunction(mut all: Vec<Expr>) -> Option<Expr> {
     if all.len() > 1 { Some(Expr::new(ExprKind::And(all))) } else { all.pop() }
 }
 
-/// Returns the type of an expression that becomes a column.
+/// Returns the type of an expression that defines an output column. Fails for a NULL without a
+/// type.
 fn type_of(scope: &Scope, expr: &Expr) -> Result<Type> {
     let untyped =
         || Error::invalid("NULL has no type here. Give it one, as in CAST(NULL AS STRING).").at(expr.span);

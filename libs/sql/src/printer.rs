@@ -321,8 +321,8 @@ fn escaped(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
-/// Escapes the characters that a terminal would act on. The escapes are JSON's, so JSON keeps its
-/// value.
+/// Escapes the characters that a terminal would interpret rather than display. It uses JSON's
+/// escape sequences, so that printed JSON still parses to the same value.
 pub fn shown(text: &str) -> Cow<'_, str> {
     escaped(text, |_| false)
 }

@@ -72,9 +72,10 @@ pub fn expand(
     expand_with_sources(items, scope, star, |_| None, names)
 }
 
-/// Expands a select list into named expressions, calling `star` for each `*`. On a map in an
-/// undeclared topic, `->*` expands to the keys seen during schema inference. To find those keys,
-/// `origin` maps a column's position in `scope` to its source and catalogue column.
+/// Expands a select list into named expressions, calling `star` for each `*`. If a map column's
+/// type was inferred from an undeclared topic, `map->*` expands to the keys in the sampled records.
+/// `origin` is used to find those keys: given a column's position in `scope`, it returns the source
+/// and its catalogue column.
 pub(crate) fn expand_with_sources<'a>(
     items: &[SelectItem],
     scope: &Scope,

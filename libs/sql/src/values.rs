@@ -131,7 +131,8 @@ pub(crate) fn to_double(value: &Value) -> Option<f64> {
     }
 }
 
-/// Converts a number to a decimal: an integer exactly, and a finite double as it prints.
+/// Converts a number to a decimal, or returns `None` for any other value. An integer is converted
+/// exactly. A double must be finite, and keeps the digits with which it is printed.
 pub(crate) fn to_decimal(value: &Value) -> Option<BigDecimal> {
     match value {
         Value::Decimal(number) => Some(number.clone()),

@@ -16,9 +16,10 @@ const READ_COMMITTED: i8 = 1;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Barrier(u64);
 
-/// A tracker of read barriers. A barrier is passed once the reader has all records that were
-/// committed before it was set, as a ListOffsets request determines. Barriers set while one request
-/// is in flight share the next.
+/// A tracker of read barriers, with which callers wait for a state topic's reader to catch up. A
+/// barrier is passed once the reader has all records committed before the barrier was set. A
+/// ListOffsets request finds that offset; barriers set while one is in flight share the next
+/// request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Barriers {
     latest: Barrier,

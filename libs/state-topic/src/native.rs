@@ -132,8 +132,8 @@ impl<S: State + Send + Sync + 'static> SharedState<S> {
         lock(&self.shared.topic).cluster_id().unwrap_or_default().to_owned()
     }
 
-    /// Waits for an error after which the state can never be current again, such as a replaced
-    /// topic.
+    /// Waits for a fatal error, after which the state can no longer be kept up to date, and returns
+    /// it. An example is that the state topic has been replaced.
     pub async fn failure(&self) -> Error {
         let Err(error) = self.wait_for(|_| None::<std::convert::Infallible>).await;
         error

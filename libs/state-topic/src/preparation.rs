@@ -204,9 +204,9 @@ impl Preparation {
         Ok(Some(find_coordinator_step(tick.now)))
     }
 
-    /// Looks up the transaction coordinator, and returns `None` while waiting for it. Gives up if
-    /// permission is denied, or if there is still no coordinator at `warn_at`. It then warns that
-    /// writes will fail.
+    /// Looks up the transaction coordinator. Returns `None` while waiting, and `Step::Done` once it
+    /// is found. If permission is denied, or there is still no coordinator at `warn_at`, warns that
+    /// writes will fail and also returns `Step::Done`.
     fn find_coordinator(&mut self, tick: &mut TickContext<'_>, warn_at: Instant) -> Option<Step> {
         let id = &tick.config.transactional_id;
         let request =

@@ -172,8 +172,9 @@ impl StateTopic {
         .collect()
     }
 
-    /// Drives the topic's set-up until it can be read. From then on it also passes new records to
-    /// `apply`, completes waits for the reader to catch up, and drives pending writes.
+    /// Advances the set-up of the state topic. Once the topic can be read, each call also passes
+    /// new records to `apply` and advances pending writes. Callers that wait for the reader to
+    /// catch up are released when it has.
     fn advance(
         &mut self,
         now: Now,
@@ -196,7 +197,8 @@ impl StateTopic {
         Ok(())
     }
 
-    /// Fetches and applies new records, and returns the reader's position.
+    /// Fetches the topic's new records and passes each to `apply`. Returns the offset of the next
+    /// record to read, if it is known.
     fn read(
         &mut self,
         now: Now,

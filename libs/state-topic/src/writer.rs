@@ -99,6 +99,8 @@ impl Writer {
         self.append.is_some()
     }
 
+    /// Takes the result of the last append to the state topic. Returns `None` if there is no result
+    /// yet, or it was already taken.
     pub(crate) fn take_outcome(&mut self) -> Option<Result<(), Error>> {
         self.outcome.take()
     }
@@ -164,8 +166,9 @@ impl Writer {
         }
     }
 
-    /// Advances the append's transaction by one step, and returns false if it has to wait. Once the
-    /// append has finished, its outcome is returned as `Err`, even on success.
+    /// Advances the transaction that writes `append` by one step. Returns `Ok(true)` after
+    /// progress, and `Ok(false)` if it has to wait. `Err` means that the append has finished, and
+    /// holds its success or failure.
     fn advance(
         &mut self,
         now: Now,
@@ -279,7 +282,8 @@ impl Writer {
         Step::Paused { until: now.plus_ms(self.rng.below(longest + 1).cast_signed()) }
     }
 
-    /// Drops the producer. The next one aborts any transaction that this one leaves open.
+    /// Stops using the current transactional producer. Its successor will abort any transaction
+    /// that is left open.
     fn retire(&mut self) {
         if let Some(producer) = self.producer.take() {
             // A second producer that is retired in the same tick has opened no link yet.
@@ -294,7 +298,8 @@ impl Writer {
 /// The final outcome of an append.
 struct AppendOutcome(Result<(), Error>);
 
-/// Returns the error for a failure that a new producer epoch would not fix.
+/// Converts a failed delivery into an error if it is permanent, such as an oversized record or a
+/// missing permission. Returns `None` if a retry with a new producer epoch may succeed.
 fn fatal_error(error: &DeliveryError, config: &Config) -> Option<Error> {
     Some(match error {
         DeliveryError::TooLarge { .. }

@@ -219,6 +219,8 @@ fn session_config(keys: &Keys) -> Result<SessionConfig, String> {
     })
 }
 
+/// Builds a Streams application's consumer settings from `keys`. `is_exactly_once` forces
+/// `read_committed`, and `fetch_bytes` is the default of `max.partition.fetch.bytes`.
 fn consumer_config(keys: &Keys, is_exactly_once: bool, fetch_bytes: i64) -> Result<ConsumerConfig, String> {
     let levels = [("read_uncommitted", is_exactly_once), ("read_committed", true)];
     Ok(ConsumerConfig {
@@ -235,6 +237,7 @@ fn consumer_config(keys: &Keys, is_exactly_once: bool, fetch_bytes: i64) -> Resu
     })
 }
 
+/// Builds the configuration of a Streams application's producer from the settings in `keys`.
 fn producer_config(keys: &Keys) -> Result<ProducerConfig, String> {
     use CompressionType::{Gzip, Lz4, Snappy, Zstd};
     let codecs =
@@ -282,7 +285,8 @@ pub(crate) fn number(
     number.ok_or_else(|| keys.blame(key, format!("it has to be from {} to {}", bounds.start(), bounds.end())))
 }
 
-/// Returns the choice that a key's value names. The first choice is the default.
+/// Reads the setting `key`, and returns the value paired with that name in `choices`. The first
+/// choice is the default, and an unknown name is an error.
 fn choice<T: Copy>(keys: &Keys, key: &str, choices: &[(&str, T)]) -> Result<T, String> {
     let chosen = choices.iter().find(|(name, _)| keys.get(key).is_none_or(|value| value == *name));
     chosen.map(|(_, value)| *value).ok_or_else(|| {

@@ -43,7 +43,8 @@ pub trait Processor<K, V, KOut = K, VOut = V>: Send + 'static {
     }
 }
 
-/// A processor's view of its task.
+/// The handle through which a processor uses its stream task, for example to forward records. `K`
+/// and `V` are the key and value types of the processor's output.
 pub struct Context<'a, K, V> {
     pub(crate) task: &'a mut Task,
     pub(crate) node: NodeId,
@@ -77,6 +78,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         }
     }
 
+    /// Forwards a record only to this processor's child node at `index`.
     pub(crate) fn forward_to_nth(&mut self, index: usize, record: Record<K, V>) -> Result {
         self.task.deliver(self.children()[index], record.timestamp, &mut Some(record))
     }
@@ -215,7 +217,7 @@ impl<K: Data, V: Data, KOut: Data, VOut: Data> Processor<K, V, KOut, VOut>
         (self.0)(cx, record)
     }
 
-    /// Returns a copy of the processor; it is never `None`.
+    /// Clones the processor. This implementation always returns `Some`.
     fn fork(&self) -> Option<Self> {
         Some(Self(self.0.clone()))
     }

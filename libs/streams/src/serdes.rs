@@ -59,12 +59,13 @@ pub(crate) fn unreadable(cause: impl std::fmt::Display) -> crate::Error {
     ErrorKind::Deserialization.because(cause)
 }
 
-/// Serializes a part of a key or value. A null becomes empty bytes.
+/// Serialises one component of a composite key or value. A null becomes empty bytes.
 pub(crate) fn bytes_of(part: &impl Serde) -> Result<Bytes> {
     Ok(part.serialize()?.unwrap_or_default())
 }
 
-/// Implements `serialize` for a type that implements [`Serde::serialize_into`].
+/// Serialises `value` into a new buffer with [`Serde::serialize_into`], returning `None` for a
+/// null. Types that implement that method can use this to implement `serialize`.
 fn serialized(value: &impl Serde) -> Result<Option<Bytes>> {
     let mut bytes = Vec::new();
     Ok(value.serialize_into(&mut bytes)?.then(|| bytes.into()))

@@ -17,8 +17,9 @@ use crate::{
     millis,
 };
 
-/// Runs a topology as Java's `TopologyTestDriver` does: every topic has one partition, and every
-/// record is processed to its end and committed. The wall clock begins at 0 and moves when told.
+/// A test driver that runs a topology like Java's `TopologyTestDriver`. Every topic has one
+/// partition, and every record is processed completely and committed. The wall clock begins at 0
+/// and moves only when the test advances it.
 pub struct TopologyTest {
     task: Task,
     next_offsets: BTreeMap<Str, i64>,
@@ -48,7 +49,8 @@ impl TopologyTest {
         Ok(test)
     }
 
-    /// Processes a record whose timestamp is the wall clock's.
+    /// Feeds one record from `topic` through the topology. Its timestamp is the test's simulated
+    /// wall-clock time.
     pub fn pipe(&mut self, topic: &str, key: impl Serde, value: impl Serde) -> Result {
         self.pipe_record(topic, Record::new(key, value, self.task.wall_clock))
     }
@@ -79,8 +81,8 @@ impl TopologyTest {
         self.settle().map(|()| is_read)
     }
 
-    /// Feeds the topology a record whose event time is `timestamp`. While it is processed, no
-    /// stream time advances beyond the time `place`.
+    /// Feeds the topology a record whose event time is `timestamp`. `place` is a second timestamp,
+    /// which caps stream time while that record is processed.
     #[doc(hidden)]
     pub fn pipe_placed(&mut self, record: ConsumerRecord, timestamp: i64, place: i64) -> Result {
         self.task.enter_place(place, timestamp);
@@ -96,9 +98,9 @@ impl TopologyTest {
         self.task.bounds.held_time.get_or_insert(-1);
     }
 
-    /// Simulates reaching the end of the input backlog. Stream time advances to the highest
-    /// timestamp that [`Self::pipe_placed`] deferred for being too far ahead of stream time, and
-    /// windows that become due are closed.
+    /// Simulates reaching the end of the input backlog. [`Self::pipe_placed`] does not advance
+    /// stream time for timestamps that are too far ahead of it. This call advances it to the
+    /// highest of those, and closes the windows that become due.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result {
         self.task.bounds.held_time = self.task.bounds.held_time.map(|_| self.stream_time());

@@ -91,7 +91,8 @@ async fn serve_file(request: Request) -> Response<Body> {
     }
 }
 
-/// Opens a WebSocket tunnel to a broker, unless a host-specific ACL restricts the caller.
+/// Opens a WebSocket tunnel to the broker `node`. Responds with 403 if a host-specific ACL
+/// restricts the caller, since the broker would see the console's address instead of the caller's.
 async fn tunnel(
     State(lag): State<Arc<Lag>>,
     Path(node): Path<i32>,

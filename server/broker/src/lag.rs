@@ -80,7 +80,8 @@ impl Lag {
         lag
     }
 
-    /// Returns the id of the node that runs the monitor, or `None` if it runs outside a node.
+    /// Returns the id of the node that runs the consumer lag monitor, or `None` if the monitor runs
+    /// outside a node.
     pub(crate) fn node(&self) -> Option<i32> {
         self.node
     }

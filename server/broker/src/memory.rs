@@ -70,7 +70,7 @@ impl Memory {
         Charge { memory: Arc::clone(self), bytes, since: Instant::now() }
     }
 
-    /// Waits until the budget is no longer exhausted.
+    /// Waits until some of the memory budget is free again.
     pub async fn available(&self) {
         let _waiting = WaiterGuard::new(&self.waiting);
         loop {
@@ -105,8 +105,9 @@ impl Memory {
         outcome
     }
 
-    /// Waits until a connection should release the memory that it has held since `since`. That is
-    /// once it has held the memory for `PATIENCE`, and some connection is waiting for memory.
+    /// Waits until a connection should release the request memory that it acquired at `since`. This
+    /// is when it has held the memory for at least `PATIENCE` and some connection is waiting for
+    /// memory.
     pub async fn wanted_back(&self, since: Instant) {
         tokio::time::sleep_until((since + PATIENCE).into()).await;
         while self.waiting.load(Ordering::Relaxed) == 0 {
@@ -133,7 +134,7 @@ impl Drop for WaiterGuard<'_> {
 }
 
 impl Charge {
-    /// Returns the time at which the memory was charged.
+    /// Returns the time at which these bytes were counted against the broker's memory budget.
     pub fn since(&self) -> Instant {
         self.since
     }

@@ -55,8 +55,8 @@ pub type Parts<'a> = &'a mut dyn Iterator<Item = Result<Bytes, StoreFailure>>;
 pub trait Objects: Send + Sync {
     /// Returns the name by which error and log messages refer to the object at `key`.
     fn name(&self, key: &str) -> String;
-    /// Checks that the object store's location and credentials work, by probing `key`. No object
-    /// with that key may exist.
+    /// Checks that the object store's location and credentials work, by probing `key`. The caller
+    /// must choose a key that no object has.
     fn check(&self, key: &str) -> Result<(), StoreFailure>;
     /// Writes an object, which is durable when the call returns.
     fn put(&self, key: &str, parts: Parts<'_>) -> Result<(), StoreFailure>;
@@ -165,8 +165,9 @@ impl RemoteStore {
         Ok(())
     }
 
-    /// Runs a request in the background, and calls `respond` once, on a thread of the store. `rate`
-    /// is in bytes per second.
+    /// Copies, deletes, verifies or loads remote segment data in the background. Calls `respond`
+    /// once with the outcome, on one of the store's threads. `rate` limits the transfer, in bytes
+    /// per second.
     pub(crate) fn submit(
         &self,
         request: StoreRequest<Slice>,
@@ -239,7 +240,8 @@ impl SegmentStore {
         Ok(())
     }
 
-    /// Reads a remote segment's indexes and records back to check that they are intact.
+    /// Reads a remote segment's indexes and records back to check that they are intact. The records
+    /// are read at up to `rate` bytes per second.
     fn verify(&self, segment: &RemoteSegment, rate: i64) -> Result<(), StoreFailure> {
         segment.index_loads().try_for_each(|load| self.load(&load).map(drop))?;
         let key = format!("{}.log", self.layout.stem(segment)?);
@@ -252,6 +254,8 @@ impl SegmentStore {
         })
     }
 
+    /// Deletes a segment's `.log` object and its accompanying objects, such as indexes, from the
+    /// remote store.
     fn delete(&self, segment: &RemoteSegment) -> Result<(), StoreFailure> {
         let stem = self.layout.stem(segment)?;
         [".log"]
@@ -343,7 +347,8 @@ fn read_part(records: &Slice, positions: Range<u64>) -> std::io::Result<Bytes> {
 }
 
 impl Quota {
-    /// Counts `bytes`, and returns how long to wait before transferring them.
+    /// Counts `bytes` against the rate limit for remote storage transfers, and returns how long to
+    /// wait before transferring them.
     fn reserve_bytes(&self, bytes: u64, bytes_per_second: i64) -> Duration {
         let (now, mut busy_until) = (Instant::now(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
         // The cap lets a rate that was set too low be raised again.

@@ -93,8 +93,9 @@ impl Pipeline {
     }
 
     /// Applies the source and target connection settings from the command line. Fails if an
-    /// existing capture uses other databases. A database that is not given gets its password from
-    /// `PGPASSWORD`, since the Connect worker hides stored passwords.
+    /// existing capture uses other databases. If `source` or `target` is `None`, its stored
+    /// settings are kept, but its password is read from `PGPASSWORD`, since the Connect worker
+    /// hides stored passwords.
     pub(super) fn apply_connection_settings(
         &mut self,
         source: Option<Keys>,
@@ -220,8 +221,9 @@ impl Pipeline {
         ))
     }
 
-    /// Creates or updates the lake's capture or the sink connector, and then the source connector.
-    /// Restarts the connectors that have failed or were paused.
+    /// Creates or updates a change capture pipeline: first its destination, which is the lake or a
+    /// sink connector, and then its source connector. Restarts the connectors that have failed or
+    /// were paused.
     pub(super) fn create(&self, commit_ms: Option<u32>) -> Result<(), String> {
         if self.target.is_none() {
             let commit_ms = commit_ms.or((!self.exists).then_some(COMMIT_MS));
@@ -281,9 +283,10 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Waits until the copied tables hold all that the source database has committed so far, and
-    /// shows the progress. The tables of `topics` are first copied again. Returns each source table
-    /// with the status of its copy.
+    /// Waits until the copies of the captured tables hold all that the source database has
+    /// committed so far, and shows the progress. The tables whose topics are in `topics` are first
+    /// copied afresh. The copies are in the database `target`, or in the lake if that is `None`.
+    /// Returns each source table with the status of its copy.
     pub(super) fn catch_up(
         &self,
         source: &mut Source,
@@ -399,7 +402,8 @@ impl Pipeline {
     }
 }
 
-/// Fetches the status of the copies in the target database, by topic.
+/// Fetches the status of each captured table's copy in the target database: its LSN, row count and
+/// any problem. The result is keyed by the table's topic.
 fn database_tables(target: &mut Target) -> Result<BTreeMap<String, CopyStatus>, String> {
     let copy =
         |(topic, (lsn, rows, problem))| (topic, CopyStatus { lsn, rows, problem, ..CopyStatus::default() });

@@ -245,6 +245,8 @@ impl Variables {
         self.effective_value("zookeeper.connect").starts_with("localhost:")
     }
 
+    /// Returns the cluster id from the environment variable `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID`
+    /// or `KAFKA_CLUSTER_ID`, if any is set.
     pub fn cluster_id(&self) -> Option<&str> {
         self.first_of(&["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"])
     }
@@ -369,7 +371,8 @@ impl Variables {
         settings
     }
 
-    /// Returns a ZooKeeper's properties, or `None` if no variable configures one.
+    /// Builds the text of a ZooKeeper properties file from the container's environment variables,
+    /// with `data` as the default `dataDir`. Returns `None` if no variable configures ZooKeeper.
     pub fn zookeeper_properties(&self, data: Option<&str>) -> Option<String> {
         if !self.speak_of_zookeeper() {
             return None;

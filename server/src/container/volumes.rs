@@ -29,8 +29,9 @@ pub fn data_directory(is_taken: impl Fn(&str) -> bool) -> Option<&'static str> {
 }
 
 /// Chooses the container's data directory: the first of `paths` that has a `meta.properties`, or
-/// else the first mounted one. Even an unwritable volume is chosen, so that the server reports it
-/// instead of keeping data that is lost with the container.
+/// else the first that is a mounted volume. A volume is chosen even if it is unwritable, so that
+/// the server reports the problem. Falling back to the container's own file system would lose the
+/// data with the container.
 fn choose<'a>(paths: &[&'a str], is_mounted: impl Fn(&str) -> bool) -> Option<&'a str> {
     let formatted = paths.iter().find(|path| Path::new(path).join(META_PROPERTIES).exists());
     formatted.or_else(|| paths.iter().find(|path| is_mounted(path))).copied()

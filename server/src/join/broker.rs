@@ -65,8 +65,8 @@ impl BrokerClient {
         &self.targets[0]
     }
 
-    /// Requests the cluster's report of its nodes, retrying for up to `PATIENCE` if `is_patient` is
-    /// set.
+    /// Asks the broker for the status report on the cluster's nodes. If `is_patient` is set,
+    /// retries until the timeout `PATIENCE` has passed.
     pub(super) fn report(&mut self, is_patient: bool) -> Result<Report, String> {
         let text = self.send_request(&Report::request(), is_patient, |response| {
             (response.error_code, response.error_message)

@@ -122,7 +122,8 @@ fn create_locked(path: &str) -> io::Result<File> {
     }
 }
 
-/// Removes a temporary cluster of this user, and leaves other paths alone. Fails if it is locked.
+/// Deletes `path` if it is the directory of a temporary test cluster and belongs to the current
+/// user. Other paths are left alone. Fails if a running test still holds the directory's lock.
 fn remove_if_abandoned(path: &Path) -> io::Result<()> {
     let digits = path.file_name().and_then(|name| name.to_str()?.strip_prefix(TEMPORARY)).unwrap_or_default();
     if digits.len() != 32 || !digits.chars().all(|digit| digit.is_ascii_hexdigit()) {

@@ -48,12 +48,15 @@ impl Node {
 }
 
 impl Cluster {
+    /// Creates the test cluster that `plan` describes, with these fault injection rules. No node is
+    /// started yet.
     pub(super) fn new(launcher: Launcher, plan: Plan, rules: Rules) -> Self {
         let nodes = plan.ports.iter().map(|_| Mutex::default()).collect();
         Self { plan, rules: Arc::new(rules), launcher, nodes }
     }
 
-    /// Starts all nodes, and returns once each serves the topics, groups and transactions.
+    /// Starts all nodes of the test cluster and creates `topics`. Returns once every node is ready
+    /// to serve those topics, consumer groups and transactions.
     pub(super) async fn start_all(&self, topics: &[Topic]) -> Result<(), String> {
         let count = self.nodes.len();
         (0..count).try_for_each(|index| self.spawn(index))?;
@@ -208,6 +211,7 @@ impl Cluster {
         self.plan.ports[index].internal.address
     }
 
+    /// Locks and returns the test cluster's node at `index`.
     fn node(&self, index: usize) -> MutexGuard<'_, Node> {
         self.nodes[index].lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -26,8 +26,8 @@ const VARIABLES: [(&str, &str); 5] = [
     (crate::default_cluster::VARIABLE, "config"),
 ];
 
-/// A receiver of the signals that stop `ottla test`. The end of its parent or of its input counts
-/// as SIGTERM.
+/// A receiver of the signals that stop `ottla test`. The exit of the parent process, or the end of
+/// standard input, counts as SIGTERM.
 pub(super) struct StopSignals(mpsc::UnboundedReceiver<Signal>);
 
 impl StopSignals {
@@ -72,7 +72,8 @@ impl StopSignals {
     }
 }
 
-/// Runs the command to its end, passes signals on to it, and returns its code as a shell does.
+/// Runs the user's command `words` with the test cluster's addresses in its environment, and
+/// forwards stop signals to it. Returns its exit code as a shell would report it.
 pub(super) async fn run(
     words: &[String],
     addresses: &Value,
@@ -122,8 +123,9 @@ pub(super) async fn run(
     Ok(status.code().map_or_else(|| signal_exit_code(status.signal().unwrap_or(0)), exit_code))
 }
 
-/// Sends SIGTERM to the user's command and its descendants, and SIGKILL to those left after
-/// `STOP_MAX`. They get that time even if a wrapper among them ends at once.
+/// Sends SIGTERM to the user's command and its descendants, and SIGKILL to those still running
+/// after `STOP_MAX`. The descendants get this grace period even if their parent, such as a wrapper
+/// script, exits at once.
 async fn terminate(target: i32) {
     let (mut left, give_up) = (with_descendants(target), Instant::now() + STOP_MAX);
     left.iter().for_each(|target| send_signal(*target, Signal::TERM));

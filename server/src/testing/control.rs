@@ -52,7 +52,8 @@ pub(super) fn routes(cluster: Arc<Cluster>, addresses: Value) -> Router {
         .with_state(cluster)
 }
 
-/// Rejects a request that has a foreign host or origin, or a query string.
+/// Rejects a request to the test cluster's control port if its `Host` or `Origin` header names
+/// another site. Also rejects a query string, since fields belong in the JSON body.
 async fn check(request: Request, next: Next) -> Result<Response, ErrorResponse> {
     if !hosts::is_own(request.headers(), &[]) || !hosts::is_same_origin(request.headers()) {
         return Err(ErrorResponse(
@@ -137,6 +138,8 @@ async fn evict(
     Err(not_found(format!("the consumer group {group} has no such member")))
 }
 
+/// Parses a request's JSON body, treating an empty body as `{}`. Invalid JSON gives a Bad Request
+/// response.
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorResponse> {
     serde_json::from_slice(if body.is_empty() { b"{}" } else { body })
         .map_err(|error| bad_request(format!("the body's JSON: {error}")))

@@ -10,9 +10,9 @@ use ottla_protocol::{
 
 use super::rules::TopicFilter;
 
-/// The way in which the test proxy injects an error into a Kafka request. It either answers the
-/// whole request itself, or forwards it without the topic that is to fail. Both messages are
-/// encoded without a header.
+/// The way in which the test proxy injects an error into a Kafka request. The proxy either answers
+/// the whole request itself, or forwards it without the topic that is to fail. The variants hold
+/// that response or that reduced request, encoded without a header.
 pub(super) enum Failure {
     /// The broker never sees the request, and the client gets this response.
     Whole(Bytes),
@@ -141,12 +141,14 @@ impl RuleMatch {
         }
     }
 
-    /// Returns whether the rule applies to this topic's entry in a message.
+    /// Tells whether the fault rule applies to `topic`, one topic's entry in a Kafka request or
+    /// response. A rule that names no topic applies to all.
     fn covers(&self, topic: &dyn Struct) -> bool {
         self.topic.as_ref().is_none_or(|filter| filter.is_in(topic))
     }
 }
 
+/// Decodes a Kafka message body at `version`, or returns `None` if it is malformed.
 pub(super) fn decode<M: Message>(version: i16, body: &Bytes) -> Option<M> {
     M::decode(&mut Decoder::new(body.clone()), version).ok()
 }

@@ -20,8 +20,9 @@ impl Process {
     }
 }
 
-/// Tells whether this process's original parent has exited. A process normally leads its own
-/// session or shares its parent's. If it does neither, another parent must have adopted it.
+/// Tells whether this process's original parent has exited, judging by Unix session ids. A process
+/// normally leads its own session or is in its parent's. If neither holds, it is taken to have been
+/// adopted by another parent.
 pub(super) fn is_orphan() -> bool {
     let own = Process::read(std::process::id().cast_signed()).filter(|own| own.session != own.id);
     own.is_some_and(|own| Process::read(own.parent).is_some_and(|parent| parent.session != own.session))

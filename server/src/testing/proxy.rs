@@ -27,7 +27,8 @@ const BACKLOG: u32 = 1_024;
 const QUEUED_MAX: usize = 256;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A request whose response the client waits for.
+/// A Kafka request that the test proxy has received and not yet answered, with the faults to inject
+/// into it.
 #[derive(Default)]
 struct Exchange {
     /// `None` for a frame that only the broker can judge, such as a bare SASL token.
@@ -87,7 +88,8 @@ async fn serve(client: TcpStream, broker: SocketAddr, rules: Arc<Rules>) -> Opti
     }
 }
 
-/// Applies the rules to each client request, and forwards to the broker whatever they let through.
+/// Applies the fault injection rules to each of a client's requests, and forwards to the broker the
+/// requests that the rules let through.
 async fn forward_requests(
     mut client: Receiver,
     broker: &mut Sender,
@@ -110,9 +112,9 @@ async fn forward_requests(
     }
 }
 
-/// Applies the fault rules to a request, or returns `None` if the connection must close. The first
-/// result is the frame to forward, unless the whole request fails. The second tracks the response,
-/// if the client expects one.
+/// Applies the fault injection rules to a request. Returns the frame to forward to the broker,
+/// absent if the whole request is to fail, and the state for handling the response, absent with
+/// `acks=0`. Returns `None` if the connection must close.
 fn apply_rules(frame: Bytes, rules: &Rules) -> Option<(Option<Bytes>, Option<Exchange>)> {
     let mut input = Decoder::new(frame.clone());
     let Ok((api, header)) = decode_request_header(&mut input) else {
@@ -145,8 +147,9 @@ fn apply_rules(frame: Bytes, rules: &Rules) -> Option<(Option<Bytes>, Option<Exc
     Some((frame, is_awaited.then_some(exchange)))
 }
 
-/// Pairs each request with the broker's response or an injected one, and queues that with its due
-/// time. Ends when a rule drops a response.
+/// Pairs each request that passes through the test proxy with the broker's response or an injected
+/// error. Sends the response to `ready`, with the time at which the client should get it. Returns
+/// when the connection ends or a fault injection rule drops a response.
 async fn pair_responses(
     mut broker: Receiver,
     mut exchanges: mpsc::Receiver<Exchange>,
@@ -200,8 +203,8 @@ impl Exchange {
     }
 
     /// Applies injected errors to the broker's response, and returns the frame for the client. For
-    /// Fetch and Metadata, the fault rules are matched against the response. Their requests need
-    /// not name topics, and a waiting Fetch may be older than a rule.
+    /// Fetch and Metadata, fault rules are matched against the response instead of the request.
+    /// Such requests need not name topics, and a rule may be added while a Fetch is waiting.
     fn complete(&mut self, frame: Bytes, rules: &Rules) -> Option<Bytes> {
         let Some((api, header)) = self.header.clone() else { return Some(frame) };
         let (version, client_id) = (header.request_api_version, header.client_id.unwrap_or_default());

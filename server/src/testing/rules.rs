@@ -112,7 +112,8 @@ impl Rule {
         Ok(Self { fields, api, fault, hits: 0 })
     }
 
-    /// Returns whether the rule matches this API and client id, and has hits left.
+    /// Tells whether this fault rule matches the API and client id, and has not yet fired as often
+    /// as its `count` allows.
     fn applies_to(&self, api: ApiKey, client_id: &str) -> bool {
         self.api.is_none_or(|own| own == api)
             && self.fields.client_id.as_ref().is_none_or(|own| own == client_id)
@@ -127,7 +128,8 @@ impl Rule {
     }
 }
 
-/// Finds a choice by its name, in any case and with or without underscores.
+/// Finds the item of `all` called `name`, ignoring case and underscores. The error names the kind
+/// of item, `what`, and lists the valid names.
 fn find_by_name<T: Copy>(
     what: &str,
     name: &str,
@@ -201,6 +203,7 @@ impl Rules {
         faults
     }
 
+    /// Locks the state of the fault injection rules, ignoring poisoning.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -10,7 +10,8 @@ use ottla_link::link::Dialer;
 const PAIR_OPTIONS: [&str; 4] =
     ["--command-property", "--producer-property", "--consumer-property", "--producer-props"];
 
-/// Returns the TLS and login that a tool's arguments give. The error is a message for the user.
+/// Builds a dialer with the TLS and SASL settings that a tool's arguments specify. The error is a
+/// message for the user.
 pub(super) fn dialer(arguments: &[String], environment: &Environment) -> Result<Dialer, String> {
     Dialer::of_program(&client_keys(arguments, environment))
 }

@@ -52,8 +52,9 @@ struct Shared {
     places: Vec<PartAddress>,
 }
 
-/// The URL of a service that `ottla up` runs. It is published only once the service's port has been
-/// found free. Before that, a service of another cluster may be listening there.
+/// The URL of a service that `ottla up` runs. It is set only after a check has shown that the
+/// service's port is free. Until then, the URL might lead to another cluster's service on that
+/// port.
 struct PartAddress {
     part: &'static Part,
     url: OnceLock<String>,

@@ -30,9 +30,9 @@ pub(super) struct Login {
     mechanism: Mechanism,
 }
 
-/// Generates a SASL login for each service that needs one. Call it before the node starts. Any
-/// PLAIN users and super users that it adds are known only to this node, and take effect at its
-/// start.
+/// Generates a SASL login for each service in `wanted`, such as Connect, that needs one. This may
+/// add PLAIN users and super users, which only this node knows. They take effect when the node
+/// starts, so call it before then.
 pub(super) fn generate_logins(
     node: &BrokerConfig,
     listener: &str,
@@ -153,7 +153,7 @@ impl Login {
         [("sasl.mechanism", mechanism.name().to_owned()), ("sasl.jaas.config", jaas)]
     }
 
-    /// Returns the keys by which a registry's client logs in as this user.
+    /// Returns the settings with which a Schema Registry client logs in as this user.
     pub(super) fn registry_keys(&self) -> Vec<(&'static str, String)> {
         vec![(USER_INFO, format!("{}:{}", self.user, self.password))]
     }

@@ -66,8 +66,9 @@ fn needs_certificate(node: &BrokerConfig, listener: &str) -> bool {
 }
 
 impl PlannedPart {
-    /// Tells whether the service can connect to the listener, and prints a notice if it lacks a
-    /// login for it.
+    /// Tells whether a service that `ottla up` plans to start can connect to the node's `listener`.
+    /// If the service lacks the credentials that the listener requires, prints a notice that it is
+    /// skipped.
     pub(super) fn can_connect(&self, node: &BrokerConfig, listener: &str) -> bool {
         let needs_login = node.security_protocol(listener).has_sasl() || needs_certificate(node, listener);
         if needs_login && self.login.is_none() && !self.has_own_login() {
@@ -80,8 +81,8 @@ impl PlannedPart {
         address(node, listener).is_some()
     }
 
-    /// Adds the settings by which the service reaches the node, the registry and Connect. The
-    /// user's own settings take precedence.
+    /// Adds the settings with which this service connects to the broker, the schema registry and
+    /// Connect. The user's own settings take precedence.
     pub(super) fn complete(
         &mut self,
         node: &BrokerConfig,
@@ -172,9 +173,9 @@ impl PlannedPart {
     }
 
     /// Configures the service to use the schema registry at `url`, with the same login as for the
-    /// brokers. `owner` goes before each `schema.registry.*` key, and `of_listener` supplies trust
-    /// store settings. Does nothing if the user has configured another registry, which must not
-    /// receive that login.
+    /// brokers. `owner` is a prefix for the `schema.registry.*` keys, and the trust store settings
+    /// are copied from `of_listener`. Does nothing if the user has configured another registry,
+    /// which must not receive that login.
     fn lead_to_registry(&mut self, owner: &str, url: Option<&str>, of_listener: &Keys) {
         let prefix = format!("{owner}schema.registry.");
         let Some(url) = url.filter(|_| self.keys.written(&format!("{prefix}url")).is_none()) else { return };

@@ -152,8 +152,8 @@ impl Workers {
         }
     }
 
-    /// Tells whether a playground goal for Connect is met, such as `workers GROUP COUNT` split into
-    /// words. An unknown goal is not.
+    /// Tells whether the playground's Connect workers meet a lesson's goal. `goal` holds the words
+    /// of a condition such as `workers GROUP COUNT`. Returns false for an unknown condition.
     pub(crate) fn is_goal_met(&self, sight: Sight<'_>, goal: &[&str]) -> bool {
         match *goal {
             ["workers", group, count] => {
@@ -190,7 +190,8 @@ fn send_to_worker(host: &mut Host<'_>, id: ProcessId, incoming: Incoming) {
     }
 }
 
-/// Delivers the outcome of a request to its caller and wakes the caller.
+/// Delivers the outcome of a Connect REST request to the simulated process that sent it, a worker
+/// or `curl`, and wakes that process.
 fn deliver_response(host: &mut Host<'_>, caller: Caller, outcome: Result<Response, Unreachable>) {
     match caller {
         Caller::Worker(id, number) => send_to_worker(host, id, Incoming::Answer(number, outcome)),

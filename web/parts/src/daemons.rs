@@ -11,7 +11,8 @@ const LOG_BYTES_MAX: usize = 16 << 10;
 pub(crate) struct Daemons(Vec<(ProcessId, String)>);
 
 impl Daemons {
-    /// Starts a daemon, and returns a message that says where to find it.
+    /// Starts `process` in the playground's background, and returns a message that gives its
+    /// process id and log file.
     pub(crate) fn spawn(&mut self, host: &mut Host<'_>, process: Box<dyn Process>) -> String {
         let (class, id) = (process.class(), host.spawn(process));
         let (pid, log) = (Sight::pid(id), format!("/tmp/{class}-{}.log", Sight::pid(id)));

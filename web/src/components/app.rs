@@ -647,9 +647,9 @@ impl App {
         }
     }
 
-    /// Maps a key press to the app's message for it, such as pausing for Space. Escape closes menus
-    /// and clears the focus. While a quiz question is open, only an answer's digit counts, and only
-    /// if `is_alone` says that it followed a pause in typing.
+    /// Maps a key press to a message for the app, such as play or pause for Space. Escape closes
+    /// menus and clears the focus. While a quiz question is open, only the digit of an answer is
+    /// accepted. That also needs `is_alone`, which says that the key followed a pause in typing.
     fn key(&self, key: &str, is_alone: bool) -> Option<Msg> {
         if let Some(open) = self.quiz.open {
             let choice = key.parse::<usize>().ok()?.checked_sub(1)?;

@@ -13,7 +13,8 @@ pub fn board(lang: Lang, board: &Board) -> Html {
     html! { <div class="board" tabindex="0">{ for cards(lang, &board.cards) }</div> }
 }
 
-/// Returns the board's caption, a sentence with its figures, in the language `lang`.
+/// Returns the caption of the playground's Connect or SQL tab in the language `lang`: a sentence
+/// and a line of figures.
 pub fn caption(lang: Lang, board: &Board) -> Caption {
     Caption { sentence: text(lang, &board.sentence).into(), numbers: text(lang, &board.numbers).into() }
 }

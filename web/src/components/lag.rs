@@ -276,8 +276,8 @@ struct SharesProps {
     names: MemberNames,
 }
 
-/// Draws the assignments over time: a row for each partition, a bar for each owner, and a line at
-/// each rebalance.
+/// Draws a consumer group's partition assignments over time: a row for each partition, a bar for
+/// each owner, and a line at each rebalance.
 #[component]
 fn Shares(props: &SharesProps) -> Html {
     let place = use_node_ref();

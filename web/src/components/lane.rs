@@ -140,8 +140,8 @@ impl Replica<'_> {
         shapes
     }
 
-    /// Draws the broker's name to the left of the replica in the stacked layout, with the leader
-    /// and ISR marks if there is room.
+    /// Draws the broker's name to the left of the replica, for the layout that shows replicas one
+    /// above another. Adds the leader or out-of-ISR mark if `height` leaves room.
     fn name(&self, height: f64) -> Vec<Html> {
         let mut shapes = vec![label("owner", 0.0, 15.0, &self.row.lang.broker(self.log.broker))];
         if height > LANE {
@@ -151,7 +151,7 @@ impl Replica<'_> {
         shapes
     }
 
-    /// Draws the border of the replica's lane, hatched if the replica is outside the ISR.
+    /// Draws the box around a replica's row of records, hatched if the replica is outside the ISR.
     fn frame(&self, height: f64) -> Html {
         let width = self.row.width;
         let (mut data, mut numbers, mut x) = (String::new(), Vec::new(), 9.0);

@@ -13,6 +13,7 @@ use crate::playground::View;
 /// Rows of a list; the filter finds the others.
 const ROWS_MAX: usize = 8;
 
+/// The properties of the component that gives an overview of the cluster's topics and groups.
 #[derive(Debug, Properties, PartialEq)]
 pub(crate) struct OverviewProps {
     pub lang: Lang,

@@ -112,7 +112,7 @@ fn translate(x: f64, y: f64) -> String {
     format!("translate({} {})", Px(x), Px(y))
 }
 
-/// Formats a number for use as an attribute's value.
+/// Formats a coordinate or length in pixels as the value of an element's attribute.
 pub fn px(number: f64) -> String {
     Px(number).to_string()
 }

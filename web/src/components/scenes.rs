@@ -44,8 +44,8 @@ pub fn scene(lang: Lang, state: &State, on_message: &Callback<Msg>) -> Html {
     html! { <div class="scene" role="alert">{ element("div", "broken", parts) }</div> }
 }
 
-/// Renders the progress of the engine's download, in bytes as they are transferred. For a
-/// compressed engine only the total is known.
+/// Renders a progress bar for the download of the simulation engine, from the bytes received and
+/// the total to transfer. For a compressed download only the total is known.
 fn loading(lang: Lang, received: u64, total: Option<u64>) -> Html {
     let megabytes = |bytes: u64| format!("{}.{}", bytes / 1_000_000, bytes / 100_000 % 10);
     let amount = match total {

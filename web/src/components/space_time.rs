@@ -244,7 +244,8 @@ impl<'a> Arrow<'a> {
     }
 }
 
-/// Merges a broker's events of one instant into one mark.
+/// Returns the broker events to mark on the space-time diagram, each with its label. Simultaneous
+/// events of one broker share one mark.
 fn merged_events(history: &HistoryView) -> Vec<(&DeedView, String)> {
     let mut marks: Vec<(&DeedView, String)> = Vec::new();
     for deed in &history.deeds {

@@ -111,9 +111,9 @@ impl<'a> StreamsDiagram<'a> {
         element("section", "", rows)
     }
 
-    /// Returns the background drawn behind task `at` of sub-topology `row`, which shows the Streams
-    /// instance that runs the task. It merges into one box with those of the instance's
-    /// neighbouring tasks, and with adjacent rows that have the same assignment.
+    /// Describes the box drawn behind task `at` of sub-topology `row`, which stands for the Streams
+    /// instance that runs the task. The box joins those of neighbouring tasks on the same instance.
+    /// It also joins those of adjacent rows that have the same assignment.
     fn card(&self, it: &ApplicationView, row: usize, at: usize) -> Card {
         let owners = |row: usize| Some(streams::owners(&self.props.view, it.subtopologies.get(row)?));
         let here = owners(row).unwrap_or_default();
@@ -164,8 +164,8 @@ impl<'a> StreamsDiagram<'a> {
         })
     }
 
-    /// Draws as many of a partition's newest records as fit `width`. The one before offset `next`
-    /// is the last that its task has processed.
+    /// Draws the newest records of partition `at` in a row, as many as fit `width`. The last record
+    /// before offset `next` is highlighted, since the partition's task processed it most recently.
     fn lane(&self, topic: &str, at: usize, width: f64, next: Option<i64>) -> Html {
         let StreamsProps { view, hues, on_select, .. } = self.props;
         let Some(log) = streams::topic(view, topic).and_then(|topic| topic.partitions.get(at)?.led()) else {

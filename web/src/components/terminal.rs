@@ -209,8 +209,8 @@ impl ScrollPosition {
         }
     }
 
-    /// Resumes scrolling to the log's end if `lines` hold newly typed input, so that the user sees
-    /// its output.
+    /// Makes the terminal scroll to its last line again if `lines` include a newly typed command,
+    /// so that the user sees that command's output.
     fn note_typed(&mut self, lines: &[LineView]) {
         let typed = lines.iter().filter(|line| matches!(line.kind, LineKind::Prompt | LineKind::Input));
         let (count, last) = typed.fold((0, ""), |(count, _), line| (count + 1, &line.text));
@@ -326,6 +326,7 @@ impl KeyHandlers {
         })
     }
 
+    /// Moves the keyboard focus to the terminal's input field.
     fn focus(&self) {
         if let Some(input) = self.field.cast::<HtmlInputElement>() {
             let _ = input.focus();

@@ -86,8 +86,9 @@ fn broken_connection(line: &Line, (x, y): (f64, f64)) -> Html {
     element("g", "severed", vec![path("", &line.path(), &[]), cross])
 }
 
-/// Draws the connection between a client and broker `id` as a faint line. It is crossed out if it
-/// is cut or the broker is gone, and thick where frames are too fast or too many to draw.
+/// Draws the connection between the client `pill` and broker `id` as a faint line. The line is
+/// crossed out if the connection is cut or the broker is down. It is thick if its network frames
+/// are too fast or too many to draw individually.
 fn wire(
     props: &WireProps,
     ends: &Ends<'_>,

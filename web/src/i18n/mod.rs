@@ -92,8 +92,8 @@ impl Lang {
         }
     }
 
-    /// Explains why a file is not a valid lesson. The names of its JSON members are the same in all
-    /// languages.
+    /// Returns the message that explains why a file is not a valid lesson. Only a JSON syntax error
+    /// is translated; the lesson's JSON keys are the same in all languages.
     pub fn lesson_fault(self, fault: &LessonFault) -> String {
         match (self, fault) {
             (Lang::Ko, LessonFault::NotJson { line, column }) => {

@@ -227,7 +227,7 @@ fn parameters() -> UrlSearchParams {
     UrlSearchParams::new_with_str(&search).expect("any text can be read as parameters")
 }
 
-/// The lessons that this browser has seen solved.
+/// Loads from the browser's storage the numbers of the lessons that the user has solved.
 pub fn solved() -> Vec<u8> {
     let numbers = load_value("solved").unwrap_or_default();
     numbers.split(',').filter_map(|number| number.parse().ok()).collect()
@@ -243,7 +243,8 @@ fn join_lessons(solved: &[u8]) -> String {
     solved.iter().map(u8::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Formats the solved lessons as a file: `{"solved":[1,2]}`.
+/// Formats the numbers of the lessons that the user has solved as the JSON of a progress file, such
+/// as `{"solved":[1,2]}`.
 pub fn progress(solved: &[u8]) -> String {
     format!("{{\"solved\":[{}]}}", join_lessons(solved))
 }

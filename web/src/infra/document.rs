@@ -53,7 +53,8 @@ pub fn open_dialog() {
     }
 }
 
-/// Closes the open menu. It stays open only if `clicked` is inside it and is not a button.
+/// Closes the page's open menu after a click on the element `clicked`. The menu stays open if the
+/// click was inside it but not on a button.
 pub fn close_menus(clicked: Option<Element>) {
     let inside = clicked.and_then(|clicked| clicked.closest("button, .menu").ok()?);
     if let Some(menu) = find(".menu[open]").filter(|menu| inside.as_ref() != Some(menu)) {

@@ -15,7 +15,8 @@ pub async fn text(path: &str) -> Option<String> {
     JsFuture::from(response.text().ok()?).await.ok()?.as_string()
 }
 
-/// The text of a visitor's file.
+/// Reads the text of a file that the user has given to the browser. Returns `None` if reading
+/// fails.
 pub async fn read(file: File) -> Option<String> {
     JsFuture::from(file.text()).await.ok()?.as_string()
 }

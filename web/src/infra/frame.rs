@@ -5,7 +5,7 @@ use yew::Callback;
 
 use super::address::window;
 
-/// Milliseconds since the page began.
+/// Returns the milliseconds since the page began to load, from `performance.now()`.
 pub fn now_ms() -> f64 {
     window().performance().map_or(0.0, |performance| performance.now())
 }

@@ -13,7 +13,7 @@ const TICK_MS: i32 = 16;
 
 /// The handlers that a web worker runs for the page's commands and for clock ticks.
 pub trait Work {
-    /// Handles a command of the page.
+    /// Handles a command that the web page has sent to this worker.
     fn handle(&mut self, command: Command);
 
     /// Does the web worker's periodic work. A timer calls it in real time, not simulated time.
@@ -24,7 +24,7 @@ pub trait Work {
     fn hear(&mut self, _line: &str) {}
 }
 
-/// The worker's global scope.
+/// Returns the JavaScript global scope of the current web worker.
 pub fn scope() -> DedicatedWorkerGlobalScope {
     js_sys::global().unchecked_into()
 }

@@ -12,8 +12,8 @@ const KEY: &str = "ottla.work";
 const TRUSTED_KEY: &str = "ottla.work.trusted.1";
 const VERSION: u8 = 1;
 
-/// Reads the saved recording of this lesson from session storage. Returns `None` unless it was the
-/// last lesson open in the browser tab.
+/// Reads the saved recording of the user's inputs in a lesson from the browser's session storage.
+/// Returns `None` unless `lesson` and `file` match the lesson that was last open in this tab.
 pub fn read(lesson: u8, file: Option<&str>) -> Option<String> {
     let entry = storage()?.get_item(KEY).ok()??;
     entry.strip_prefix(&entry_header(lesson, file)).map(str::to_owned)
@@ -31,8 +31,9 @@ pub(crate) fn is_trusted() -> bool {
     storage().and_then(|storage| storage.get_item(TRUSTED_KEY).ok()?).is_some_and(|text| text == "true")
 }
 
-/// Records whether the saved session is trusted, meaning that it has no input from links or opened
-/// lesson files. If the flag changes, the session saved so far is discarded.
+/// Marks the playground session saved in the browser as trusted or not. A trusted session has no
+/// input from a shared link or an opened lesson file. If the mark changes, the session saved so far
+/// is discarded.
 pub(crate) fn set_trusted(trusts: bool) {
     if let Some(storage) = storage().filter(|_| trusts != is_trusted()) {
         _ = storage.remove_item(KEY);

@@ -92,8 +92,9 @@ impl Drop for Engine {
     }
 }
 
-/// Decodes a message from the worker. Reports come as buffers; the script that loads the engine
-/// sends `[received, total]` and error texts.
+/// Decodes a message from the simulation's web worker. A byte buffer is a report from the
+/// simulation. An array `[received, total]` is the progress of loading the engine, and a string is
+/// an error from the loading script.
 fn decode_message(data: &JsValue) -> Arrival {
     if let Some(progress) = data.dyn_ref::<Array>() {
         let number =

@@ -79,7 +79,8 @@ impl Consumer {
         self.resume_partition(now, partition, from, -1);
     }
 
-    /// Reads a partition from an offset that was committed with a leader epoch.
+    /// Assigns a partition to the consumer, and positions it at the committed offset `from`.
+    /// `leader_epoch` is the epoch that was committed with that offset.
     pub fn resume_partition(
         &mut self,
         now: Instant,

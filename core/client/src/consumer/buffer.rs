@@ -47,6 +47,7 @@ impl Buffer {
         self.unreadable.is_some()
     }
 
+    /// Appends a fetched batch, and adds it to the counts of buffered bytes and records.
     pub fn push(&mut self, batch: Batch) {
         self.bytes += memory_of(&batch);
         self.records += records_of(&batch);
@@ -204,8 +205,9 @@ impl Consumer {
         }
     }
 
-    /// Stops or resumes a partition. Unlike [`Consumer::pause`] it also withholds the buffered
-    /// records. Returns false if the partition is not assigned.
+    /// Suspends consuming a partition if `is_held`, and otherwise resumes it. Unlike
+    /// [`Consumer::pause`], this also withholds the records that are already buffered. Returns
+    /// false if the partition is not assigned.
     pub fn hold(&mut self, partition: &TopicPartition, is_held: bool) -> bool {
         let Some(position) = self.positions.get_mut(partition) else { return false };
         position.is_held = is_held;
@@ -213,7 +215,8 @@ impl Consumer {
         true
     }
 
-    /// Returns the offset after the batch that stopped a partition with [`ConsumerEvent::Corrupt`].
+    /// Returns the offset after the unreadable batch that [`ConsumerEvent::Corrupt`] reported for
+    /// this partition, if any. Seeking there skips the batch.
     pub fn offset_after_unreadable(&self, partition: &TopicPartition) -> Option<i64> {
         Some(self.positions.get(partition)?.buffer.unreadable?.next_offset)
     }

@@ -135,7 +135,7 @@ impl Consumer {
     }
 
     /// Takes the outcomes of the commits that have finished since the last call. `RequestTimedOut`
-    /// means that the `give_up` deadline passed with the commit has expired.
+    /// means that a commit did not finish before its `give_up` deadline.
     pub fn take_commit_outcomes(&mut self) -> Vec<(CommitId, Result<(), ErrorCode>)> {
         std::mem::take(&mut self.chosen_commits.outcomes)
     }

@@ -78,7 +78,8 @@ impl Consumer {
         bound.collect()
     }
 
-    /// Returns the offset to commit for each partition that has a position: the next to hand out.
+    /// Returns the offset to commit for each partition that has a position. That is the offset of
+    /// the next record to return to the application.
     pub fn positions(&self) -> Vec<(TopicPartition, CommittedOffset)> {
         let current = self
             .positions

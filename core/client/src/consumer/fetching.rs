@@ -258,7 +258,8 @@ impl Consumer {
     }
 }
 
-/// The aborted transactions of one partition of a response.
+/// The aborted transactions that a Fetch response lists for one partition, tracked so that the
+/// consumer can skip their records.
 #[derive(Debug)]
 struct AbortedTransactions {
     /// The first offset and producer id of each aborted transaction not yet reached.

@@ -99,8 +99,8 @@ impl Membership {
         session.send(now, &Destination::Coordinator(self.coordinator.clone()?), (0, 1), request)
     }
 
-    /// Sends the leaving heartbeat. A static member says that it will be back, so its partitions
-    /// are kept for it.
+    /// Sends the ConsumerGroupHeartbeat with which this member leaves the group. A static member
+    /// leaves only temporarily, so the coordinator keeps its partitions for its return.
     pub(super) fn leave_consumer_group(&mut self, now: Instant, session: &mut Session) -> Option<RequestId> {
         self.generation_id =
             if self.config.group_instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };

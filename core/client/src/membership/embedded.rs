@@ -21,7 +21,8 @@ pub enum EmbeddedStep {
     Assigned(Bytes),
 }
 
-/// The state of a group protocol whose metadata and assignments the caller encodes.
+/// A member's state in a classic group with a custom protocol, such as Connect's. The caller
+/// encodes the member metadata and the assignments.
 #[derive(Clone, Debug)]
 pub(super) struct EmbeddedProtocol {
     pub protocol_type: Str,
@@ -79,8 +80,9 @@ impl Membership {
         }
     }
 
-    /// Continues after JoinGroup: a follower sends SyncGroup, and the leader hands the members to
-    /// the caller to assign.
+    /// Handles a JoinGroup response in a group whose assignment protocol the caller implements. A
+    /// follower sends SyncGroup at once. The leader first passes the member list to the caller,
+    /// which computes the assignment.
     pub(super) fn handle_embedded_join(
         &mut self,
         now: Instant,

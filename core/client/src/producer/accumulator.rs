@@ -44,7 +44,8 @@ impl UnassignedRecords {
         self.records.front().map(|(id, ..)| *id)
     }
 
-    /// Removes all records; gives their ids and topics.
+    /// Removes all records that are still waiting to be assigned to a partition's batch, and
+    /// returns their ids and topics.
     pub fn take_all(&mut self) -> impl Iterator<Item = (RecordId, Str)> + use<> {
         (self.bytes, self.needed_bytes) = (0, None);
         std::mem::take(&mut self.records).into_iter().map(|(id, record, _)| (id, record.topic))
@@ -170,10 +171,10 @@ impl Producer {
         kept.into_iter().rev().for_each(|waiting| self.unassigned.records.push_front(waiting));
     }
 
-    /// Stops tracking the topics that have no queued records and are either gone or unused for
-    /// `idle_ms`. Then enables auto-creation if a topic with queued records is missing.
-    /// Auto-creation applies to every tracked topic, so enabling it first would recreate deleted
-    /// ones.
+    /// Stops tracking the topics that have no queued records and are either deleted or unused for
+    /// `idle_ms`. Then enables topic auto-creation if a topic with queued records does not exist.
+    /// The order matters: auto-creation applies to every tracked topic, and would recreate the
+    /// deleted ones.
     fn forget_topics(&mut self, now: Instant, idle_ms: i64) {
         let batched = self.queues.iter().filter(|(_, queue)| !queue.batches.is_empty());
         let mut busy: BTreeSet<&Str> = batched.map(|((topic, _), _)| topic).collect();
@@ -290,8 +291,8 @@ impl Producer {
         self.needs_tick |= batch.builder.estimated_size_in_bytes() >= queue.batch_bytes_max;
     }
 
-    /// Returns a dequeued batch's share of `buffer.memory` to the producer, and gives the ids of
-    /// its records.
+    /// Frees the part of `buffer.memory` that a dequeued batch was using, and returns the ids of
+    /// the batch's records.
     pub(super) fn release(&mut self, batch: Batch) -> Vec<RecordId> {
         self.batched_bytes -= batch.memory;
         if self.batched_bytes == 0 {

@@ -82,10 +82,10 @@ impl Producer {
 }
 
 impl PartitionQueue {
-    /// Renumbers the batches from index `next` on, to close the sequence gap left by cutting
-    /// `shrunk` to `kept` records. Does nothing if a broker may have seen one of them. In that case
-    /// the broker refuses the batch after the gap. That batch is then resent under a new producer
-    /// id, or its transaction is aborted.
+    /// Renumbers the sequences of the batches from index `next` on, after the batch `shrunk` was
+    /// cut to `kept` records. Does nothing if a broker may have seen any of those later batches.
+    /// The gap then remains, and the broker refuses the batch after it. That batch is resent under
+    /// a new producer id, or its transaction is aborted.
     fn close_gap(&mut self, next: usize, shrunk: &Batch, kept: i32) {
         let Some(sequence) = shrunk.sequence else { return };
         let is_unseen = |batch: &Batch| {

@@ -19,6 +19,8 @@ use crate::network::{Failure, Reply};
 const QUICK_ATTEMPTS_MAX: u32 = 7;
 
 impl Producer {
+    /// Handles the reply to a Produce request by completing, splitting, retrying or failing each
+    /// batch that the request carried.
     pub(super) fn take_produce_reply(&mut self, now: Instant, compressors: &Compressors, reply: &Reply) {
         let Some((leader, places)) = self.in_flight.remove(&reply.id) else { return };
         *self.requests_by_leader.or_default(leader) -= 1;
@@ -118,8 +120,9 @@ impl Producer {
         self.deliveries.push(BatchDelivery { ids, topic, outcome: Ok(RecordMetadata { partition, offset }) });
     }
 
-    /// Schedules a retry of the batch, or fails its records if the error is final or no retries are
-    /// left.
+    /// Schedules a retry of the batch at `index` in the queue of the partition `place`. Fails its
+    /// records instead if the error is final or no retries are left. `is_redirected` means that the
+    /// broker named a new leader, which shortens the backoff.
     pub(super) fn retry_or_fail(
         &mut self,
         now: Instant,

@@ -52,6 +52,7 @@ pub enum TransactionStatus {
     Failed(ErrorCode),
 }
 
+/// The way in which a producer's transaction ended: committed or aborted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionOutcome {
     Committed,
@@ -160,7 +161,8 @@ impl Producer {
         self.open_transaction().map(|open| open.offsets.insert(0, offsets)).is_some()
     }
 
-    /// Commits once every record is delivered, or aborts if one fails; false without a transaction.
+    /// Requests the commit of the open transaction. It commits once every record is delivered, and
+    /// aborts if one fails. Returns false if no transaction is open.
     pub fn commit_transaction(&mut self) -> bool {
         self.flush();
         self.open_transaction().map(|open| open.commits = Some(true)).is_some()

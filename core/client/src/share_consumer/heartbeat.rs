@@ -46,6 +46,7 @@ impl Heartbeat {
         self.epoch == LEAVE_EPOCH && self.asked.is_none()
     }
 
+    /// Returns when the next share group heartbeat is due, if one is scheduled.
     pub fn deadline(&self) -> Option<Instant> {
         self.due
     }

@@ -52,7 +52,8 @@ impl Line {
         self.asked == Some(reply.id)
     }
 
-    /// Queues an acknowledgement. Returns false if this session does not hold the record.
+    /// Queues an acknowledgement of the type `word` for the record that `receipt` identifies.
+    /// Returns false if the record is not currently acquired through this share session.
     pub fn acknowledge(&mut self, receipt: Receipt, word: AcknowledgeType) -> bool {
         let is_held = if word == AcknowledgeType::Renew {
             self.held.contains(&receipt)
@@ -126,8 +127,8 @@ impl Line {
         })
     }
 
-    /// Records the id of the request in flight to this broker. `None` means that nothing was sent
-    /// because the broker is unknown, and ends the share session.
+    /// Records the id of the request just sent to this broker. A `request` of `None` means that the
+    /// broker is unknown and nothing was sent; the share session is then ended.
     pub fn sent(&mut self, request: Option<RequestId>, inbox: &mut Inbox) {
         self.asked = request;
         if request.is_none() {

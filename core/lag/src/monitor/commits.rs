@@ -150,7 +150,8 @@ impl OffsetsTopic {
     }
 }
 
-/// Applies an offset commit to the tracker. Returns `None` for other or unreadable records.
+/// Applies a `__consumer_offsets` record that commits or deletes an offset to the lag tracker.
+/// Returns `None` for other or unreadable records.
 fn replay(now: Timestamp, record: &ConsumerRecord, tracker: &mut Tracker) -> Option<()> {
     let key = GroupKey::decode(record.key.clone()?).ok()?;
     let (group, partition) = match &key {

@@ -258,7 +258,8 @@ impl Groups {
         }
     }
 
-    /// Records a share group's members. They share their partitions, so none is named as an owner.
+    /// Records the state and members of each share group in the response. No member is recorded as
+    /// a partition's owner, since members share the partitions.
     fn take_share_members(&mut self, response: ShareGroupDescribeResponse) {
         for group in response.groups.into_iter().filter(|group| group.error_code == 0) {
             self.set_members(

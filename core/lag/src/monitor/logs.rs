@@ -68,8 +68,9 @@ impl Monitor {
         Step::Logs
     }
 
-    /// Queues the small fetches that read the timestamps of the groups' oldest unread records. In
-    /// the first round it may also request past log end offsets.
+    /// Queues small fetches that read the timestamp of each group's oldest unread records. Before
+    /// the monitor's first report it may also look up earlier log end offsets, so that this report
+    /// can detect a growing lag.
     pub(super) fn ask_for_records(&mut self, now: Now) -> Step {
         self.update_tracked_groups(now.wall);
         // This lets the very first report detect a lag that has been growing.
@@ -131,9 +132,9 @@ impl Monitor {
         }
     }
 
-    /// Sends the queued fetches for the groups' oldest unread records, within the round's limits.
-    /// Each is a request of its own, because only a Fetch's first partition is sure to get a whole
-    /// batch.
+    /// Sends the queued Fetch requests for the consumer groups' oldest unread records, within this
+    /// polling round's limits on time and bytes. Each partition gets its own request, because only
+    /// the first partition of a Fetch is sure to get a whole batch.
     pub(super) fn send_probes(&mut self, now: Instant) {
         while self.asked.len() < PROBES_IN_FLIGHT_MAX
             && now < self.probes.until
@@ -156,8 +157,8 @@ impl Monitor {
         }
     }
 
-    /// Handles the response to a Fetch for a group's oldest unread record, and fetches further if
-    /// it held no data record.
+    /// Handles the response to a Fetch that looks for the timestamp of a group's oldest unread
+    /// record. If the response holds no data record, queues another Fetch at a later offset.
     pub(super) fn handle_probe_response(&mut self, now: Timestamp, mut wanted: PlannedProbe, reply: &Reply) {
         let topics = reply.decode::<FetchResponse>().map(|response| response.responses).unwrap_or_default();
         let Some(data) = topics.first().and_then(|topic| topic.partitions.first()) else { return };

@@ -17,9 +17,9 @@ pub(super) const WINDOWS_MAX: usize = 2_500;
 const DEAD_MS: i64 = 12 * 3_600_000;
 
 impl Tracker {
-    /// Chooses the groups whose recent commits are tracked: all consuming groups, and the most
-    /// recently active others, up to `WINDOWS_MAX` partitions. The rest keep only their last
-    /// offsets.
+    /// Chooses the groups for which a history of recent commits is kept. Every consuming group gets
+    /// one. Other groups get one in order of most recent activity, up to a total of `WINDOWS_MAX`
+    /// partitions. The rest keep only their last offsets.
     pub(super) fn share_out_windows(&mut self, now: Timestamp) {
         let mut groups = Vec::from_iter(self.groups.values_mut());
         groups.sort_by_cached_key(|group| Reverse(group.active_at));
@@ -53,9 +53,9 @@ impl Group {
         self.active_at = self.active_at.max(at);
     }
 
-    /// Starts keeping a history of the group's recent commits if the group is active. Returns
-    /// whether it is tracked with such a history, rather than only by its last offsets. `has_room`
-    /// says whether one more inactive group may have a history.
+    /// Starts keeping a history of the group's recent commits if the group is active. Returns true
+    /// if the group is tracked with such a history, and false if only its last offsets are kept.
+    /// `has_room` says whether the limit allows a history for one more inactive group.
     pub(super) fn try_open_windows(&mut self, now: Timestamp, has_room: bool) -> bool {
         let has_members = self.membership.as_ref().is_some_and(|membership| membership.members > 0);
         if has_members || self.is_consumer && !self.is_dead(now) {

@@ -83,7 +83,8 @@ impl<S: LogStore> Log<S> {
         })
     }
 
-    /// Returns the base offset of the first dirty segment within `min.compaction.lag.ms`, if any.
+    /// Returns the base offset of the first inactive segment, from offset `from` on, that is too
+    /// new to compact under `min.compaction.lag.ms`, if any.
     fn first_too_young(&self, from: i64, now_ms: Timestamp) -> Option<i64> {
         let min_lag_ms = self.config.min_compaction_lag_ms;
         if min_lag_ms <= 0 {

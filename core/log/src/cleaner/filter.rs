@@ -28,7 +28,8 @@ pub(super) struct Filter<'a> {
     pub keeps_retriable_batches: bool,
 }
 
-/// The result of filtering one batch.
+/// The result of compacting one batch: what is left of it, and any entry that it needs in the new
+/// index of aborted transactions.
 #[derive(Debug)]
 pub(super) struct CleanedBatch {
     /// The batch, as it was or without some of its records; `None` if it goes.

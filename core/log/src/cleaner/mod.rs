@@ -274,7 +274,8 @@ impl<S: LogStore> Cleaning<S> {
         }
     }
 
-    /// Does the next bounded step of indexing keys, rewriting segments or swapping one in.
+    /// Does a bounded amount of log compaction work: indexing keys, rewriting segments, or
+    /// replacing old segments with a rewritten one.
     fn run_step(
         &mut self,
         store: &mut S,
@@ -346,7 +347,8 @@ impl<S: LogStore> Cleaning<S> {
     }
 }
 
-/// The context of one cleaning step: its store and codecs, and the budget that it has spent.
+/// The context for one bounded step of a log compaction: the log store, the compression codecs, the
+/// limits and the work done so far.
 struct StepContext<'a, S: LogStore> {
     store: &'a mut S,
     compressors: &'a Compressors,
@@ -366,7 +368,8 @@ impl<'a, S: LogStore> StepContext<'a, S> {
         self.spent >= self.limits.step_bytes
     }
 
-    /// Reads the segment's next batch and charges it to this step's budget.
+    /// Reads the segment's next batch, and counts its size towards the limit on the work done in
+    /// one compaction step. Compressed bytes count extra.
     fn next_batch(
         &mut self,
         reader: &mut BatchReader,

@@ -27,23 +27,23 @@ impl Removals {
     /// The limits of a log that has no other replica to wait for.
     pub const UNLIMITED: Self = Self::new(i64::MAX, 0);
 
-    /// Creates the limits on removing expired tombstones and transaction markers.
-    /// `cleaned_everywhere` is the offset up to which all other replicas have compacted. Markers
-    /// are also kept until it reaches `emptied_below`, since the records that superseded their
-    /// transactions' data lie below that offset.
+    /// Creates the offset limits below which compaction may remove expired tombstones and
+    /// transaction markers. `cleaned_everywhere` is the offset up to which all other replicas have
+    /// compacted. The records that superseded the markers' transactions lie below `emptied_below`,
+    /// so markers are kept until `cleaned_everywhere` has reached that offset too.
     pub const fn new(cleaned_everywhere: i64, emptied_below: i64) -> Self {
         Self { cleaned_everywhere, emptied_below, held_back: 0, awaited_offset: 0 }
     }
 
-    /// Tells whether all replicas have compacted past the tombstone at `offset`. If not, counts it
-    /// as held back.
+    /// Tells whether compaction may remove the tombstone at `offset`, which requires all replicas
+    /// to have compacted past it. If they have not, the removal is recorded as postponed.
     pub(super) fn may_remove_tombstone(&mut self, offset: i64) -> bool {
         self.is_cleaned_everywhere(offset.saturating_add(1))
     }
 
-    /// Tells whether the transaction marker at `offset` may be removed. All replicas must have
-    /// compacted past it, and past the records that superseded the transaction's data. Otherwise it
-    /// is counted as held back.
+    /// Tells whether compaction may remove the transaction marker at `offset`. All replicas must
+    /// have compacted past the marker, and past the records that superseded the transaction's data.
+    /// If they have not, the removal is recorded as postponed.
     pub(super) fn may_remove_marker(&mut self, offset: i64) -> bool {
         self.is_cleaned_everywhere(offset.saturating_add(1).max(self.emptied_below))
     }

@@ -37,7 +37,8 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Finds a batch that still has records of this transaction.
+    /// Returns the header of the first batch in the log that still holds records of the aborted
+    /// transaction, or `None` if none remain.
     fn remaining_batch(&self, store: &mut S, aborted: &AbortedTxn) -> Result<Option<BatchHeader>, LogError> {
         for segment in self.segments.iter().skip(self.segment_index(aborted.first_offset).unwrap_or(0)) {
             let mut next = segment.find(store, aborted.first_offset)?;

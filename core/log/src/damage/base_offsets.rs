@@ -42,7 +42,8 @@ impl ChecksumBlock {
         Self { positions: position..position, weights: 0, sum: 0, weighted_sum: 0 }
     }
 
-    /// Extends the block to the end of `batch`, and adds the batch's base offset to its checksums.
+    /// Extends the byte range that this checksum of base offsets covers to the end of `batch`, and
+    /// includes that batch's base offset in the checksum.
     fn add(&mut self, batch: &BatchAt) {
         let offset = batch.header.base_offset;
         self.positions.end = batch.end();
@@ -69,8 +70,8 @@ impl ChecksumBlock {
         })
     }
 
-    /// Reads the batch headers in this block's range of the segment, up to the first bad one, which
-    /// other checks report.
+    /// Reads the headers of the batches in the segment's byte range that this checksum covers.
+    /// Stops without an error at the first invalid header, since other checks report that.
     fn batches<S: LogStore>(
         &self,
         store: &mut S,
@@ -89,9 +90,9 @@ impl ChecksumBlock {
     }
 }
 
-/// Returns the factor by which a batch's base offset is multiplied in the weighted checksum. It
-/// combines the batch's position and CRC, so it is unique within a segment and changes if other
-/// records take that position.
+/// Returns a batch's weight in the checksum over a segment's base offsets, which multiplies each
+/// base offset by its weight. The weight combines the batch's byte position and CRC. It is thus
+/// unique within the segment, and changes if other records take that position.
 fn weight(batch: &BatchAt) -> i64 {
     (u64::from(batch.header.crc) << 32 | batch.position << 1 | 1).cast_signed()
 }
@@ -170,9 +171,9 @@ impl<S: LogStore> Log<S> {
         offset.max(1) <= self.compacted_below
     }
 
-    /// Returns the lines of the file that stores the checksums of base offsets in compacted
-    /// segments. As a side effect, it drops these checksums from inactive segments that have no
-    /// offset gaps.
+    /// Formats the checksums of the batches' base offsets in compacted segments, as lines for the
+    /// log's checksum file. As a side effect, it discards the checksums of inactive segments that
+    /// have no offset gaps.
     pub(super) fn offset_checksum_lines(&mut self) -> Vec<String> {
         let compacted = self.segments.partition_point(|segment| self.has_gaps_from(segment.base_offset));
         self.segments

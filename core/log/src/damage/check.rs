@@ -116,7 +116,8 @@ impl BatchCheck {
         self.next.position
     }
 
-    /// Checks the batches that begin below the position `until`. Returns true at the segment's end.
+    /// Continues checking a segment for corruption, through the batches that begin before the byte
+    /// position `until`. Returns true once the segment's end is reached.
     pub fn advance<E>(&mut self, until: u64, read: Read<'_, E>) -> Result<bool, E> {
         while self.next.position < until.min(self.size) {
             match self.valid_batch_at(self.next.position, read)? {

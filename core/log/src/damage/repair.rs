@@ -326,8 +326,8 @@ fn empty_patches<S: LogStore>(log: &Log<S>, index: usize) -> VecDeque<Patch> {
     damage.map(patch).collect()
 }
 
-/// Describes the offsets that are missing after the segment at `index` as a range to repair, with
-/// no replacement batches yet. Returns `None` if there is no unexplained gap.
+/// Creates an empty repair patch for the offsets that are missing after the segment at `index`.
+/// Returns `None` if none are missing, or if the gap has a legitimate cause.
 fn gap_patch<S: LogStore>(store: &mut S, log: &Log<S>, index: usize) -> Result<Option<Patch>, LogError> {
     let Some(segment) = log.segments.get(index) else { return Ok(None) };
     let gap = match log.unexplained_gap(store, segment.base_offset) {
@@ -481,10 +481,10 @@ impl<S: LogStore> Log<S> {
         Ok(files)
     }
 
-    /// Returns the aborted transactions whose markers the repaired segment `new` still has, or
-    /// `None` if it has all. The replica that supplied batches may have compacted a marker away. An
-    /// index entry without its marker would abort the producer's next transaction too, for
-    /// consumers and for the cleaner.
+    /// Returns the aborted transactions of segment `index` whose markers are still in its repaired
+    /// copy `new`, or `None` if no marker is missing. One can be missing because the replica that
+    /// supplied the batches has compacted it away. Its index entry must then go too, or consumers
+    /// and the cleaner would treat the producer's next transaction as aborted.
     fn remaining_aborts(
         &self,
         store: &mut S,

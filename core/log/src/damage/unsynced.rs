@@ -21,10 +21,10 @@ const LAST_OFFSET_DELTA: Range<usize> = 23..27;
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 impl<F: Clone> Segment<F> {
-    /// Decides whether the invalid batch at `position` is corrupt, rather than torn by a power
-    /// loss. If so, records it as damage and returns true. `offset` is the batch's expected base
-    /// offset. If the batch is the file's last, `may_end_segment` must also accept its end offset
-    /// as the segment's end.
+    /// Decides whether the invalid batch at `position` was corrupted on disk, rather than partly
+    /// written before a power loss. If so, records it as damaged and returns true. `offset` is the
+    /// batch's expected base offset. The file's last batch qualifies only if `may_end_segment`
+    /// returns true for the offset after it.
     pub(crate) fn keep_untorn_damage<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -98,8 +98,9 @@ fn has_zeroed_sector(bytes: &[u8], position: u64) -> bool {
     runs.any(|(end, run)| end.is_multiple_of(SECTOR_BYTES) && run == [0; TORN_ZEROS_MIN])
 }
 
-/// Tells whether one flipped bit explains a batch's wrong checksum. A CRC is linear, so such a bit
-/// changes it by a value that depends only on the bit's distance from the end.
+/// Tells whether a single flipped bit explains a batch's wrong checksum. A CRC is linear, so
+/// flipping a bit changes the CRC by a value that depends only on that bit's distance from the
+/// batch's end.
 fn has_one_flipped_bit(bytes: &[u8]) -> bool {
     let Ok(batch) = BatchView::read(bytes) else { return false };
     let difference = batch.crc ^ batch.compute_crc();

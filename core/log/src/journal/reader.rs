@@ -81,8 +81,9 @@ impl Contents {
     }
 }
 
-/// Finds the valid frames, current or outdated, in one half of a journal file. Every frame begins
-/// with the first four bytes of `salt`, so it searches for those.
+/// Finds the valid frames, current or outdated, in `half`, which is one of the two halves of a
+/// write-ahead journal file. It locates frames by their common prefix, the first four bytes of
+/// `salt`.
 fn frames(mut half: Bytes, salt: u64) -> Vec<Frame> {
     let (mut frames, mut follows_gap, [first, second, third, fourth, ..]) =
         (Vec::new(), false, salt.to_be_bytes());
@@ -103,7 +104,9 @@ fn frames(mut half: Bytes, salt: u64) -> Vec<Frame> {
     frames
 }
 
-/// Parses a frame into its generation and entries; `None` if it is cut short or fails its checksum.
+/// Parses one checksummed frame of the journal file, and returns its generation number and the
+/// bytes of its entries. Returns `None` if it is cut short or fails its checksum, which is computed
+/// with `salt`.
 fn frame(mut bytes: Bytes, salt: u64) -> Option<(u64, Bytes)> {
     let mut header = take(&mut bytes, FRAME_HEADER_BYTES)?;
     let (generation, entries) = (header.get_u64() ^ salt, take(&mut bytes, header.get_u32() as usize)?);

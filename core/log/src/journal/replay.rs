@@ -14,7 +14,8 @@ use crate::log_file::LogFile;
 use crate::record::{BatchHeader, batch_views};
 use crate::{LogError, LogStore, StoreError, partition_metadata};
 
-/// The outcome of replaying a journal.
+/// The outcome of restoring records from a log directory's journal into their segments: the files
+/// to sync, the bytes restored, and any reasons why records may be missing.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Replayed<F> {
@@ -97,9 +98,10 @@ impl<F: Clone> Replay<F> {
         Ok(Some(replay))
     }
 
-    /// Plans the writes that restore the journal entries missing from a segment. If any are
-    /// missing, fails if another program has changed the segment. It also fails if another program
-    /// has run and shut down cleanly since the journal was written (`was_stopped`).
+    /// Plans the writes that restore a segment's missing records from the journal. Fails if records
+    /// are missing and another program has changed the segment. Also fails if records are missing
+    /// and `was_stopped` is set, which means that another program has run and shut down cleanly
+    /// since the journal was written.
     fn add<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -187,8 +189,8 @@ impl<'a, F: Clone> JournaledSegment<'a, F> {
         Ok(lost)
     }
 
-    /// Tells whether this segment's offset range reaches past the journal entry, so that the entry
-    /// overlaps no later segment.
+    /// Tells whether the journal entry's batches end at or before the base offset of every segment
+    /// after this one.
     fn ends_after(&self, entry: &Entry) -> bool {
         self.later.iter().all(|(base_offset, _)| end_offset(&entry.batches) <= *base_offset)
     }

@@ -57,7 +57,8 @@ pub fn down_convert(
     Ok(set.into())
 }
 
-/// Encodes one record in a gzip wrapper, the codec that every old client has.
+/// Encodes one record as a gzip-compressed v0 or v1 message set. Gzip is used because every old
+/// client supports it.
 fn encode_gzip_wrapper(
     magic: i8,
     timestamp_type: TimestampType,

@@ -31,8 +31,9 @@ pub struct DeleteHorizon {
 }
 
 impl Batch {
-    /// Filters the batch down to the records that `keep` accepts. Records whose offsets do not
-    /// rise, or lie outside the batch, are malformed.
+    /// Filters the batch down to the records that `keep` accepts. Rewriting the batch fails with
+    /// `RecordError::Malformed` if the kept records' offsets do not increase, or lie outside the
+    /// batch's range.
     pub fn filter(
         &self,
         horizon: DeleteHorizon,

@@ -87,6 +87,7 @@ impl Attributes {
         self.with_flag(Self::TRANSACTIONAL, set)
     }
 
+    /// Returns these attributes with the control batch flag set or cleared.
     pub const fn with_control(self, set: bool) -> Self {
         self.with_flag(Self::CONTROL, set)
     }
@@ -249,7 +250,7 @@ impl BatchHeader {
     }
 }
 
-/// Adds to a sequence, wrapping from the largest `i32` to 0.
+/// Adds `increment` to a producer's sequence number, wrapping from `i32::MAX` to 0.
 pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
     const MODULUS: i64 = i32::MAX as i64 + 1;
     i64::from(sequence).saturating_add(i64::from(increment)).rem_euclid(MODULUS) as i32

@@ -219,6 +219,7 @@ impl Batch {
     }
 }
 
+/// Returns the bytes of a batch's records, decompressing `body` if the header names a codec.
 pub(super) fn uncompressed_body(
     header: &BatchHeader,
     body: &Bytes,

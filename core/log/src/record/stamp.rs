@@ -51,8 +51,9 @@ const BYTE_POWERS: [u32; 64] = {
     powers
 };
 
-/// Computes how the XOR `difference` of two CRC-32C values changes when the same `bytes` bytes are
-/// appended to both inputs. Only the number of bytes matters, so they are treated as zeros.
+/// Returns the XOR of two CRC-32C values after identical data has been appended to both their
+/// inputs. `difference` is their XOR before that, and `bytes` is the data's length. Only the length
+/// matters, so the data is treated as zeros.
 fn followed_by_zeros(difference: u32, bytes: u64) -> u32 {
     let powers = BYTE_POWERS.iter().enumerate().filter(|(index, _)| bytes >> index & 1 != 0);
     powers.fold(difference, |product, (_, &power)| multiply(power, product))

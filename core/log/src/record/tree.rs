@@ -38,7 +38,9 @@ pub fn batch_tree(frame: &[u8], range: Range<usize>) -> Vec<Node> {
     nodes
 }
 
-/// Builds tree nodes for the batch's header fields and, unless it is compressed, its records.
+/// Describes a batch's header fields as nodes of a display tree, each with its name, value and byte
+/// range. The records follow, unless the batch is compressed. `at` is the byte position at which
+/// the batch begins.
 fn fields(batch: &BatchView<'_>, mut at: usize) -> Vec<Node> {
     let mut nodes = Vec::new();
     let mut cursor = Cursor::new(batch.bytes());

@@ -18,6 +18,7 @@ impl<'a> Cursor<'a> {
         Self { rest: bytes }
     }
 
+    /// Returns the bytes that have not been read yet.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -89,6 +90,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
+/// Appends `value` as a zigzag-encoded varint.
 pub(super) fn put_varint(into: &mut Vec<u8>, value: i32) {
     put_unsigned(into, u64::from((value.wrapping_shl(1) ^ (value >> 31)) as u32));
 }

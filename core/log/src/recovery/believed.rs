@@ -99,8 +99,8 @@ pub(super) fn index_is_possible<S: LogStore>(
     }
 }
 
-/// Tells whether the time index understates the segment's largest timestamp. Only two batches are
-/// compared with its last entry: `last_indexed`, and the batch that the entry points to.
+/// Tells whether the segment has a batch with a later timestamp than the last entry of its time
+/// index. Only two batches are examined: `last_indexed`, and the batch that this entry points to.
 fn has_newer_batch<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

@@ -52,7 +52,8 @@ fn epochs_below<S: LogStore>(store: &mut S, log: &Log<S>, end: i64) -> Result<Le
     Ok(epochs)
 }
 
-/// Returns the header of the batch that holds `offset`, or of the next, if it begins below `end`.
+/// Returns the header of the first batch that holds `offset` or follows it. Returns `None` if there
+/// is no such batch with a base offset below `end`.
 fn batch_from<S: LogStore>(
     store: &mut S,
     log: &Log<S>,

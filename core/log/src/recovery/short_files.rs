@@ -37,8 +37,9 @@ pub(super) fn mark_if_short<S: LogStore>(
     Ok(())
 }
 
-/// Marks the lost offsets from the log's `end` to `synced_end` for repair: gives them a segment
-/// with an invalid batch header, and starts an empty one after it.
+/// Marks the offsets `end..synced_end`, which were synced but are missing from the log, for repair.
+/// A segment with an invalid batch header takes their place. A new, empty segment starts at
+/// `synced_end`.
 pub(super) fn mark_missing_tail<S: LogStore>(
     store: &mut S,
     log: &Log<S>,
@@ -56,7 +57,8 @@ pub(super) fn mark_missing_tail<S: LogStore>(
     Ok(())
 }
 
-/// Appends an invalid batch header, so that the segment's end counts as damaged.
+/// Deliberately appends an invalid batch header to the segment's file, so that later scans treat
+/// the segment's end as damaged.
 fn append_damage<S: LogStore>(store: &mut S, segment: &mut Segment<S::File>) -> Result<(), StoreError> {
     store.append(&segment.log, &[IoSlice::new(&DAMAGE)])?;
     segment.size = segment.size.saturating_add(BATCH_HEADER_SIZE as u64);

@@ -136,7 +136,8 @@ impl Device {
         self.record_change(parent, Change::Link(name, child));
     }
 
-    /// Makes a directory change durable.
+    /// Applies the creation, removal or renaming of a directory entry to the state that survives a
+    /// simulated power loss.
     fn apply(&mut self, directory: DirectoryId, change: Change) {
         let entries = self.durable_directories.entry(directory).or_default();
         match change {
@@ -269,9 +270,9 @@ struct RebuiltFileSystem {
     damaged: u64,
 }
 
-/// Returns a file's durable content when a sync succeeds after a failed one. `new` is the content
-/// now, and `forsaken` the content at the failure. Pages that are equal in both are not written
-/// again, and keep their previous durable bytes from `old`.
+/// Returns a file's durable content when a sync succeeds after a failed one. `new` is the current
+/// content, `forsaken` the content at the failure, and `old` the last durable content. A page that
+/// has not changed since the failure is not written again, so it keeps its bytes from `old`.
 fn content_after_resync(new: &Content, forsaken: &Content, old: &Content) -> Content {
     let mut kept = new.clone();
     for index in (0..new.pages()).filter(|index| new.page(*index) == forsaken.page(*index)) {

@@ -98,7 +98,7 @@ enum PlannedKill {
     Blown(Box<SimDisk>),
 }
 
-/// A file on one of the devices.
+/// A handle to a file on the simulated disk: the index of its device, and its inode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskFile {
     device: usize,
@@ -195,7 +195,8 @@ impl SimDisk {
         self.planned_kill = PlannedKill::Lit(op, after);
     }
 
-    /// Cancels the planned kill. Returns true if one was planned and had not happened.
+    /// Cancels the simulated process crash that was scheduled on this disk. Returns true if one was
+    /// scheduled and had not happened yet.
     pub fn live_on(&mut self) -> bool {
         matches!(std::mem::take(&mut self.planned_kill), PlannedKill::Lit(..))
     }
@@ -281,9 +282,9 @@ impl MountedDevice {
         StoreError::Io("input/output error".to_owned())
     }
 
-    /// Advances the countdown to an injected disk fault, before which `left` operations still
-    /// succeed. At 0, clears the fault and fails this operation with an I/O error. Otherwise `next`
-    /// rebuilds the fault with the lower count.
+    /// Counts one disk operation towards an injected fault, which is due after `left` more
+    /// successful operations. If `left` is 0, clears the fault and fails this operation with an I/O
+    /// error. Otherwise stores `next(left - 1)` as the pending fault.
     fn count_down_fault(&mut self, left: u64, next: impl FnOnce(u64) -> Trouble) -> Result<(), StoreError> {
         match left.checked_sub(1) {
             Some(left) => {

@@ -148,7 +148,7 @@ impl<S: LogStore> Cleaner<S> {
         self.due = None;
     }
 
-    /// Returns the partitions whose logs have changed since the last call.
+    /// Takes the partitions whose logs the cleaner has changed since the last call.
     pub(super) fn take_touched(&mut self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.touched)
     }
@@ -212,9 +212,9 @@ impl<S: LogStore> Cleaner<S> {
         None
     }
 
-    /// Handles the news that this shard may use the node's whole deduplication buffer. The
-    /// compaction that outgrew the shard's own share restarts with it. If there is none any more,
-    /// the buffer is marked to be given back.
+    /// Handles the grant of the node's whole deduplication buffer to this shard. A compaction that
+    /// outgrew the shard's own share is restarted with the whole buffer. If no compaction needs the
+    /// buffer any more, it is marked to be given back.
     pub(super) fn handle_buffer_lent(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         self.whole_buffer = BufferLoanState::Returning;
         let waiting = self.current.as_ref().filter(|(_, cleaning)| cleaning.has_outgrown_its_map());
@@ -298,7 +298,8 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// Applies retention to the compacted logs, between two cleanings.
+    /// Deletes the segments of compacted logs that are past their retention. It runs between two
+    /// rounds of compaction.
     fn delete_old_segments(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         for id in &self.compacted {
             let Some(partition) = partitions.get_mut(id) else { continue };

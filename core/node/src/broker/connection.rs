@@ -403,7 +403,8 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// Completes a request whose throttle time has arrived, and sends the responses that are ready.
+    /// Completes a request that was waiting to learn its quota delay, `throttle_ms`. Then sends the
+    /// responses that are ready.
     fn complete_throttled(&mut self, cx: &mut Cx<'_, S>, request: u64, throttle_ms: i32) {
         let Some(position) = self.in_flight.iter().position(|other| other.request.id == request) else {
             return;

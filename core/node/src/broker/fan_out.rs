@@ -16,7 +16,8 @@ pub struct FanOut<'a, P> {
 }
 
 impl<'a, P> FanOut<'a, P> {
-    /// Creates an empty fan-out for a node with `shards` shards.
+    /// Creates an empty collection that groups a request's partitions by the shard that owns them.
+    /// `shards` is the node's number of shards.
     pub fn over(config: &'a BrokerConfig, shards: u16) -> Self {
         Self { map: &config.shard_map, shards, parts: SmallMap::new() }
     }

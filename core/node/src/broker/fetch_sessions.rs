@@ -222,8 +222,9 @@ impl FetchSessions {
         Some(&self.sessions.get(&resolved.session_id)?.partitions.get(&index)?.wanted)
     }
 
-    /// Makes requests skip the session's partition at `index`, until a shard reports a change or
-    /// the client updates it.
+    /// Marks the fetch session's partition at `index` as idle, so that later fetches skip it. It
+    /// becomes active again when its shard reports a change, or when the client updates that
+    /// partition in a request.
     pub fn set_idle(&mut self, resolved: Resolved, index: usize) {
         if let Some(session) = self.sessions.get_mut(&resolved.session_id) {
             session.active.remove(&index);

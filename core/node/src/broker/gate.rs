@@ -81,9 +81,9 @@ pub fn handle<S: LogStore>(
     }
 }
 
-/// Builds the trace event for a denied request; `lacks` describes the missing permission. For
-/// UnregisterController, which the event's `api` cannot represent, the request's name is appended
-/// to `lacks`.
+/// Builds the `AccessDenied` trace event for a request. `lacks` describes the missing permission.
+/// The event's `api` field cannot represent UnregisterController, so that request's name is
+/// appended to the description instead.
 fn denial_event(context: &RequestContext, request: &Request, lacks: String) -> TraceEvent {
     TraceEvent::AccessDenied {
         principal: context.principal.clone(),
@@ -132,7 +132,8 @@ enum Authorization {
     Refused(Frame<std::convert::Infallible>),
 }
 
-/// The state of one authorization rule while it runs; `R` is the response type.
+/// The context for authorising one request: the client's permissions, and the changes to make to
+/// the response for denied parts. `R` is the response type.
 struct RuleContext<'a, R> {
     access: Access<'a>,
     version: i16,
@@ -184,7 +185,8 @@ impl RequestAuthorizer<'_> {
 }
 
 impl<R: Struct + 'static> RuleContext<'_, R> {
-    /// Registers a change to the response, whether that comes from the handler or is a refusal.
+    /// Registers a function that modifies the response before it is sent. It applies both to the
+    /// handler's response and to an authorisation refusal.
     fn amend(&mut self, change: impl Fn(Access<'_>, &mut R) + Send + Sync + 'static) {
         self.changes.push(Box::new(move |access, answer| {
             change(access, answer);

@@ -110,6 +110,7 @@ impl InterBrokerSender {
         ]
     }
 
+    /// Tells whether all queues of requests to other brokers are empty.
     pub fn is_idle(&mut self) -> bool {
         self.all_queues().iter().all(|calls| calls.is_empty())
     }

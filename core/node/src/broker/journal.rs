@@ -39,8 +39,8 @@ pub struct JournalRequest<S: LogStore> {
     pub(super) then: SyncCompletion,
 }
 
-/// The group commit of one log directory, which makes appends to many segments durable with one
-/// sync.
+/// The journal of one log directory. Appends to many segments are also written to this one file, so
+/// that a single sync makes them all durable (group commit).
 #[derive(Clone, Debug)]
 pub struct Journal<S: LogStore> {
     log_dir: LogDirId,

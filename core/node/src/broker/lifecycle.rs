@@ -259,7 +259,8 @@ impl Lifecycle {
         Identity { id: self.config.node_id, incarnation_id: self.me.incarnation_id }
     }
 
-    /// Sends a request to the node's controller machine, and returns the request's number.
+    /// Sends a request to this node's controller state machine. Returns the number that identifies
+    /// the request in its response.
     fn send_to_controller<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, request: ControllerRequest) -> u64 {
         let number = self.next_request;
         self.next_request = self.next_request.saturating_add(1);
@@ -511,6 +512,7 @@ impl Lifecycle {
         cx.effects.tell(Message::Controller(ControllerEvent::Stop));
     }
 
+    /// Marks the broker as stopped, and tells each of its shards to stop.
     fn stop_shards<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
         self.phase = Phase::Stopped;
         (0..self.shards).for_each(|id| cx.effects.tell(Message::Shard(ShardId(id), ShardEvent::Stop)));

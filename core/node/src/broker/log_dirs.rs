@@ -156,7 +156,8 @@ struct Directory {
     offsets: BTreeMap<TopicPartition, PartitionOffsets>,
 }
 
-/// The progress of a clean shutdown.
+/// The log directories' stage in a clean shutdown: waiting for the shards to stop, writing the
+/// checkpoints, writing the clean-shutdown files, or done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ShutdownStage {
     /// The wait for all shards to stop; also the state of a running node.
@@ -204,7 +205,8 @@ impl<S: LogStore> LogDirs<S> {
             .map(|directory| directory.path.as_str())
     }
 
-    /// Notes that a shard has stopped, and which directories must not be marked as clean.
+    /// Notes that a shard has stopped, and continues the shutdown. The log directories in `unclean`
+    /// will not be marked as cleanly shut down.
     fn handle_shard_stopped(&mut self, cx: &mut Cx<'_, S>, shard: ShardId, unclean: &SmallSet<LogDirId>) {
         self.serving.remove(&shard);
         // A directory whose logs were never opened is only as clean as the previous stop left it.

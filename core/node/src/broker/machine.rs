@@ -25,7 +25,7 @@ pub trait Machine<S: LogStore> {
     /// The enum of the machine's inputs.
     type Event;
 
-    /// Handles one event.
+    /// Handles one event addressed to this state machine, and queues the resulting effects in `cx`.
     fn handle(&mut self, cx: &mut Cx<'_, S>, event: Self::Event);
 
     /// Returns the time at which the machine needs its next tick, if any. The driver sends it no

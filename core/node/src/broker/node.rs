@@ -176,8 +176,8 @@ impl<S: LogStore> Node<S> {
         self.connections.insert(id, connection);
     }
 
-    /// Removes a closed connection, notifies the other machines and returns the effects for the
-    /// caller to perform.
+    /// Removes a closed connection, notifies the node's other state machines, and returns the
+    /// effects for the caller to perform.
     pub fn disconnect(&mut self, cx: &mut Cx<'_, S>, id: ConnectionId) -> Vec<Effect<S>> {
         let was_open = self.connections.remove(&id).is_some();
         self.run(cx, closed(self.shards.len(), id).filter(|_| was_open).collect())

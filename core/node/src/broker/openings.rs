@@ -33,7 +33,8 @@ pub(super) const STEP_PARTITIONS: usize = 32;
 /// is synced.
 const SYNCED_APART_MAX: usize = 4;
 
-/// The partitions that are not open yet.
+/// A shard's partitions whose logs are waiting to be opened, are being opened or have failed to
+/// open.
 #[derive(Clone, Debug)]
 pub(super) struct OpeningPartitions<S: LogStore> {
     stages: BTreeMap<TopicIdPartition, Stage<S>>,
@@ -57,7 +58,8 @@ enum Stage<S: LogStore> {
     Syncing(Box<Partition<S>>),
 }
 
-/// The recovered partitions of one log directory that wait for a sync.
+/// The partitions of one log directory whose logs have been recovered, but must still be synced to
+/// disk before they are served.
 #[derive(Clone, Debug)]
 struct RecoveredPartitions<S: LogStore> {
     /// Each log's files to sync, with the offset and generation that the sync makes durable.
@@ -94,7 +96,7 @@ pub(super) struct OpenContext<'a> {
 }
 
 impl<S: LogStore> OpeningPartitions<S> {
-    /// Creates an empty set.
+    /// Creates an empty tracker of the partitions whose logs are being opened.
     pub fn new() -> Self {
         Self {
             stages: BTreeMap::new(),
@@ -173,7 +175,8 @@ impl<S: LogStore> OpeningPartitions<S> {
         true
     }
 
-    /// Forgets a deleted partition. Returns whether it was waiting or had failed.
+    /// Stops tracking the opening of a deleted partition's log. Returns whether the log was still
+    /// being opened or had failed to open.
     pub fn remove(&mut self, id: TopicIdPartition) -> bool {
         self.failed.remove(&id) || self.stages.remove(&id).is_some()
     }
@@ -195,8 +198,8 @@ impl<S: LogStore> OpeningPartitions<S> {
         }
     }
 
-    /// Removes the partition from the front of the two queues of partitions to open, the urgent and
-    /// the ordinary one. A queue with another partition at its front is unchanged.
+    /// Removes partition `id` from the urgent and the ordinary queue of partitions to open. Each
+    /// queue is changed only if `id` is at its front.
     fn pop(&mut self, id: TopicIdPartition) {
         self.urgent.pop_front_if(|first| *first == id);
         self.queue.pop_front_if(|first| *first == id);

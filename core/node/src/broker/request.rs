@@ -71,8 +71,8 @@ pub fn parse(frame: Bytes, id: u64, context: &RequestContext, apis: &'static [Su
     }
 }
 
-/// Parses the request inside an envelope; nested envelopes are refused. An envelope that cannot be
-/// decoded closes its connection.
+/// Parses the forwarded request inside an Envelope request, and refuses a nested Envelope. If the
+/// Envelope itself cannot be decoded, the connection is closed.
 fn parse_envelope(mut outer: Request, body: Bytes, apis: &'static [Supported]) -> Parsed {
     let asked: EnvelopeRequest = match outer.decode(body) {
         Ok(asked) => asked,
@@ -106,9 +106,9 @@ impl Request {
         ApiKey::name_on_wire(self.key)
     }
 
-    /// Returns the request's API, for trace events. Returns `None` for an API that has no `ApiKey`
-    /// variant and uses that of another, as UnregisterController does: a trace must not name the
-    /// other API.
+    /// Returns the request's API, for trace events. Returns `None` for an API without its own
+    /// `ApiKey` variant, such as UnregisterController. Such a request is handled under another
+    /// API's variant, which would be misleading in a trace.
     pub(crate) fn own_api(&self) -> Option<ApiKey> {
         (self.api.key() == self.key).then_some(self.api)
     }
@@ -118,7 +118,8 @@ impl Request {
         format!("{} v{} is not enabled here", self.name(), self.version)
     }
 
-    /// Builds the response that refuses an envelope without handling the request inside.
+    /// Builds the error response to an Envelope request, in which another node has forwarded a
+    /// client's request. The forwarded request is not handled.
     pub fn refuse_envelope<L>(&self, error: ErrorCode) -> Frame<L> {
         self.close_envelope(Err(error))
     }
@@ -142,9 +143,9 @@ impl Request {
     }
 
     /// Encodes a response as a frame. `slices` supplies the record data for each
-    /// [`ottla_protocol::Records::Slice`] in it, in order. Returns an empty frame if the request's
-    /// version cannot carry the response, or the ACLs forbid it. That closes the connection instead
-    /// of crashing the node.
+    /// [`ottla_protocol::Records::Slice`] in the response, in order. Returns an empty frame if the
+    /// request's version cannot carry the response, or the ACLs forbid it. An empty frame closes
+    /// the connection, so the node does not crash.
     pub fn respond<M: ResponseMessage, L>(
         &self,
         response: &M,

@@ -241,7 +241,8 @@ impl<S: LogStore> Shard<S> {
         self.partitions.values().map(|partition| &**partition)
     }
 
-    /// Returns the group coordinators of this shard, for views and checkers.
+    /// Returns this shard's group coordinators, for inspection by user interfaces and by the
+    /// simulator's invariant checks.
     pub fn coordinators(&self) -> &GroupCoordinators {
         &self.coordinators.groups
     }

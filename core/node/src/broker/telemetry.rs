@@ -74,7 +74,9 @@ impl Telemetry {
         Self { software, instances: Vec::new(), rng: Rng::from_seed(seed) }
     }
 
-    /// Returns a client's subscription. A client without an id is given one.
+    /// Handles a GetTelemetrySubscriptions request, and returns the client's instance id and
+    /// metrics subscription. A client that sends the zero id is given a new one. Fails with
+    /// `THROTTLING_QUOTA_EXCEEDED` if the client asks again too soon.
     pub fn subscribe(
         &mut self,
         now: Instant,
@@ -152,8 +154,8 @@ impl Instance {
         last.is_none_or(|last| now.ms_since(last) >= i64::from(self.subscription.interval_ms))
     }
 
-    /// Validates a PushTelemetry request, and records its time unless it is early or the client is
-    /// already terminating.
+    /// Validates a client's PushTelemetry request. Also records the time of the push, unless it
+    /// came before the push interval had passed or the client was already terminating.
     fn validate_push(&mut self, now: Instant, push: Push, bytes_max: usize) -> Result<(), ErrorCode> {
         if self.is_terminating {
             return Err(ErrorCode::InvalidRequest);

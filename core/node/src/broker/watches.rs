@@ -48,6 +48,8 @@ impl Watches {
         }
     }
 
+    /// Stops notifying a connection of changes in the partitions that it fetches. Returns its
+    /// registration, if it had one.
     pub fn remove_connection(&mut self, connection: ConnectionId) -> Option<Watcher> {
         let watcher = self.by_connection.remove(&connection)?;
         for id in watcher.parts.keys() {

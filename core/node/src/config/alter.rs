@@ -18,7 +18,8 @@ pub enum AlterOp {
 }
 
 impl AlterOp {
-    /// Converts the protocol's number. `None` means that the request is invalid.
+    /// Converts an IncrementalAlterConfigs operation code. Returns `None` for an unknown code,
+    /// which makes the request invalid.
     pub const fn from_id(id: i8) -> Option<Self> {
         match id {
             0 => Some(AlterOp::Set),

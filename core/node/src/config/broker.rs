@@ -319,8 +319,9 @@ impl BrokerConfig {
     }
 
     /// Returns this configuration with the dynamic settings applied: the cluster-wide ones, then
-    /// this broker's. Inconsistent values are left out, as in Kafka. If the settings change
-    /// nothing, values that were assigned in code are kept too.
+    /// this broker's. Inconsistent values are left out, as in Kafka. Topic defaults that were
+    /// assigned directly in code, as simulations do, are kept if the settings change no topic
+    /// default.
     #[must_use]
     pub fn with_dynamic(&self, cluster: BTreeMap<String, String>, broker: BTreeMap<String, String>) -> Self {
         let mut settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };

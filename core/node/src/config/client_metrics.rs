@@ -12,7 +12,8 @@ pub const SELECTORS: [&str; 6] = [
     "client_source_port",
 ];
 
-/// A subscription's `match` rule. A client matches if all selectors do.
+/// The `match` rule that selects the clients of a client metrics subscription. It pairs client
+/// attributes with patterns, all of which must match.
 #[derive(Clone, Debug, Default)]
 pub struct Matching(Vec<(&'static str, JavaPattern)>);
 
@@ -31,7 +32,8 @@ impl Matching {
         parts.map(|part| read(part).ok_or(part)).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Tells whether a client matches. `tell` returns the client's value for a selector.
+    /// Tells whether a client meets all selectors of a client metrics subscription. `tell` takes a
+    /// selector's name, such as `client_id`, and returns the client's value for it.
     pub fn is_met<'a>(&self, tell: impl Fn(&str) -> &'a str) -> bool {
         self.0.iter().all(|(selector, pattern)| pattern.matches(tell(selector)) == Ok(true))
     }

@@ -50,7 +50,8 @@ pub struct DescribedConfig {
     pub documentation: Option<&'static str>,
 }
 
-/// Describes every key of this broker, and any other that is set on it, ordered by name.
+/// Describes this broker's configuration for DescribeConfigs, ordered by name. It lists all public
+/// broker keys, and any internal or unknown key that is set.
 pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
     let settings = &broker.settings;
     // Confluent's keys show only when they are set, so that no tool takes this for its server.
@@ -91,7 +92,8 @@ pub fn describe_cluster_default(broker: &BrokerConfig) -> Vec<DescribedConfig> {
     broker.settings.cluster.iter().map(describe).collect()
 }
 
-/// Describes every key of a topic with the settings `overrides`, ordered by name.
+/// Describes every configuration key of a topic for DescribeConfigs, ordered by name. `overrides`
+/// holds the values set on the topic; the other keys show their defaults.
 pub fn describe_topic<'a>(
     broker: &BrokerConfig,
     overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -114,7 +116,8 @@ pub fn describe_topic<'a>(
     names_of(Scope::Topic, &overrides).into_iter().map(describe).collect()
 }
 
-/// Describes every key of a group with the settings `overrides`, ordered by name.
+/// Describes every configuration key of a group for DescribeConfigs, ordered by name. `overrides`
+/// holds the values set on the group; the other keys show their defaults.
 pub fn describe_group<'a>(
     broker: &BrokerConfig,
     overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -174,7 +177,8 @@ pub(super) fn group_default(broker: &BrokerConfig, name: &str) -> Value {
     }
 }
 
-/// Returns the sorted names of the scope's non-internal keys and of the overrides.
+/// Returns the configuration keys to list in DescribeConfigs, sorted and without duplicates. They
+/// are the non-internal keys of the resource type `scope`, and all keys set in `overrides`.
 fn names_of<'a>(scope: Scope, overrides: &[(&'a str, &'a str)]) -> Vec<&'a str> {
     let mut names: Vec<&str> = table::keys(scope).filter(|k| !k.internal).map(|k| k.name).collect();
     names.extend(overrides.iter().map(|(name, _)| *name));

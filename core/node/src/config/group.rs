@@ -30,13 +30,15 @@ impl BrokerConfig {
         self.group_list("group.coordinator.rebalance.protocols").iter().any(|given| given == protocol)
     }
 
-    /// Whether `group.consumer.migration.policy` allows `upgrade` or `downgrade`.
+    /// Tells whether `group.consumer.migration.policy` lets a group change its rebalance protocol
+    /// in `direction`, which is `upgrade` or `downgrade`.
     pub fn allows_group_migration(&self, direction: &str) -> bool {
         let policy = String::from_value(self.settings.effective("group.consumer.migration.policy"));
         policy.is_some_and(|policy| [direction, "bidirectional"].contains(&&*policy.to_lowercase()))
     }
 
-    /// Refuses settings with which groups could not work, naming the key to change.
+    /// Checks that the configured group assignors are known, and that the heartbeat intervals are
+    /// less than the session timeouts. The error names the key to change.
     pub fn check_groups(&self) -> Result<(), (&'static str, ConfigError)> {
         for (key, known) in [
             ("group.consumer.assignors", CONSUMER_ASSIGNORS),
@@ -63,7 +65,7 @@ impl BrokerConfig {
         Ok(())
     }
 
-    /// Returns the effective value of a list setting.
+    /// Returns the effective value of the group coordinator setting `key` as a list of strings.
     fn group_list(&self, key: &str) -> Vec<String> {
         Vec::from_value(self.settings.effective(key)).unwrap_or_default()
     }

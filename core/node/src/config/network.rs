@@ -140,9 +140,10 @@ fn find_listener<'a>(listeners: &'a [Listener], name: &str) -> Option<&'a Listen
     listeners.iter().find(|listener| listener.name == name)
 }
 
-/// Checks that a reconfigured listener is still reachable at its advertised address. Its bound host
-/// or port may move if it already differed from the advertised one at startup. Such a difference is
-/// taken to mean a proxy, which can be reconfigured too.
+/// Checks that the new listeners `wanted` still serve the address `advertised`. The listener's
+/// bound host or port may change only if that keeps it reachable, or if it already differed from
+/// the advertised one in `at_start`. Such a difference is taken to mean a proxy, which can be
+/// reconfigured too.
 fn check_still_reachable(
     advertised: &Listener,
     at_start: &[Listener],

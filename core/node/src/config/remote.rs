@@ -17,8 +17,9 @@ pub(crate) struct MetadataTopic {
 }
 
 impl BrokerConfig {
-    /// Returns whether tiered storage is enabled and the key has the prefix of the remote storage
-    /// or metadata manager.
+    /// Returns whether `key` is a setting for a tiered storage plugin: it has the configured prefix
+    /// of the remote storage manager or of the remote log metadata manager. Always returns false if
+    /// tiered storage is disabled.
     pub(super) fn is_of_remote_plugin(&self, key: &str) -> bool {
         let prefixes =
             [&self.remote_log_metadata_manager_impl_prefix, &self.remote_log_storage_manager_impl_prefix];

@@ -7,7 +7,8 @@ use super::listener::Listener;
 use super::settings::Settings;
 use super::value::Value;
 
-/// Checks the rules between settings. The error is the first broken rule, with the key to change.
+/// Checks that the broker's settings are consistent with each other. The error describes the first
+/// violated rule, and names the key to change.
 pub(super) fn check(config: &BrokerConfig, settings: &Settings) -> Result<(), (&'static str, ConfigError)> {
     check_roles(config, settings)?;
     check_listeners(config)?;

@@ -190,7 +190,8 @@ pub fn validate_broker_configs(
     broker.try_with_dynamic(configs, per_broker).map(drop)
 }
 
-/// Checks that all keys exist in the scope, and then that all values parse.
+/// Checks that every key in `configs` is known for the kind of resource `scope`, such as a topic,
+/// and then that every value parses.
 fn check_all(scope: Scope, configs: &Configs) -> Result<(), ConfigError> {
     if let Some(name) = configs.keys().find(|name| table::key(scope, name).is_none()) {
         return Err(ConfigError::UnknownKey { scope, name: name.clone() });

@@ -244,6 +244,8 @@ pub(super) fn split_list(text: &str) -> Vec<String> {
     text.split(',').map(|e| e.trim_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c']).to_owned()).collect()
 }
 
+/// Parses a decimal floating-point number in Java's syntax, which allows `NaN`, `Infinity` and a
+/// suffix such as `f` or `d`.
 fn parse_double(text: &str) -> Option<f64> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let sign = if text.starts_with('-') { -1.0 } else { 1.0 };

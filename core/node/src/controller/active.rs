@@ -43,7 +43,7 @@ impl<S: LogStore> MetadataReplica<S> {
     }
 
     /// Makes this node the active controller for `epoch`. All committed records must have been
-    /// replayed. The only further content that the log may hold is this epoch's leader change.
+    /// replayed. After them, the log may hold only this epoch's leader change record.
     fn activate(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>, epoch: i32) -> EffectsResult<S> {
         let (version, records) = first_records(cx, &self.config, self.log.committed())?;
         let decisions = Decisions::new(self.config.clone(), cx.traces.planted());
@@ -67,9 +67,9 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(effects)
     }
 
-    /// Makes the quorum's only voter the active controller. It treats the whole log as committed,
-    /// and registers the controller. It also registers the node's own broker, but only if there are
-    /// no other brokers, whose replicas could have newer records.
+    /// Makes this node, the quorum's only voter, the active controller: treats the whole log as
+    /// committed, and registers the controller. Also registers the node's own broker, unless the
+    /// cluster has other brokers. Their replicas could have newer records than this node's.
     pub(super) fn activate_standalone(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,

@@ -97,7 +97,8 @@ fn alter(
     Ok(records)
 }
 
-/// Validates an entity, and returns the scope of the quota keys that it may have.
+/// Validates a client quota entity, and returns which set of quota keys applies to it: those for IP
+/// addresses, or those for users and client ids.
 fn check_entity(entity: &QuotaEntity) -> Result<Scope, ApiError> {
     for (kind, name) in entity {
         if ![USER, CLIENT_ID, IP].contains(&&**kind) {

@@ -196,9 +196,9 @@ fn alter_resource(
     Ok(changes.into_iter().map(record).collect())
 }
 
-/// Validates the changes to listeners and connection limits among `changes`. For each, returns a
-/// second change that stores the same value under a hidden confirmation key. These settings take
-/// effect only while both keys hold the same value.
+/// Validates the changes to listeners and connection limits among `changes`, and returns an extra
+/// change for each. The extra change copies the value to a hidden confirmation key. Such a setting
+/// takes effect only while its value equals that copy.
 fn confirmations<'a>(
     changes: impl Iterator<Item = &'a (String, Option<String>)>,
 ) -> Result<Vec<(String, Option<String>)>, ApiError> {
@@ -296,7 +296,8 @@ fn with_removals(mut alterations: Vec<Alteration>, current: &BTreeMap<String, St
     alterations
 }
 
-/// Refuses a name that no resource of its type can have.
+/// Checks that `name` is valid for a configuration resource of this type. For a broker it must be
+/// empty or the id of a known node.
 fn check_name(
     image: &MetadataImage,
     broker: &BrokerConfig,

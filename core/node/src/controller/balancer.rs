@@ -118,7 +118,8 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// Runs a balancer step if one is due, writes its records and starts its voter change.
+    /// Runs one round of the cluster balancer, if one is due. Writes the resulting metadata
+    /// records, and starts any change of the quorum's voters that was planned.
     pub(super) fn balance(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) -> Result<(), OpenError> {
         let now = cx.now.monotonic;
         if self.balancer.deadline().is_none_or(|due| due > now) {

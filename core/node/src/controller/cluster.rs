@@ -79,7 +79,7 @@ impl<'a> Candidates<'a> {
         Self { image, without: None, with: None }
     }
 
-    /// Excludes a broker that is about to leave.
+    /// Returns these candidate brokers without `broker`, which is about to leave.
     pub fn without(self, broker: i32) -> Self {
         Self { without: Some(broker), ..self }
     }

@@ -96,7 +96,8 @@ impl Decisions {
         self.kraft_upgrade.take()
     }
 
-    /// Ends the session of a broker that is known to be gone.
+    /// Ends the heartbeat session of a broker that is known to be gone. `epoch` is its broker
+    /// epoch.
     pub fn lose(&mut self, broker: i32, epoch: i64) {
         self.heartbeats.lose(broker, epoch);
     }
@@ -127,9 +128,9 @@ impl Decisions {
         Some(now.plus_ms(if elected < ELECTIONS_MAX { interval_ms } else { 0 }))
     }
 
-    /// Returns when to check for expired delegation tokens again, after a check that deleted
-    /// `removed` tokens. That is at once if it reached `EXPIRATIONS_MAX`, and otherwise after the
-    /// configured interval.
+    /// Returns the time of the next check for expired delegation tokens, after a check that deleted
+    /// `removed` tokens. That is `now` if `removed` reached the limit per check, `EXPIRATIONS_MAX`,
+    /// and otherwise one configured interval later.
     fn token_expirations_after(&self, now: Instant, removed: usize) -> Option<Instant> {
         let interval_ms = self.config.delegation_token_expiry_check_interval_ms;
         Some(now.plus_ms(if removed < EXPIRATIONS_MAX { interval_ms } else { 0 }))

@@ -126,7 +126,8 @@ impl Tokens<'_> {
         (records, ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms: 0 })
     }
 
-    /// Removes tokens that have expired.
+    /// Returns the metadata records that remove expired delegation tokens, at most
+    /// `EXPIRATIONS_MAX` of them.
     pub fn sweep(self) -> Vec<MetadataRecord> {
         let expired = self.image.delegation_tokens.iter().filter(|(_, token)| is_expired(token, self.now));
         expired.take(EXPIRATIONS_MAX).map(|(id, _)| removal_record(id)).collect()

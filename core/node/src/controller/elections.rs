@@ -110,8 +110,9 @@ pub fn rebalance(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
         .collect()
 }
 
-/// Elects any live replica for leaderless partitions, [`ELECTIONS_MAX`] at a time, where their
-/// topic allows it (`unclean.leader.election.enable`).
+/// Returns the records that elect a live replica, in sync or not, for partitions without a leader.
+/// It covers only topics with `unclean.leader.election.enable`, and at most [`ELECTIONS_MAX`]
+/// partitions per call.
 pub fn elect_uncleanly(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
     partitions(cluster)
         .filter(|(_, _, partition)| partition.leader == NO_LEADER)

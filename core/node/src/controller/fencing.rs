@@ -14,8 +14,8 @@ use crate::quorum::OpenError;
 
 impl<S: LogStore> MetadataReplica<S> {
     /// Returns the earliest time at which a broker session or delegation token expires, or an
-    /// automatic election is due. Returns `None` on a follower. It also does so in a one-node
-    /// cluster, whose broker exits together with its controller.
+    /// automatic election is due. Returns `None` on a follower. A one-node cluster has no such
+    /// deadline either, since its broker exits together with its controller.
     pub(super) fn brokers_deadline(&self) -> Option<Instant> {
         self.log.runtime().filter(|_| !self.is_alone || self.published.brokers().count() > 1)?.deadline()
     }
@@ -48,8 +48,8 @@ impl<S: LogStore> MetadataReplica<S> {
         self.handle_peer_responses(cx)
     }
 
-    /// Tells whether a broker's process may pause, as a JVM does. If so, a missing response does
-    /// not show that it has failed.
+    /// Tells whether a broker's process may pause, as a JVM does for garbage collection. If so, a
+    /// missing response does not prove that the broker has failed.
     pub(super) fn may_pause(&self, broker: i32) -> bool {
         self.published.broker(broker).is_none_or(BrokerRegistration::may_pause)
     }

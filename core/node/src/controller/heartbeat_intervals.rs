@@ -77,7 +77,8 @@ impl HeartbeatIntervals {
         Some((broker, epoch))
     }
 
-    /// Returns when the next broker will have been silent for too long.
+    /// Returns the earliest time at which a broker will be suspected of having failed, unless its
+    /// next heartbeat arrives first.
     pub fn deadline(&self) -> Option<Instant> {
         self.brokers.values().filter_map(|stats| self.suspicion_deadline(stats)).min()
     }

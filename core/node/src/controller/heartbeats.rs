@@ -6,7 +6,8 @@ use ottla_base::time::Instant;
 
 use crate::metadata::MetadataImage;
 
-/// The sessions of brokers, and how far they have read the metadata.
+/// The controller's record of each broker's heartbeat session, and of how far that broker has read
+/// the metadata log.
 #[derive(Clone, Debug)]
 pub struct Heartbeats {
     session_timeout_ms: i64,
@@ -64,9 +65,9 @@ impl Heartbeats {
         self.brokers.insert(broker, heartbeat);
     }
 
-    /// Makes sure that the broker's heartbeats are tracked under `epoch`, the broker epoch in the
-    /// metadata. Another epoch may be tracked at present, if a later registration failed to be
-    /// written.
+    /// Starts tracking the broker's heartbeats under `epoch`, its broker epoch in the metadata,
+    /// unless they already are. This replaces any other tracked epoch, such as that of a later
+    /// registration whose write failed.
     pub fn know(&mut self, broker: i32, epoch: i64) {
         if self.brokers.get(&broker).is_none_or(|known| known.epoch != epoch) {
             self.register(broker, epoch, epoch);
@@ -117,8 +118,9 @@ impl Heartbeats {
         self.brokers.get(&broker).map_or(i64::MAX, |known| known.registered_at)
     }
 
-    /// Returns the metadata log offset by which a broker's leaderships were moved away, or `None`
-    /// if it is not in controlled shutdown.
+    /// Returns the metadata log offset at which a broker in controlled shutdown had all its
+    /// partition leaderships moved to other brokers. Returns `None` if the broker is not in
+    /// controlled shutdown.
     pub fn shutdown_offset(&self, broker: i32) -> Option<i64> {
         self.brokers.get(&broker)?.shutdown_offset
     }

@@ -11,7 +11,8 @@ const RETRY_MS: i64 = 100;
 /// How long a registration that was accepted may take to arrive in the metadata, ms.
 const ARRIVES_WITHIN_MS: i64 = 5_000;
 
-/// The retry state of this controller's registration with the active one.
+/// The state of this controller's attempts to register itself with the active controller: its
+/// incarnation id and the time of the next retry.
 #[derive(Clone, Debug)]
 pub struct OwnRegistration {
     incarnation_id: Uuid,
@@ -37,7 +38,8 @@ impl OwnRegistration {
         self.retry_at = None;
     }
 
-    /// Tells whether a registration may be sent now.
+    /// Tells whether this controller may send its own registration now, that is, whether any retry
+    /// backoff has passed.
     pub fn is_due(&self, now: Instant) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
     }
@@ -60,7 +62,7 @@ impl OwnRegistration {
     }
 }
 
-/// Converts a registration record into the request for it.
+/// Builds a ControllerRegistration request with the same contents as `record`.
 pub fn request(record: RegisterControllerRecord) -> ControllerRegistrationRequest {
     let listeners = record.end_points.into_iter().map(|endpoint| Listener {
         name: endpoint.name,

@@ -389,8 +389,9 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// Passes a Raft request to the quorum state machine. It refuses instead a voter that a
-    /// recovery has given up, or a new address sent by a copy of a running voter.
+    /// Passes a Raft request to the quorum state machine, unless it must be refused. One refused
+    /// case is a voter that `ottla recover` has declared lost. The other is a new address sent by a
+    /// duplicate of a voter that is still running.
     fn submit_quorum_request(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,

@@ -56,7 +56,8 @@ pub struct MutationQuota<'a> {
 }
 
 impl MutationQuotas {
-    /// Creates the quotas, with every client's bucket full.
+    /// Creates the tracker of controller mutation quotas. Each client starts with a full token
+    /// bucket.
     pub fn new(config: &BrokerConfig) -> Self {
         let (count, size) = (config.controller_quota_window_num, config.controller_quota_window_size_seconds);
         Self { windows: Windows::new(count, size), buckets: BTreeMap::new(), buckets_max: BUCKETS_MIN }

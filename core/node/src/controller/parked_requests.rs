@@ -42,8 +42,9 @@ impl ParkedRequests {
         self.asked.retain(|token, _| token.connection != connection);
     }
 
-    /// Handles a request that no controller took. Returns the response for the client, or `None` if
-    /// the request will be retried.
+    /// Handles a forwarded request that no active controller accepted. Returns `None` if the
+    /// request will be retried. Otherwise returns the response for the client, which is
+    /// `REQUEST_TIMED_OUT` once the request's deadline has passed.
     pub fn refused(
         &mut self,
         now: Instant,
@@ -81,8 +82,9 @@ impl ParkedRequests {
     }
 }
 
-/// Returns when a forwarded request is to be retried, or `None` if no retry is scheduled. While
-/// there is no active controller, returns the time at which the request expires instead.
+/// Returns when a request waiting for the active controller next needs attention. That is its retry
+/// time `again_at`, or its expiry time `until` while there is no active controller. Returns `None`
+/// if no retry is scheduled.
 fn due_at((_, until, again_at): &(Ask, Instant, Option<Instant>), has_leader: bool) -> Option<Instant> {
     again_at.map(|at| if has_leader { at } else { *until })
 }

@@ -30,8 +30,7 @@ impl ProducerIds {
     }
 
     /// Returns an AllocateProducerIds request for a new block of ids, if exactly one client request
-    /// is waiting for an id. So the first to wait triggers the allocation, and later ones do not
-    /// repeat it.
+    /// is waiting for an id. Thus only the first waiting request triggers an allocation.
     pub fn wanted(&self, broker_id: i32, broker_epoch: i64) -> Option<ControllerRequest> {
         let request = AllocateProducerIdsRequest { broker_id, broker_epoch };
         (self.waiting.len() == 1).then_some(ControllerRequest::AllocateProducerIds(request))

@@ -77,7 +77,8 @@ impl<S: LogStore> MetadataReplica<S> {
         cx.traces.emit(|| TraceEvent::MetadataPublished { offset });
     }
 
-    /// Bundles the published image with `delta`, the quorum's state and the balancer's report.
+    /// Builds the metadata update to publish to the rest of the node. It holds the metadata image,
+    /// the changes in `delta`, the quorum's state and the balancer's report.
     pub(super) fn build_published(&self, delta: MetadataDelta, end_offset: i64) -> Published {
         Published {
             image: self.published.clone(),

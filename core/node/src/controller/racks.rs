@@ -39,7 +39,8 @@ struct Stripe {
 }
 
 impl Racks {
-    /// Groups brokers, given as (id, rack, is fenced), by rack, with random starting points.
+    /// Groups brokers, given as (id, rack, is fenced), by rack for replica placement. The rack at
+    /// which placement starts, and the first broker in each rack, are chosen at random.
     pub fn new<'a>(rng: &mut Rng, brokers: impl Iterator<Item = (i32, Option<&'a str>, bool)>) -> Self {
         let mut by_name: SmallMap<Option<&str>, Rack> = SmallMap::new();
         for (id, rack, is_fenced) in brokers {

@@ -78,8 +78,8 @@ fn restore_leaderships(image: &MetadataImage, config: &BrokerConfig, online: &[U
 }
 
 /// Returns the change that makes this node the partition's leader again, or `None` if it may not
-/// lead. Being an eligible leader replica is enough if the ISR is empty, as Kafka leaves it when
-/// its last broker stops (KIP-966).
+/// lead. If the ISR is empty, being an eligible leader replica is enough (KIP-966). Kafka leaves
+/// the ISR empty when its last broker stops.
 fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<PartitionChangeRecord> {
     let change = PartitionChangeRecord { leader: node_id, ..PartitionChangeRecord::default() };
     if partition.leader == node_id || partition.leader == NO_LEADER && partition.isr.contains(&node_id) {

@@ -35,8 +35,8 @@ impl<S: Clone> Replicated<S> {
         &mut self.tip
     }
 
-    /// Saves a copy of the latest state, which becomes the committed state once the write that
-    /// ended at `last_offset` commits.
+    /// Saves a copy of the coordinator's latest state after a write that ends at `last_offset`. The
+    /// copy becomes the committed state once that write commits.
     pub fn appended(&mut self, last_offset: i64) {
         self.pending.push_back((last_offset, self.tip.clone()));
     }

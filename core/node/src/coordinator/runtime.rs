@@ -16,7 +16,7 @@ pub trait Append<Record> {
     /// Returns the offset that the next record will get.
     fn next_offset(&self) -> i64;
 
-    /// Appends the records as one write, or nothing.
+    /// Appends the records to the coordinator's log atomically: on an error, none is appended.
     fn append(&mut self, now: Now, records: &[Record]) -> Result<Appended, ErrorCode>;
 
     /// Appends the records as one write within a producer's open transaction. Only the group

@@ -12,9 +12,9 @@ use crate::config::{
     self, BrokerConfig, NetworkSettings, Scope, Settings, Status, is_of_network, why_dynamic_key_is_ignored,
 };
 
-/// Returns the hidden companion key of `name`, a dynamic listener or connection limit setting. The
-/// setting takes effect only if its companion holds the same value. The companion has the
-/// balancer's key prefix, because older nodes already hide such keys from clients and let no
+/// Returns the hidden configuration key that confirms `name`, a dynamic listener or connection
+/// limit setting. The setting takes effect only if both keys hold the same value. The hidden key
+/// uses the balancer's prefix, because older nodes already hide such keys from clients and let no
 /// request change them.
 pub(crate) fn confirmation_key(name: &str) -> String {
     format!("{}confirmed.{name}", goals::PREFIX)
@@ -22,8 +22,8 @@ pub(crate) fn confirmation_key(name: &str) -> String {
 
 impl MetadataImage {
     /// Returns the dynamic listener and connection limit settings that apply to a node. A setting
-    /// counts only if the controller stored a confirmation key beside it. Release 0.1.0 stored no
-    /// such keys, so its settings are ignored.
+    /// counts only if the controller has also stored its value under a hidden confirmation key.
+    /// Ottla 0.1.0 stored no such keys, so the settings that it wrote are ignored.
     #[doc(hidden)]
     pub fn network_settings(&self, node_id: i32) -> NetworkSettings {
         let [broker, cluster] = resources_of(node_id).map(|resource| {

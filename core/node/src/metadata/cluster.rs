@@ -57,14 +57,15 @@ pub struct BrokerRegistration {
 }
 
 impl BrokerRegistration {
-    /// Returns the broker's endpoint for the named listener. If the name stands for Kafka
-    /// connections that arrived on the ZooKeeper port, returns the broker's first endpoint.
+    /// Returns the broker's endpoint for the named listener. For one of the special listeners on
+    /// ZooKeeper's port, returns the broker's first endpoint instead.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         let is_meant = |endpoint: &&Endpoint| endpoint.name == *listener || zookeeper::is_at_port(listener);
         self.endpoints.iter().find(is_meant)
     }
 
-    /// Returns the endpoint of a listener, unless the broker is fenced.
+    /// Returns the broker's endpoint for `listener`, or `None` if it has no such listener or is
+    /// fenced.
     pub fn serves(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoint(listener).filter(|_| !self.fenced)
     }

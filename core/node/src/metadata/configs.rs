@@ -71,7 +71,8 @@ impl std::fmt::Display for ConfigResource {
     }
 }
 
-/// All dynamic configuration. A resource without any is not in the map.
+/// The dynamic configuration of all resources, such as topics and brokers, in the cluster metadata.
+/// A resource without dynamic settings has no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigurationsImage {
     /// Values by key by resource.

@@ -69,7 +69,7 @@ impl GroupSettings<'_> {
     }
 }
 
-/// How records are delivered to one share group (KIP-932).
+/// The settings that control how records are delivered to one share group (KIP-932).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareGroupConfig {
     /// `share.auto.offset.reset`

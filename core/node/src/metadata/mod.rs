@@ -71,7 +71,8 @@ pub struct Published {
 }
 
 impl Published {
-    /// Creates a node's first published image, in which everything is new.
+    /// Wraps the first metadata image that a node publishes to its components. The accompanying
+    /// delta lists everything in the image as changed.
     pub fn first(image: MetadataImage, offset: i64, epoch: i32, kraft_version: i16) -> Arc<Self> {
         let delta = MetadataDelta::everything(&image);
         Arc::new(Self {

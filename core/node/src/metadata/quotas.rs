@@ -76,8 +76,8 @@ impl QuotaKind {
 }
 
 impl QuotaCounts {
-    /// Returns the counter of quotas at the entity's level: user, client id or both. Returns `None`
-    /// if it has neither.
+    /// Returns the counter for quotas of this entity's kind: per user, per client id, or per user
+    /// and client id. Returns `None` if the entity names neither.
     fn of(&mut self, entity: &QuotaEntity) -> Option<&mut usize> {
         match (entity.contains_key(USER), entity.contains_key(CLIENT_ID)) {
             (true, true) => Some(&mut self.both),
@@ -135,8 +135,8 @@ impl ClientQuotasImage {
     }
 
     /// Returns the key under which a client's quota usage is counted: its user, its client id or
-    /// both. If all quotas of this kind are defined in the same one of these three ways, the key
-    /// follows that. Otherwise it follows the quota that applies to this client.
+    /// both. If all quotas of this `kind` are set at one level, such as per user, that level
+    /// decides. Otherwise the level of the quota that applies to this client decides.
     fn tags(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> QuotaTags {
         let tags = |user: &Str, client_id: Option<&Str>| QuotaTags {
             user: user.clone(),

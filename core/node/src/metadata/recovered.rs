@@ -51,8 +51,8 @@ impl RecoveryOutcome {
 }
 
 /// Returns the first producer id to be allocated after the last `ottla recover`, or 0 if there was
-/// no recovery. Lower ids predate it, so a partition may know a later epoch for them than the
-/// transaction coordinator does.
+/// no recovery. Lower ids were issued before the recovery. For those, a partition may know a later
+/// producer epoch than the transaction coordinator does.
 pub(crate) fn first_producer_id(image: &MetadataImage) -> i64 {
     goals::setting(image, FIRST_PRODUCER_ID_KEY).and_then(|id| id.parse().ok()).unwrap_or(0)
 }

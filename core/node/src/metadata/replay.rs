@@ -272,6 +272,8 @@ impl MetadataImage {
         self.cluster.controllers.insert_mut(registration.id, registration);
     }
 
+    /// Adds the topic that a `TopicRecord` creates, with no partitions yet. Fails if its name or id
+    /// already exists.
     fn replay_topic(&mut self, record: &TopicRecord) -> Result<(), ReplayError> {
         if self.topics.by_name.contains_key(&record.name) {
             return Err(ReplayError::TopicExists(record.name.detached()));
@@ -317,6 +319,8 @@ impl MetadataImage {
         self.put_partition(topic_id, index, merged)
     }
 
+    /// Adds or replaces the registration of a topic's partition `index`. Fails if the topic id is
+    /// unknown.
     fn put_partition(
         &mut self,
         topic_id: Uuid,
@@ -359,6 +363,8 @@ impl MetadataImage {
         Ok(())
     }
 
+    /// Applies a `ConfigRecord`, which sets or removes one configuration key of a resource such as
+    /// a topic.
     fn replay_config(&mut self, record: &ConfigRecord) {
         let resource = ConfigResource { kind: record.resource_type, name: record.resource_name.detached() };
         self.configs.set(resource, record.name.detached(), record.value.as_ref().map(Str::detached));
@@ -420,7 +426,8 @@ impl MetadataImage {
 }
 
 impl super::FeaturesImage {
-    /// Returns the first finalized feature that this build cannot run with.
+    /// Returns an error for the first finalised feature whose name or level this build does not
+    /// support, or `None` if it supports all.
     pub fn unsupported(&self) -> Option<ReplayError> {
         let mut levels = self.finalized.iter();
         let (name, level) = levels.find(|(name, level)| {

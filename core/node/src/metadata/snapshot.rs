@@ -106,6 +106,7 @@ impl MetadataImage {
         }));
     }
 
+    /// Appends one record for each delegation token to the records of a metadata snapshot.
     fn write_delegation_tokens(&self, records: &mut Vec<MetadataRecord>) {
         records.extend(self.delegation_tokens.iter().map(|(id, token)| token.to_record(id).into()));
     }

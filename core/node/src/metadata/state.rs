@@ -3,8 +3,8 @@
 use super::record::name;
 use super::{MetadataImage, MetadataRecord, ReplayError};
 
-/// The state replayed from the metadata log: the image that may be published and, during a metadata
-/// transaction (KIP-868), the one that it is building.
+/// The state replayed from the metadata log, with the image that may be published. During a
+/// metadata transaction (KIP-868), a second image collects the transaction's changes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataState {
     image: MetadataImage,

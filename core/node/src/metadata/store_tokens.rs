@@ -33,19 +33,18 @@ impl StoreTokens {
         Self { store: ids.next().unwrap_or_default(), tokens: ids.collect() }
     }
 
-    /// Tells whether the active controller is an Ottla release that understands a
-    /// [`StoreTokens::request`]. That request updates the tokens that show which cluster owns the
-    /// remote store.
+    /// Tells whether the active controller can update the tokens that show which cluster owns the
+    /// remote store. It must run an Ottla release that understands a [`StoreTokens::request`].
     pub fn can_change(Published { image, leader_id, .. }: &Published) -> bool {
         let controller = image.cluster.controllers.get(leader_id).map(|controller| &controller.features);
         let features = controller.or(image.broker(*leader_id).map(|broker| &broker.features));
         features.is_some_and(|features| features.keys().any(|name| name.starts_with(SOFTWARE_PREFIX)))
     }
 
-    /// Builds the request that updates the tokens that show which cluster owns the remote store:
-    /// the controller sets the id `store`, keeps the token `seen` and adds `next`. These values are
-    /// encoded as a topic name in an AlterPartitionReassignments request. The request has no effect
-    /// if the stored id has changed meanwhile.
+    /// Builds a request for the controller to update the tokens that prove which cluster owns the
+    /// remote store. The controller sets the store's id to `store`, keeps the token `seen` and adds
+    /// the token `next`, unless the store's id has changed meanwhile. The values travel in the
+    /// topic name of an AlterPartitionReassignments request.
     pub fn request(&self, store: Uuid, seen: Uuid, next: Uuid) -> AlterPartitionReassignmentsRequest {
         let name = format!("{ORDER}{},{store},{seen},{next}", self.store).into();
         let topics = vec![ReassignableTopic { name, partitions: Vec::new() }];
@@ -61,9 +60,9 @@ pub(crate) fn decode_request(request: &AlterPartitionReassignmentsRequest) -> Op
     Vec::from_iter(parse(topic.name.strip_prefix(ORDER)?)).try_into().ok()
 }
 
-/// Builds the metadata record that updates the tokens by which the cluster proves that it owns its
-/// remote store. It sets the store id to `store`, and makes `seen` and `next` the newest tokens.
-/// Returns `None` if the current store id is not `expected` or nothing changes.
+/// Builds the metadata record that stores the remote store's id `store`, with `seen` and `next` as
+/// the newest ownership tokens. These tokens prove that the store belongs to this cluster. Returns
+/// `None` if the currently stored id is not `expected`, or if nothing changes.
 pub(crate) fn update_record(
     image: &MetadataImage,
     [expected, store, seen, next]: [Uuid; 4],

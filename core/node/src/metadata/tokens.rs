@@ -23,7 +23,7 @@ pub struct DelegationToken {
 }
 
 impl DelegationToken {
-    /// Returns the token's record.
+    /// Builds the metadata record that stores this delegation token under `id`.
     pub fn to_record(&self, id: &Str) -> DelegationTokenRecord {
         DelegationTokenRecord {
             owner: self.owner.clone(),

@@ -20,7 +20,8 @@ pub fn is_reserved_directory(id: Uuid) -> bool {
     id.as_u128() < 100
 }
 
-/// Builds the reserved log directory id whose bytes are all zero but the `last`.
+/// Builds a reserved log directory id: a UUID whose final byte is `last` and whose other bytes are
+/// zero.
 const fn reserved_directory(last: u8) -> Uuid {
     Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, last])
 }

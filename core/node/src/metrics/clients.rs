@@ -80,7 +80,7 @@ impl ClientMeters {
     }
 }
 
-/// Decodes the samples in a `MetricsData` message.
+/// Decodes a client's pushed metric values from an OpenTelemetry `MetricsData` message.
 pub fn read(data: Bytes) -> Result<Vec<Sample>, Malformed> {
     let mut samples = Vec::new();
     for resource in messages(data, 1) {

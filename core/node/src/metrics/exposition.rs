@@ -92,7 +92,7 @@ impl PartitionChanges {
 pub(super) struct Text(pub String);
 
 impl Text {
-    /// Writes the HELP and TYPE lines of a metric.
+    /// Writes the `HELP` and `TYPE` lines that introduce a metric in Prometheus's text format.
     pub fn family(&mut self, name: &str, kind: &str, help: &str) {
         _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }

@@ -27,8 +27,8 @@ pub struct Written {
 pub struct ProducerMeters(BTreeMap<(Uuid, Str), (u64, Instant)>);
 
 impl ProducerMeters {
-    /// Adds written records to the count for their topic and client. A full table first drops its
-    /// least recently active half.
+    /// Adds written records to the counter for their topic and client id. At the limit of
+    /// `ROWS_MAX` counters, the least recently active half is dropped to make room for a new one.
     pub fn count(&mut self, now: Instant, Written { topic_id, mut client_id, records }: Written) {
         if client_id.len() > CLIENT_ID_CHARS_MAX {
             client_id = client_id.chars().take(CLIENT_ID_CHARS_MAX).collect::<String>().into();

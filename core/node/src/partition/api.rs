@@ -64,8 +64,8 @@ impl DataRequest {
     }
 }
 
-/// A shard's response to a [`DataRequest`]. Results are in request order, and a `usize` is the
-/// part's index in the request.
+/// A shard's response to a [`DataRequest`], with its results in request order. The `usize` paired
+/// with a result is the index of that partition's entry in the request.
 #[derive(Clone, Debug)]
 pub enum DataResponse<S: LogStore> {
     /// The response to `Produce`.
@@ -158,7 +158,7 @@ pub struct Replica {
     pub broker_epoch: i64,
 }
 
-/// A consumer's location, for choosing a preferred read replica.
+/// A consumer's rack and listener, for choosing its preferred read replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// `client.rack`
@@ -338,7 +338,8 @@ pub struct ListOffsetsPart {
     pub timestamp: i64,
 }
 
-/// An offset found by time.
+/// The result of a ListOffsets lookup in one partition: an offset, with its timestamp and leader
+/// epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
     /// The offset found; −1 if there is none.

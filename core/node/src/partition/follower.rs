@@ -170,19 +170,19 @@ impl<S: LogStore> Partition<S> {
         self.log.high_watermark() < self.log.log_end_offset() && self.log.latest_epoch() < self.leader_epoch
     }
 
-    /// Tells whether this log ends exactly at the leader's log start, in uncommitted records of an
-    /// older epoch. The leader has forgotten that epoch, so it cannot report whether they diverge.
-    /// A log that ends later does not count: the leader can check it, and this replica has
-    /// acknowledged those records.
+    /// Tells whether this follower's last records cannot be checked for divergence, because the
+    /// leader has forgotten their epoch. That is so if they are uncommitted, from an older epoch,
+    /// and end exactly at the leader's log start. A log that ends later does not count: the leader
+    /// can check it, and this replica has acknowledged those records.
     fn has_unknown_tail(&self, leader_start_offset: i64) -> bool {
         self.has_old_tail() && self.log.log_end_offset() == leader_start_offset
     }
 
     /// Tells whether this follower's log ends in uncommitted records of an older epoch, at offsets
-    /// that the leader may have compacted. A leader that copied a compacted log may lack an epoch's
-    /// first batches. It then overestimates where the previous epoch ends, and can miss a
-    /// divergence. Those records can safely be dropped: a replica that ends below the leader's high
-    /// watermark is not in sync, so no commit depends on it.
+    /// that the leader may have compacted. The leader can miss a divergence there: if it copied a
+    /// compacted log, it may lack an epoch's first batches and overestimate where the previous
+    /// epoch ends. The follower can safely drop these records. Its log ends below the leader's high
+    /// watermark, so it is not in sync and no commit depends on it.
     fn has_tail_among_cleaned(&self, leader_high_watermark: i64) -> bool {
         self.is_compacted() && self.has_old_tail() && self.log.log_end_offset() < leader_high_watermark
     }

@@ -13,8 +13,9 @@ use super::Partition;
 use super::log_dir::PartitionMessage;
 use crate::effect::Cx;
 
-/// A partition's progress in making appends durable through its log directory's journal. Each
-/// position is paired with the log's generation, a `u32` that a truncation changes.
+/// A partition's progress in making appends durable through its log directory's write-ahead
+/// journal. Each offset is stored with the log's generation, a `u32` that changes on truncation, so
+/// that stale offsets can be recognised.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Journaling {
     /// The log's end as of its last full sync or entry, whether or not that has completed.
@@ -36,7 +37,8 @@ impl<S: LogStore> Partition<S> {
         self.if_current(journaled).unwrap_or(0).max(self.log.recovery_point())
     }
 
-    /// Returns the base offset of the segment that has entries in the journal.
+    /// Returns the base offset of the segment whose recent appends are held in the log directory's
+    /// journal, or `None` if the journal holds none for this partition.
     pub(crate) fn journaled_segment(&self) -> Option<i64> {
         Some(self.journaling.as_ref()?.unreleased?.0)
     }
@@ -79,8 +81,8 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Takes the newly appended data that has to be written to the journal, if any, and marks it as
-    /// submitted. Also returns the log end offset that it reaches, and the log's count of
-    /// truncations. Call it after [`Partition::to_sync`].
+    /// submitted. The returned pair is the log end offset after that data, and the number of times
+    /// that the log has been truncated. Call this after [`Partition::to_sync`].
     pub(crate) fn next_append(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -148,15 +150,16 @@ impl<S: LogStore> Partition<S> {
             < self.log.log_end_offset()
     }
 
-    /// Returns the position in the log at which the data of the next journal entry would begin;
-    /// `None` if the journal cannot take one now.
+    /// Returns the position in the partition's log from which the next entry of the write journal
+    /// would copy data. Returns `None` if the partition cannot use the journal now.
     fn next_entry(&self) -> Option<SegmentPosition> {
         self.journaling.as_ref().filter(|journaling| journaling.syncs == 0 && !journaling.is_bypassed)?;
         Some(self.submitted_position()?.at).filter(|at| self.log.has_only_grown_since(*at))
     }
 
-    /// Returns a value if the log generation stored with it is still the current one. A truncation
-    /// changes the generation, which makes older values stale.
+    /// Takes a value paired with the log generation in which it was stored, and returns the value
+    /// if that generation is still current. A truncation changes the generation, which makes older
+    /// values stale.
     fn if_current<T>(&self, value: Option<(T, u32)>) -> Option<T> {
         value.filter(|(_, generation)| *generation == self.log.generation()).map(|(value, _)| value)
     }

@@ -127,8 +127,9 @@ impl Leadership {
         (self.change, self.proposal) = (None, None);
     }
 
-    /// Adopts the replica assignment. Drops a pending proposal to add a replica that is no longer
-    /// assigned, since the controller would refuse it.
+    /// Updates the leader's list of followers from the partition's replica assignment. Drops a
+    /// pending ISR change that adds a replica which is no longer assigned, since the controller
+    /// would refuse it.
     pub fn assign(&mut self, registration: &PartitionRegistration, image: &MetadataImage) {
         let joining = self.change.as_ref().and_then(|change| change.joining);
         if joining.is_some_and(|broker| !registration.replicas.contains(&broker)) {

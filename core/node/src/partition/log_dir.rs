@@ -33,7 +33,8 @@ pub enum LogDirState {
     Offline,
 }
 
-/// The offsets of a partition that the checkpoint files store.
+/// A partition's entries in the checkpoint files: its recovery point, high watermark, log start
+/// offset and the cleaner's offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOffsets {
     pub partition: TopicPartition,
@@ -53,7 +54,7 @@ pub struct PartitionOffsets {
 }
 
 impl PartitionOffsets {
-    /// Returns the offsets of a replica that no checkpoint describes.
+    /// Creates all-zero offsets for a replica that has no entry in the checkpoint files.
     pub(crate) fn zero(partition: TopicPartition, topic_id: Option<Uuid>, log_dir: LogDirId) -> Self {
         Self {
             partition,

@@ -47,7 +47,7 @@ use crate::partition::log_dir::PartitionMessage;
 use crate::partition::log_dir::{LogDirState, PartitionOffsets};
 use crate::remote::METADATA_TOPIC;
 
-/// One record of a log, as it is replayed.
+/// A data record or a transaction marker that is read while a partition's log is replayed.
 #[derive(Clone, Copy, Debug)]
 pub enum LogRecord<'a> {
     /// A record of a client or coordinator.
@@ -110,7 +110,7 @@ pub struct Partition<S: LogStore> {
     meters: Meters,
 }
 
-/// A replica's part in replication.
+/// A replica's role: leader with or without followers, follower, or none yet.
 #[derive(Clone, Debug)]
 enum Role {
     /// No role has been assigned.
@@ -144,7 +144,8 @@ impl<S: LogStore> Partition<S> {
         self.log.size()
     }
 
-    /// Returns the log, for views and checkers.
+    /// Returns the partition's log for inspection, such as by the playground's display or the
+    /// simulation's invariant checks.
     pub fn log(&self) -> &Log<S> {
         &self.log
     }
@@ -196,7 +197,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Traces the partition's epoch and offsets.
+    /// Emits a trace event with the partition's leader epoch, log start offset, last stable offset,
+    /// high watermark and log end offset.
     pub fn trace(&self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         cx.traces.emit(|| TraceEvent::PartitionServed {
             partition: self.name.clone(),
@@ -285,8 +287,8 @@ impl<S: LogStore> Partition<S> {
         if self.failure.is_some() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
     }
 
-    /// Checks that the replica is serving, has disk space, and is not waiting for the journal to
-    /// release its entries.
+    /// Checks that the replica can take writes. It cannot if it has failed, if its disk is full, or
+    /// while its old entries in the log directory's journal are waiting to be invalidated.
     fn check_writable(&self) -> Result<(), ErrorCode> {
         if self.has_room && !self.awaits_release() {
             self.check_serving()

@@ -59,8 +59,8 @@ impl<S: LogStore> Moving<S> {
         self.log.flushed_up_to(up_to, generation);
     }
 
-    /// Returns the error message for a failed operation on the copy, and reports the error if it
-    /// affects the whole log directory.
+    /// Returns the message for an error in copying a replica to another log directory. A storage
+    /// error that affects that whole directory is also reported to the node.
     fn report_copy_error(&self, cx: &mut Cx<'_, S, impl PartitionMessage>, error: &LogError) -> String {
         if let LogError::Store(error) = error {
             log_dir::refused(cx, self.log_dir, error);

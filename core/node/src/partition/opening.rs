@@ -17,7 +17,8 @@ use crate::metrics::Meters;
 use crate::partition::log_dir::PartitionMessage;
 use crate::partition::log_dir::{self, PartitionOffsets};
 
-/// A partition whose log is being opened. Step it until it is done.
+/// A partition whose log is being opened and recovered. The work is done in steps, which the caller
+/// repeats until the log is open.
 #[derive(Clone, Debug)]
 pub struct Opening<S: LogStore> {
     id: TopicIdPartition,
@@ -76,15 +77,15 @@ impl<S: LogStore> Opening<S> {
         Ok(Self { id, name, log_dir, config, durable_start, syncs_first, is_journaled, recovery })
     }
 
-    /// Notes that the replica may be elected before it has fetched from a leader. Recovery then
-    /// treats synced records missing from the log's end as damage to repair, since a leader would
-    /// not fetch them again.
+    /// Notes that this replica may become leader before it has fetched from another one. If synced
+    /// records are missing from the end of its log, recovery then marks them as damage to repair. A
+    /// follower would fetch them again, but a leader does not.
     pub(crate) fn expect_election(&mut self) {
         self.recovery.keep_missing_tail();
     }
 
-    /// Recovers about `budget` bytes, and subtracts them from it. Returns true when only
-    /// [`Opening::finish`] remains.
+    /// Continues the log's recovery for about `budget` bytes, and deducts the bytes used from
+    /// `budget`. Returns true when only [`Opening::finish`] remains.
     pub fn step(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

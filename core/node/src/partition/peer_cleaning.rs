@@ -53,8 +53,9 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Returns the offsets below which a compaction that starts now may remove tombstones and
-    /// transaction markers. These limits depend on how far the other replicas have compacted.
-    /// `first_dirty_offset` is kept for computing the next compaction's limits.
+    /// transaction markers. These limits depend on how far the other replicas have compacted. Also
+    /// remembers `first_dirty_offset`, where the uncompacted part of the log begins, for the next
+    /// compaction's limits.
     pub(super) fn begin_removals(&mut self, first_dirty_offset: i64) -> Removals {
         let previous = self.peer_cleaning.previous_dirty_offset.replace(first_dirty_offset);
         Removals::new(self.cleaned_by_peers(), previous.unwrap_or(first_dirty_offset))

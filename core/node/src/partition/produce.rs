@@ -119,7 +119,8 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Appends a coordinator's batch, with the ISR check of acks=all. Returns its base offset.
+    /// Appends a batch of a coordinator's records, and returns its base offset. As with `acks=all`,
+    /// it fails if the ISR is too small.
     pub fn append(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

@@ -59,7 +59,8 @@ impl<S: LogStore> Partition<S> {
         Ok(Readable { bytes: self.log.bytes_between(from, bound.at), at_once, ..nothing })
     }
 
-    /// Returns the first offset that an isolation level hides.
+    /// Returns the offset up to which a reader with this isolation may read, exclusively: the high
+    /// watermark, the last stable offset or the log end offset.
     pub(crate) fn visible_end(&self, isolation: Isolation) -> i64 {
         match isolation {
             Isolation::ReadUncommitted => self.log.high_watermark(),
@@ -193,9 +194,10 @@ impl<S: LogStore> Partition<S> {
         is_loaded
     }
 
-    /// Tells whether a read's checksums must be verified before its batches are sent, as for
-    /// records that have been on disk for a while. An in-sync follower gets fresh records
-    /// unverified. If they are corrupt it fetches the same offset again, and that read is verified.
+    /// Tells whether the checksums of the batches read at `offset` must be verified before they are
+    /// sent. Records that have been on disk for a while need this. Newly written records go to an
+    /// in-sync follower unverified. If they are corrupt, the follower fetches the same offset
+    /// again, and that read is verified.
     fn needs_check(&mut self, reader: &Reader, offset: i64, size: u64) -> bool {
         let (Some(replica), Role::Leader(leadership)) = (reader.replica, &mut self.role) else {
             return reader.is_peer || (size > 0 && offset < self.fresh_from);
@@ -220,7 +222,8 @@ impl<S: LogStore> Partition<S> {
         self.list_offset_or(cx, part, isolation, None)
     }
 
-    /// Looks up an offset by timestamp. Uses `remote`, the remote store's result, if there is one.
+    /// Answers ListOffsets for this partition. If the lookup by timestamp was already done in
+    /// remote storage, `remote` holds the result. Otherwise the local log is searched.
     pub(super) fn list_offset_or(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

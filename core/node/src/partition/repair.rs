@@ -53,8 +53,8 @@ impl<S: LogStore> Partition<S> {
         self.repairing.is_some()
     }
 
-    /// Iterates over the log's offset ranges that are known to be damaged. This costs an undamaged
-    /// replica nothing.
+    /// Iterates over the log's offset ranges that are known to be damaged. For an undamaged
+    /// replica, it returns at once without examining the log.
     pub(super) fn damage(&self) -> impl Iterator<Item = &Damage> {
         self.repairing.iter().flat_map(|_| self.log.damage())
     }
@@ -238,7 +238,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Logs each damaged range when it is found, when no replica has it, and when it is gone.
+    /// Logs a warning for each range of offsets whose damage has changed since the last call. The
+    /// range is newly damaged, is missing from all other replicas too, or is no longer damaged.
     fn report_damage(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         let Some(repairing) = &mut self.repairing else { return };
         let before = std::mem::replace(&mut repairing.reported, self.log.damage().cloned().collect());
@@ -265,7 +266,8 @@ impl<S: LogStore> Partition<S> {
 }
 
 impl<S: LogStore> RepairState<S> {
-    /// Schedules the next round of repair after a backoff, from the first segment.
+    /// Ends one pass over the log's damaged segments. The next pass is scheduled after a backoff,
+    /// and starts again at the first segment.
     fn end_round(&mut self, now: Instant) {
         self.due = Some(now.plus_ms(PAUSE_BETWEEN_ROUNDS.pause_ms(self.rounds)));
         self.rounds = self.rounds.saturating_add(1);

@@ -123,8 +123,9 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Applies changes of brokers, so that commits stop waiting for followers that can no longer
-    /// join the ISR. Returns true if the high watermark advanced.
+    /// Updates the leader's view of the brokers from new metadata, so that the high watermark stops
+    /// waiting for followers that can no longer join the ISR. Returns true if the high watermark
+    /// advanced.
     pub fn brokers_changed(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -165,6 +166,7 @@ impl<S: LogStore> Partition<S> {
         moved.is_some()
     }
 
+    /// Emits the trace event that says that the partition's high watermark has advanced.
     pub(super) fn trace_high_watermark(
         &self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -266,8 +268,8 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Tells whether a follower may hold records that this leader cannot check for divergence. That
-    /// is so if the follower's log ends at this log's start, in an epoch that this log has
-    /// forgotten. Such records may never have been committed.
+    /// is so if the follower's log ends where the leader's starts, and its last epoch is older than
+    /// any in the leader's epoch cache. Such records may never have been committed.
     fn may_hold_unknown(&self, part: &WatchPart) -> bool {
         let start = self.log.log_start_offset();
         let is_forgotten =

@@ -94,7 +94,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Locks records for a member. Returns `None` if none are available now.
+    /// Acquires records of this partition for a share group member, locking them against delivery
+    /// to others. Returns `None` if none are available now.
     pub fn acquire(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

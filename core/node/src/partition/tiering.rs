@@ -46,8 +46,8 @@ pub(super) struct RemoteDamage {
 }
 
 impl RemoteDamage {
-    /// Remembers the offset of a failed remote read, and forgets it once a read returns that
-    /// offset.
+    /// Updates the known damage from the outcome of a remote read. A failed read marks `offset` as
+    /// unreadable. The mark is cleared once a successful read includes the marked offset.
     fn note_read(&mut self, offset: i64, read: &Poll<Result<Option<RemoteRecords>, ErrorCode>>) {
         match read {
             Poll::Ready(Err(_)) if !self.uploaded.iter().any(|known| known.contains(&offset)) => {
@@ -117,9 +117,9 @@ impl<S: LogStore> Partition<S> {
         self.with_reader(cx, remote, |mut reader, store| reader.read(store, extent))
     }
 
-    /// Returns how many bytes a fetch would find in the remote store. A failure of the store is not
-    /// reported here, but by the read after the fetch's wait. That delay matters because Java's
-    /// consumer retries at once.
+    /// Returns how many bytes a fetch would find in the remote store. A failure of the store counts
+    /// as 0 bytes, so the fetch waits before its actual read reports the error. This slows down
+    /// Java's consumer, which would otherwise retry at once.
     pub(crate) fn readable_remotely(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -182,7 +182,8 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Returns the fetch with its offset moved to the start of the local log.
+    /// Returns a copy of the partition's fetch parameters `part` that reads from the local log
+    /// start offset, with no last fetched epoch.
     fn at_local_start(&self, part: &WatchPart) -> WatchPart {
         WatchPart { fetch_offset: self.log.local_log_start_offset(), last_fetched_epoch: -1, ..*part }
     }
@@ -201,8 +202,8 @@ impl<S: LogStore> Partition<S> {
         Poll::Ready(self.list_offset_or(cx, part, isolation, found))
     }
 
-    /// Looks up a ListOffsets timestamp in the remote log; `None` if the remote log has no result
-    /// for it.
+    /// Looks up a ListOffsets timestamp in remote storage, and returns `None` if there is no result
+    /// there. `from` keeps the search's progress between polls.
     pub(super) fn find_remotely(
         &self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

@@ -37,7 +37,8 @@ impl SnapshotId {
     }
 }
 
-/// The contents of a snapshot.
+/// The contents of a KRaft snapshot file: its metadata records, with the voters and `kraft.version`
+/// if it states them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Checkpoint {
     /// The timestamp of the last record that the snapshot covers, ms; 0 for none.
@@ -83,7 +84,8 @@ impl Checkpoint {
         (header.build(&Compressors::default()).to_vec(), next_offset)
     }
 
-    /// Decodes a snapshot file. Skips nothing: any damage is an error that names its place.
+    /// Decodes a metadata snapshot file. Damaged data is never skipped: it causes an error that
+    /// says where the damage is.
     pub fn decode(bytes: &Bytes, compressors: &Compressors) -> Result<Self, String> {
         let mut checkpoint = Self::default();
         let mut ended = false;

@@ -73,7 +73,8 @@ pub(super) fn read(batch: BatchView<'_>) -> Result<Vec<Control>, String> {
     keys_and_values(batch)?.iter().map(|(key, value)| Control::decode(key, value)).collect()
 }
 
-/// Returns the sorted ids of the voters, if this batch begins a leader's epoch.
+/// Returns the sorted voter ids from the `LeaderChange` control record with which a leader begins
+/// its epoch. Returns `None` for any other batch.
 pub(super) fn voters_of_leader(batch: BatchView<'_>) -> Option<Vec<i32>> {
     let (key, value) = keys_and_values(batch).ok()?.into_iter().next()?;
     ControlRecordType::from_key(&key).filter(|kind| *kind == ControlRecordType::LeaderChange)?;

@@ -23,8 +23,8 @@ use crate::config::zookeeper::ZOOKEEPER_LISTENER;
 /// The key by which an operator gives up log directories and partitions.
 pub(crate) const LOST_KEY: &str = "ottla.log.lost";
 
-/// Tells whether the operator has accepted the loss of `entry`, by listing it in the setting that
-/// `LOST_KEY` names. An entry is a directory id, a partition, or `*` for all partitions that have
+/// Tells whether the operator has accepted the loss of `entry`, by listing it in the configuration
+/// setting `LOST_KEY`. An entry is a directory id, a partition, or `*` for all partitions that have
 /// no other replica.
 pub(crate) fn is_given_up(config: &BrokerConfig, entry: &str) -> bool {
     config.settings.text(LOST_KEY).is_some_and(|list| list.split(',').any(|named| named.trim() == entry))

@@ -349,9 +349,9 @@ pub fn other_controllers(config: &BrokerConfig) -> Vec<(Str, u16)> {
     others.flat_map(|voter| voter.endpoints).map(|(_, host, port)| (host, port)).collect()
 }
 
-/// Tells whether an address is this node's own controller listener, without any DNS lookup. To
-/// match a listener bound to every interface, it relies on the server having already put this
-/// machine's name into `config`.
+/// Tells whether an address is this node's own controller listener, without any DNS lookup. A
+/// listener bound to every interface matches this machine's host name only if the server has
+/// already put that name into `config`.
 fn is_own_controller(config: &BrokerConfig, host: &str, port: u16) -> bool {
     let is_named = |own: &str| {
         let is_localhost = [own, host].iter().any(|name| name.eq_ignore_ascii_case("localhost"));
@@ -392,7 +392,8 @@ pub fn initial_voter(config: &BrokerConfig, text: &str) -> Option<Voter> {
     })
 }
 
-/// Returns this node as a voter. Without a controller listener it states the default port.
+/// Builds this node's entry in the quorum's voter set. If the node has no controller listener, the
+/// entry uses the default port.
 pub(crate) fn own_voter(config: &BrokerConfig, directory_id: Uuid) -> Voter {
     let endpoints = controller_endpoints(config);
     Voter { id: config.node_id, directory_id, endpoints, kraft_versions: KRAFT_VERSIONS }

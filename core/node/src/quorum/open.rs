@@ -205,6 +205,8 @@ pub fn sync_first<S: LogStore>(effects: &mut Vec<QuorumEffect<S>>, sync: ToSync<
     }
 }
 
+/// Builds the Raft configuration of this node's replica of the metadata log from the broker's
+/// settings.
 fn quorum_config(config: &BrokerConfig, cluster_id: &str, directory_id: Uuid) -> QuorumConfig {
     let own = own_voter(config, directory_id);
     QuorumConfig {

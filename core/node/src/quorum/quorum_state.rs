@@ -60,7 +60,8 @@ impl QuorumState {
         )
     }
 
-    /// Returns the text in version 0, which Kafka writes for a static quorum. It lists the voters.
+    /// Formats the `quorum-state` file in version 0, which Kafka writes for a static quorum. That
+    /// version includes the list of voters.
     pub(super) fn to_static_text(&self, voters: &[i32]) -> String {
         let Self { leader_id, leader_epoch, voted_id, .. } = self;
         let voters: Vec<String> = voters.iter().map(|id| format!(r#"{{"voterId":{id}}}"#)).collect();

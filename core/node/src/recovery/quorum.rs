@@ -78,9 +78,9 @@ impl Survey<'_> {
         self.plan_moved_voters(store, earlier.moves, &mut plan).map(|()| plan)
     }
 
-    /// Adds to `plan` the files that list the voters' new addresses. They also tell the first
-    /// elected leader to raise the partitions' epochs and the next producer id far above their old
-    /// values.
+    /// Extends the recovery `plan` to write the voters' new addresses to a file in each quorum
+    /// directory. The file also tells the first elected leader to raise the partitions' epochs and
+    /// the next producer id far above their old values.
     fn plan_moved_voters<S: LogStore>(
         &self,
         store: &mut S,

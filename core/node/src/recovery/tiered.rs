@@ -283,9 +283,9 @@ impl Draft<'_> {
         );
     }
 
-    /// Makes this node the next leader of the `__remote_log_metadata` partition that holds the
-    /// records about `id`, and returns that partition. Returns `None` if this node is not in its
-    /// ISR.
+    /// Finds the partition of `__remote_log_metadata` that describes the remote segments of
+    /// partition `id`, and makes this node its next leader. Returns that metadata partition, or
+    /// `None` if this node is not in its ISR.
     fn lead_metadata_of(&mut self, id: TopicIdPartition, rng: &mut Rng) -> Option<TopicIdPartition> {
         if self.image.topic(METADATA_TOPIC).is_none() {
             self.adopt(&METADATA_TOPIC.into(), TopicIdPartition { topic_id: rng.uuid(), partition: 0 });
@@ -303,10 +303,10 @@ impl Draft<'_> {
         Some(target)
     }
 
-    /// Tells whether the remote segments in `new` continue the local replica's log. It compares the
-    /// last batch that both hold. Leader epochs alone cannot decide, since a cluster restored from
-    /// a backup reuses them. If the partition's only replica ends before those segments, the
-    /// replica's folder is also set aside, so that the log continues after them.
+    /// Tells whether the remote segments in `new` continue the local replica's log, by comparing
+    /// the last batch that both hold. Leader epochs alone cannot show this, since a cluster
+    /// restored from a backup reuses them. As a side effect, a partition's only replica has its
+    /// folder set aside if it ends before those segments, so that the log can continue after them.
     fn follows_local_records<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -361,8 +361,10 @@ impl Draft<'_> {
         Ok(true)
     }
 
-    /// Plans to append these segment states to the last segment of the `__remote_log_metadata`
-    /// partition `id`. The next start rebuilds its indexes, as after a crash.
+    /// Adds a step to the recovery plan that appends a record for each of `events`, a remote
+    /// segment with its new state. The records go into the last log segment of the
+    /// `__remote_log_metadata` partition `id`. The node's next start rebuilds that log segment's
+    /// indexes, as after a crash.
     fn append<S: LogStore>(
         &mut self,
         store: &mut S,

@@ -222,8 +222,9 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Returns the partition `old` without a leader or a reassignment, and without the replicas that
-/// are `lost` or have no files. The broker `heir` becomes its replica if none is left.
+/// Returns a copy of the partition's state `old` without the replicas on brokers that are `lost` or
+/// have no files. Its leader and any reassignment are cleared. If no replica is left, the broker
+/// `heir` becomes the only one.
 fn without_lost_replicas(
     old: &PartitionRegistration,
     lost: &[i32],

@@ -67,8 +67,8 @@ impl Cache {
         Self { bytes_max, ..Self::default() }
     }
 
-    /// Returns a cached piece of a segment. A missing one is reported as loading, and its load
-    /// starts if there is room.
+    /// Returns the part `piece` of a remote segment from the cache. If it is not cached, fails with
+    /// `Unready::Loading`, and starts to download it if there is room.
     pub fn get(
         &mut self,
         now: Instant,
@@ -92,8 +92,8 @@ impl Cache {
         entry.content.as_mut().ok_or(Unready::Loading)?.as_mut().map_err(|error| error.clone())
     }
 
-    /// Makes room for a piece of a segment and queues its load. A chunk for which there is no room
-    /// is not loaded.
+    /// Makes room in the cache for an index or a chunk of records of a remote segment, and queues
+    /// its download. A chunk for which there is no room is not downloaded.
     fn load(&mut self, now: Instant, segment: &RemoteSegment, piece: Piece, need: LoadPriority) {
         let key = key(segment, &piece);
         self.entries.remove(&key);

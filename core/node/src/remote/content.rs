@@ -20,7 +20,8 @@ pub(super) const CHUNK_BYTES: u64 = 4 << 20;
 /// Where the index is sparser than this, a chunk ends with its last whole batch.
 pub(super) const CHUNK_BYTES_MAX: u64 = 2 * CHUNK_BYTES;
 
-/// A kind of index file, in the order of [`ottla_log::SegmentFiles::indexes`].
+/// A kind of index file stored with a remote segment, such as the offset index or the producer
+/// snapshot. The variants are in the order of [`ottla_log::SegmentFiles::indexes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Index {
     Offsets,

@@ -83,6 +83,7 @@ impl RemoteLog {
         copy.state == State::CopyStarted && waited_ms < round_ms.saturating_mul(UPLOAD_ROUNDS)
     }
 
+    /// Returns the segment's state in remote storage, or `None` if this log has no such segment.
     pub fn state_of(&self, segment: &RemoteSegment) -> Option<State> {
         Some(self.segments.get(&(segment.offsets.end, segment.id))?.state)
     }
@@ -152,9 +153,10 @@ impl RemoteLog {
         self.copies(log).last().map_or(log.local_log_start_offset(), |segment| segment.offsets.end)
     }
 
-    /// Returns the lowest offset at which `log` can start, given the segments that still exist. The
-    /// log's own start offset may be lower. That happens if it comes from an old checkpoint, or if
-    /// the last leader deleted segments before its followers learned the new start.
+    /// Returns the lowest possible start offset of `log`, given the local and remote segments that
+    /// still exist. The start offset recorded in `log` may be lower, if it comes from an old
+    /// checkpoint, or if the last leader deleted segments before its followers learned the new
+    /// start.
     pub fn first_offset<S: LogStore>(&self, log: &Log<S>) -> i64 {
         // The epochs are trimmed at once when the log start moves. Segments that are only missing
         // from the metadata prove nothing, and a higher start would have their objects deleted.
@@ -180,8 +182,9 @@ impl RemoteLog {
         copies.map(|copy| copy.offsets.start).fold(end, i64::min)
     }
 
-    /// Rebuilds the leader epochs of remote records that `log` has lost with its checkpoint file.
-    /// Returns `None` if it finds none to add.
+    /// Rebuilds, from the remote segments' metadata, the leader epochs that precede the earliest
+    /// one known to `log`. They are missing if the log's leader epoch checkpoint file was lost.
+    /// Returns `None` if there are none to add.
     pub fn lost_epochs<S: LogStore>(&self, log: &Log<S>) -> Option<LeaderEpochs> {
         let known = log.leader_epochs().earliest().map(|entry| (entry.epoch, entry.start_offset));
         let (mut epoch, mut start) = known.unwrap_or((i32::MAX, log.log_end_offset()));
@@ -214,7 +217,8 @@ impl RemoteLog {
             .sum()
     }
 
-    /// Returns the offset below which all segments, copied or not, are past retention.
+    /// Returns the offset below which all segments, local or remote, have exceeded `retention`.
+    /// Returns 0 if no segment has.
     pub fn retained_from<S: LogStore>(&self, log: &Log<S>, retention: Retention, now_ms: i64) -> i64 {
         let local_start = log.local_log_start_offset();
         let stretches = self.stretches(log, log.log_start_offset());
@@ -247,8 +251,9 @@ impl RemoteLog {
 struct SizeLowerBounds(BTreeMap<i64, u64>);
 
 impl SizeLowerBounds {
-    /// Computes a lower bound on the log's size from each local or remote segment's start to the
-    /// end.
+    /// Computes, for each local or remote segment, a lower bound on the number of bytes from its
+    /// start to the log's end. `stretches` pairs each remote segment with the offsets that it
+    /// serves.
     fn of<S: LogStore>(log: &Log<S>, stretches: &[(Range<i64>, &RemoteSegment)]) -> Self {
         let mut sizes = Self(BTreeMap::new());
         for segment in log.segments().iter().rev() {

@@ -91,7 +91,8 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         Ok(Some(RemoteRecords { bytes, aborted }))
     }
 
-    /// Finds the first remote record at or after `timestamp`. `from` keeps the search's progress.
+    /// Finds the first record in remote storage at or after `timestamp`. The search starts at the
+    /// offset `from` and advances it, so that an interrupted search can resume.
     pub fn find(
         &mut self,
         compressors: &Compressors,

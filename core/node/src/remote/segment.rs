@@ -105,6 +105,7 @@ impl SegmentEvent {
         }
     }
 
+    /// Returns the partition of the remote segment that this event adds or updates.
     pub(crate) fn partition(&self) -> TopicIdPartition {
         let (Self::Added(RemoteSegment { partition, .. }) | Self::Updated { partition, .. }) = self;
         *partition
@@ -200,8 +201,8 @@ impl std::fmt::Display for RemoteSegment {
     }
 }
 
-/// Returns the partition of the metadata topic that has the segments of `id`, by Java's
-/// `Objects.hash`.
+/// Returns which of the `count` partitions of `__remote_log_metadata` holds the segment metadata of
+/// the partition `id`. It is chosen by the murmur2 hash of the id's Java `Objects.hash`.
 pub(crate) fn metadata_partition(id: TopicIdPartition, count: i32) -> i32 {
     let bits = id.topic_id.as_u128();
     let [low, high] = [bits as u64, (bits >> 64) as u64].map(|half| (half ^ (half >> 32)) as i32);

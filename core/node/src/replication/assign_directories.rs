@@ -24,7 +24,8 @@ pub struct DirectoryAssignments {
 }
 
 impl DirectoryAssignments {
-    /// Queues a replica's directory, replacing an earlier assignment that has not been sent.
+    /// Queues the report to the controller that `partition`'s replica is in the log directory
+    /// `directory`. It replaces any unsent report for that partition.
     pub fn add(&mut self, partition: TopicIdPartition, directory: Uuid) {
         self.waiting.insert(partition, directory);
     }

@@ -162,25 +162,25 @@ impl Fetcher {
         self.stop_awaiting(id);
     }
 
-    /// Delays the next Fetch while the replica `id` syncs to disk, at most until `until`.
-    /// [`Fetcher::changed`] reports the end of the sync. A Fetch sent earlier would omit the
-    /// replica and wait at the leader, which would delay the acknowledgement of the replica's
+    /// Delays the next Fetch until the replica `id` has synced to disk, as [`Fetcher::changed`]
+    /// reports, or at the latest until `until`. An earlier Fetch would omit that replica and could
+    /// wait at the leader for new data. The leader would then learn late that the replica has its
     /// records.
     pub fn await_sync(&mut self, id: TopicIdPartition, until: Instant) {
         self.syncing.insert(id);
         self.retry_at = Some(until);
     }
 
-    /// Stops waiting for the partition's disk sync, and ends the fetcher's pause if it was the last
-    /// one.
+    /// Stops waiting for the partition's disk sync. Fetching resumes once no partition's sync is
+    /// awaited.
     fn stop_awaiting(&mut self, id: TopicIdPartition) {
         if self.syncing.remove(&id) && self.syncing.is_empty() {
             self.retry_at = None;
         }
     }
 
-    /// Restarts the session without a pause, after the leader's broker has returned or changed its
-    /// address.
+    /// Resets the fetch session and cancels any backoff, after the leader's broker has come back or
+    /// changed its address.
     pub fn source_changed(&mut self) {
         self.retry_at = None;
         self.leave_fetch_behind();
@@ -216,8 +216,8 @@ impl Fetcher {
         }
     }
 
-    /// Pauses a partition whose leader's metadata differs from this broker's. The pause starts
-    /// short and doubles up to `pause_ms_max`.
+    /// Pauses fetching a partition because this broker and the leader disagree on its metadata. The
+    /// pause starts short, and doubles on each repeat up to `pause_ms_max`.
     pub fn pause_briefly(&mut self, now: Instant, id: TopicIdPartition, pause_ms_max: i64) {
         let next_ms = match self.partitions.get(&id) {
             Some(State::Paused(_, last_ms)) => last_ms.saturating_mul(2),
@@ -412,8 +412,9 @@ impl Fetcher {
         self.lookup.as_ref().is_some_and(|(asked, _)| *asked == id)
     }
 
-    /// Handles the leader's ListOffsets response, if any. Returns each requested partition that
-    /// still awaits its offset, with that offset or `None` if the lookup failed.
+    /// Handles the leader's ListOffsets response; `response` is `None` if there was none. Returns
+    /// the offset found for each partition that is still waiting for one, or `None` where the
+    /// lookup failed.
     pub fn found(
         &mut self,
         response: Option<&ListOffsetsResponse>,

@@ -50,7 +50,9 @@ impl Pacing {
         self.rate = is_paced.then_some(in_force.confluent_balancer_throttle_bytes_per_second);
     }
 
-    /// Records that a fetch has brought `bytes` for the offsets from `start` to `end`.
+    /// Counts a fetch of `bytes`, for the offsets from `start` to `end`, against the replica's
+    /// limit on its catch-up rate. Data that only keeps up with the leader's rising
+    /// `high_watermark` is not counted.
     pub(crate) fn record(
         &mut self,
         now: Instant,

@@ -79,8 +79,8 @@ impl Session {
         }
     }
 
-    /// Resets the session when its state at the broker is unknown. The next request closes it and
-    /// opens another.
+    /// Resets the follower's fetch session, for when the leader's state of it is unknown. The next
+    /// Fetch request closes the session and opens a new one.
     pub(super) fn reset(&mut self) {
         self.epoch = INITIAL_EPOCH;
         self.partitions.clear();

@@ -108,7 +108,8 @@ impl Throttle {
         }
     }
 
-    /// Returns how long a replica outside the ISR must wait, in ms, or `None` if it need not.
+    /// Returns how long the replication throttle delays this partition's replica outside the ISR,
+    /// in ms. Returns `None` if the partition is not throttled or the rate is within the limit.
     pub fn pause_ms(&mut self, now: Instant, id: TopicIdPartition) -> Option<i64> {
         let rate = self.rate.filter(|_| self.concerns(id))?;
         self.purge(now);

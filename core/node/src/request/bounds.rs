@@ -116,8 +116,8 @@ fn copy_truncating_messages(to: Mut<'_>, from: Ref<'_>, version: i16, bytes: &mu
     }
 }
 
-/// Truncates an overlong error message and adds its length to `bytes`; `None` once that total
-/// exceeds the limit.
+/// Returns an error message, truncated if it is too long, and adds its length to the running total
+/// `bytes`. Returns `None` once that total exceeds `MESSAGE_BYTES_MAX`.
 fn truncate_message(message: &Str, bytes: &mut usize) -> Option<Str> {
     let message = match message.len() {
         ..=STRING_BYTES_MAX => message.clone(),
@@ -147,8 +147,8 @@ fn is_error_message(field: &Field) -> bool {
     matches!(field.kind, Kind::String) && field.name.ends_with("ErrorMessage")
 }
 
-/// Tells whether a request's field holds a regular expression, which is exempt from the limit on
-/// long names: one may list many names, and is compiled once.
+/// Tells whether a request's field holds a regular expression. Such fields are exempt from the
+/// limit on long names, since a pattern may list many names and is compiled only once.
 fn is_pattern(field: &Field) -> bool {
     field.name.ends_with("Regex") || field.name.ends_with("Pattern")
 }

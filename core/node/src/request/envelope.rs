@@ -67,8 +67,9 @@ pub fn open(
     Ok((asked.request_data, context))
 }
 
-/// Wraps a request in an envelope. Returns `None` if it must be sent without one: its API is not
-/// forwardable, or no client address is known.
+/// Wraps a client's request in an Envelope request, for forwarding to the controller. Returns
+/// `None` if it must be sent unwrapped, because its API is not forwardable or no client address is
+/// known.
 pub fn seal<R: Request>(request: &R, version: i16, context: &RequestContext) -> Option<EnvelopeRequest> {
     if !is_forwardable(R::API_KEY) {
         return None;

@@ -29,7 +29,8 @@ impl<K: Ord> Mentions<K> {
     }
 }
 
-/// Keeps the first [`MENTIONS_MAX`] elements of each key, in their order.
+/// Removes elements from `list` so that no key occurs more than [`MENTIONS_MAX`] times. The
+/// earliest occurrences stay, in their order.
 pub(crate) fn drop_repeats<T, K: Ord>(list: &mut Vec<T>, key: impl Fn(&T) -> K) {
     let mut mentions = Mentions::new();
     list.retain(|element| mentions.admit(key(element)));

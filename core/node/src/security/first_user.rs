@@ -63,7 +63,8 @@ impl FirstUser {
         }
     }
 
-    /// Returns the metadata record of the user's credential.
+    /// Builds the metadata record that stores this initial user's SCRAM credential. `rng` supplies
+    /// a salt if none was given.
     pub fn record(&self, rng: &mut Rng) -> MetadataRecord {
         let Self { scram, iterations, .. } = *self;
         let salt = self.salt.clone().unwrap_or_else(|| rng.uuid().to_string().into_bytes());

@@ -78,8 +78,9 @@ impl Rejection {
 }
 
 impl Realm {
-    /// Builds a realm from a listener's keys and its section of the JAAS file. `signers` loads the
-    /// public keys at [`oauth::JWKS_URL`]. The error is a message for the operator.
+    /// Builds a listener's SASL mechanisms and credential checks from its settings and its section
+    /// of the JAAS file. `signers` loads the public keys at [`oauth::JWKS_URL`]. The error is a
+    /// message for the operator.
     pub fn new(
         keys: &Keys,
         section: &[Module],
@@ -234,7 +235,8 @@ impl Exchange {
     }
 }
 
-/// Returns the credential of a user, or of a delegation token, whose password is its HMAC.
+/// Looks up the SCRAM credential and the user for the name in a client's first message. The name
+/// may be a delegation token's id, in which case the token's HMAC serves as the password.
 fn credential(scram: Scram, hello: &Hello, known: SaslContext<'_>) -> Option<(ScramCredential, User)> {
     let name = hello.name.as_str();
     if !hello.is_token {

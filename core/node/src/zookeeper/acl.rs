@@ -72,7 +72,8 @@ impl Id {
         }
     }
 
-    /// Tells whether this identity, from an ACL, matches a client's.
+    /// Tells whether this identity from a ZooKeeper ACL covers the identity `client`. In the `ip`
+    /// scheme, it covers every address in its network.
     fn matches(&self, client: &Self) -> bool {
         self.scheme == client.scheme
             && match self.scheme.as_str() {
@@ -83,13 +84,15 @@ impl Id {
 }
 
 impl Acl {
+    /// Decodes one ZooKeeper ACL entry: its permission bits, then the identity that they apply to.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(Self { perms: reader.int()?, id: Id::read(reader)? })
     }
 
-    /// Reads the ACL in a client's request. Null strings count as empty, since the kazoo client
-    /// sends a null id for `auth`. As in Apache ZooKeeper, a null id is an error if the scheme
-    /// needs one. So is a null in an entry that could duplicate an earlier one.
+    /// Reads the ACL entries in a ZooKeeper client's request. A null scheme or id counts as empty,
+    /// since the kazoo client sends a null id for `auth`. As in Apache ZooKeeper, it fails if the
+    /// scheme needs an id that is null, or if an entry with a null could duplicate an earlier
+    /// entry.
     pub fn read_asked(reader: &mut Reader<'_>) -> Result<Vec<Self>, Malformed> {
         let mut asked: Vec<Self> = Vec::new();
         reader.vector(|reader| {
@@ -107,6 +110,7 @@ impl Acl {
         Ok(asked)
     }
 
+    /// Encodes this ACL entry in ZooKeeper's wire format: its permissions, then its identity.
     pub fn write(&self, writer: &mut Writer) {
         self.id.write(writer.int(self.perms));
     }

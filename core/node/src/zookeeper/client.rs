@@ -106,6 +106,8 @@ pub struct Latency {
 }
 
 impl Client {
+    /// Creates the server's state for a client that has just connected from `host` and has no
+    /// session yet.
     pub fn new(now: Now, host: &str) -> Self {
         Self {
             host: host.to_owned(),
@@ -157,8 +159,9 @@ impl Client {
         self.waiting.len().saturating_add(self.writes.len())
     }
 
-    /// Tells whether the last pending write is to Kafka's znodes. The Kafka controller may have to
-    /// carry it out, so later writes wait.
+    /// Tells whether this ZooKeeper client's last pending write is to a znode that represents
+    /// Kafka's metadata. The Kafka controller may have to carry out such a write, so the client's
+    /// later writes must wait.
     pub fn waits_for_controller(&self) -> bool {
         self.writes.back().is_some_and(|last| matches!(last.request, Asked::Write { is_kafkas: true, .. }))
     }

@@ -33,7 +33,8 @@ const SESSION_MARK: i64 = 1 << 56;
 /// The upper byte of a session id that was given out before the login. The rest is random.
 pub const PROMISED_SESSION_MARK: i64 = 2 << 56;
 
-/// A request to the ensemble's leader.
+/// A request for the ZooKeeper ensemble's leader to carry out, such as opening a session or writing
+/// znodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     OpenSession {
@@ -145,7 +146,8 @@ impl Decisions {
         }
     }
 
-    /// Takes new metadata and, if there are sessions, queues the changes to Kafka's znodes.
+    /// Stores newly committed cluster metadata. If any client has a session, also queues the
+    /// matching updates to the znodes that mirror that metadata.
     pub fn publish(&mut self, tree: &Tree, metadata: Arc<Published>) {
         self.metadata = metadata;
         if let Some(before) = self.mirrored.take().filter(|_| !self.alive.is_empty()) {
@@ -156,7 +158,8 @@ impl Decisions {
         }
     }
 
-    /// Starts mirroring the metadata into Kafka's znodes, because a client is about to read them.
+    /// Starts mirroring the cluster metadata into the znodes that a ZooKeeper-based Kafka would
+    /// have, because a client is about to read them.
     pub fn open_mirror(&mut self, tree: &Tree) {
         if self.mirrored.is_none() && self.metadata.offset >= tree.metadata_offset.max(0) {
             self.changes = kafka_tree::everything(tree, &self.metadata).into();
@@ -236,8 +239,8 @@ impl Decisions {
         draft.finish()
     }
 
-    /// Tries a session's write operations atomically, and returns the transaction to append, if
-    /// any, and the response.
+    /// Tries out a ZooKeeper session's write operations, which succeed or fail together. Returns
+    /// the transaction to append to the log, if any, and the response.
     fn write(
         &mut self,
         cx: &DecideCx<'_, Tree>,
@@ -279,6 +282,7 @@ impl Decisions {
     }
 }
 
+/// Generates the random password with which a ZooKeeper client can resume its session.
 pub fn session_password(rng: &mut Rng) -> [u8; PASSWORD_BYTES] {
     (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())).to_be_bytes()
 }

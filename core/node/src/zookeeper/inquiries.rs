@@ -29,7 +29,8 @@ const RETRY_MS: i64 = 500;
 /// The longest wait for metadata that another node's controller has written, in ms.
 const METADATA_MS: i64 = 2_000;
 
-/// The pending requests to the controller.
+/// The ZooKeeper server's pending requests to the Kafka controller, which carry out clients' writes
+/// to Kafka's znodes.
 #[derive(Clone, Debug, Default)]
 pub struct ControllerRequests {
     next: u64,

@@ -79,8 +79,9 @@ impl<'a> Reader<'a> {
         Ok(self.nullable_vector(read)?.unwrap_or_default())
     }
 
-    /// Reads a vector that may be null. Every element consumes bytes, so the frame bounds their
-    /// number. A length below −1 gives an empty vector.
+    /// Reads a length-prefixed vector, decoding each element with `read`. A length of −1 gives
+    /// `None`, and a lower one an empty vector. The length needs no upper limit, since every
+    /// element consumes bytes of the frame.
     pub fn nullable_vector<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, Malformed>,
@@ -92,7 +93,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes one frame in Jute's encoding.
+/// An encoder of one frame in Jute, ZooKeeper's serialisation format.
 #[derive(Clone, Debug, Default)]
 pub struct Writer(Vec<u8>);
 
@@ -102,6 +103,7 @@ impl Writer {
         self
     }
 
+    /// Appends a big-endian 32-bit integer.
     pub fn int(&mut self, number: i32) -> &mut Self {
         self.0.extend_from_slice(&number.to_be_bytes());
         self

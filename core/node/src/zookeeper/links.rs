@@ -13,8 +13,9 @@ use crate::controller::peers;
 use crate::quorum::raft::rpc::{Request, VERSIONS};
 use crate::quorum::raft::{Failure, Peer, QuorumEvent};
 
-/// A server's connections to its peers. Messages travel in Envelope requests (KIP-590) to the
-/// controller listeners; Apache Kafka's controllers refuse them.
+/// A ZooKeeper server's connections to its peers. Its messages are wrapped in Envelope requests
+/// (KIP-590) and sent to the controller listeners. Apache Kafka's controllers refuse these
+/// messages.
 #[derive(Clone, Debug)]
 pub struct Links {
     network: Network,
@@ -31,7 +32,8 @@ enum InFlightRequest {
     Batch(u64),
 }
 
-/// A response from another server.
+/// A response from another ZooKeeper server, either to a Raft request or to a batch of requests
+/// forwarded to the leader.
 #[derive(Clone, Debug)]
 pub enum Answered {
     Quorum(QuorumEvent),
@@ -64,7 +66,8 @@ impl Links {
         self.sent.insert(id, InFlightRequest::ByQuorum(correlation, api));
     }
 
-    /// Forwards a batch of clients' requests to the leader.
+    /// Forwards a batch of client requests to the ZooKeeper leader `to`. `lane` selects the
+    /// connection, and `number` identifies the batch when the response arrives.
     pub fn pass_on(
         &mut self,
         now: Instant,
@@ -100,6 +103,8 @@ impl Links {
         self.network.deadline()
     }
 
+    /// Takes the pending opens, sends and closes on these connections, which the caller must
+    /// perform.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.network.take_effects()
     }

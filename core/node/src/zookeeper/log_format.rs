@@ -88,6 +88,8 @@ pub fn write_snapshot(checkpoint: &Checkpoint, tree: &Tree, epoch: i32, now: i64
     bytes
 }
 
+/// Loads the znode tree from the snapshot `id` in `dir`. A snapshot that ends at offset 0 gives the
+/// initial tree.
 pub fn load_snapshot<S: LogStore>(store: &mut S, dir: &str, id: SnapshotId) -> Result<Tree, OpenError> {
     if id.end_offset == 0 {
         return Ok(Tree::default());

@@ -78,7 +78,8 @@ use crate::quorum::raft::{Quorum, QuorumEvent};
 /// The version that is reported to clients: the ZooKeeper release that this is compatible with.
 const VERSION: &str = concat!("3.9.4-ottla-", env!("CARGO_PKG_VERSION"));
 
-/// An input of the [`ZooKeeper`] machine.
+/// An input of the [`ZooKeeper`] server's state machine, such as a client's frame, new metadata or
+/// a passed deadline.
 #[derive(Clone, Debug)]
 pub enum ZooKeeperEvent {
     /// A client has connected from this address, and has begun to send.
@@ -294,7 +295,8 @@ impl<S: LogStore> ZooKeeper<S> {
         clients.into_iter().for_each(|connection| self.close(cx, connection, reason));
     }
 
-    /// Routes the leader's outcome to its client, or to the server that forwarded the request.
+    /// Routes the ensemble leader's result for a request to the client that sent the request, or to
+    /// the server that forwarded it.
     fn route_outcome(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>, token: Token, outcome: Outcome) {
         if token.connection == ConnectionId::ZOOKEEPER {
             return self.replica.answered(cx, token.request, outcome);

@@ -22,7 +22,7 @@ pub struct Requester<'a> {
     pub ids: &'a [Id],
 }
 
-/// The result of one write operation.
+/// The result of one ZooKeeper write operation, such as creating or deleting a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Done {
     Created {
@@ -58,8 +58,8 @@ impl Draft {
         self.transaction.changes.push(change);
     }
 
-    /// Opens a session and returns its id, which is the transaction's zxid with the bits of `mark`
-    /// set.
+    /// Adds the opening of a ZooKeeper session to the transaction being built. Returns the
+    /// session's id, which is the bitwise OR of `mark` and the transaction's zxid.
     pub fn open_session(&mut self, mark: i64, session: Session) -> i64 {
         let id = mark | self.transaction.zxid;
         self.change(Change::OpenSession { id, session });

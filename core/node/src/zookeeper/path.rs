@@ -45,8 +45,8 @@ pub fn children_prefix(path: &str) -> String {
     format!("{}\0", child_prefix(path))
 }
 
-/// Returns `path` with one trailing slash. The parent path of each of its grandchildren and deeper
-/// descendants begins with this prefix, so it finds them in the znode tree's map.
+/// Returns `path` with one trailing slash. This prefix finds the znode's grandchildren and deeper
+/// descendants in the tree's map, since the paths of their parents all begin with it.
 pub fn descendants_prefix(path: &str) -> String {
     format!("{}/", child_prefix(path))
 }

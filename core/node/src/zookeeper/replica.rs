@@ -39,9 +39,9 @@ const SNAPSHOT_BYTES: u64 = 16 << 20;
 /// The token of a request that gets no response.
 pub const NOBODY: Token = Token { connection: ConnectionId::ZOOKEEPER, request: 0 };
 
-/// A node's replica of the znodes' log. Requests go in through [`Replica::submit`], which decides
-/// them here or forwards them to the leader. Their outcomes and the committed transactions come out
-/// of [`Replica::take_news`], in order.
+/// A node's replica of the replicated log of ZooKeeper transactions. [`Replica::submit`] takes
+/// client requests, and handles them on this node or forwards them to the leader.
+/// [`Replica::take_news`] returns their outcomes and the committed transactions, in order.
 #[derive(Clone, Debug)]
 pub struct Replica<S: LogStore> {
     log: ReplicatedLog<S, Decisions>,
@@ -114,7 +114,7 @@ impl<S: LogStore> Replica<S> {
         Ok((replica, tree))
     }
 
-    /// Handles an event of the quorum.
+    /// Passes a Raft event to the replicated log of znodes, and carries out the resulting effects.
     pub fn handle(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -185,7 +185,8 @@ impl<S: LogStore> Replica<S> {
         }
     }
 
-    /// Handles an event of a link to another server.
+    /// Handles a network event on an outgoing connection to another ZooKeeper server, and processes
+    /// any responses that have arrived.
     pub fn linked(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -195,7 +196,8 @@ impl<S: LogStore> Replica<S> {
         self.handle_responses(cx)
     }
 
-    /// Handles the responses from other servers, and forwards the requests that wait.
+    /// Handles the responses from other ZooKeeper servers, and then forwards any waiting client
+    /// requests to the leader.
     fn handle_responses(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
         for answered in self.links.take_answers() {
             match answered {
@@ -255,8 +257,9 @@ impl<S: LogStore> Replica<S> {
         self.mirror(cx)
     }
 
-    /// Raises the znode log's `kraft.version` to that of the metadata log. Both logs must have
-    /// recorded their voters before `controller.quorum.voters` is removed from the configuration.
+    /// Raises the `kraft.version` of the Raft log that stores znodes to that of the metadata log.
+    /// Each log must have recorded its own voters before `controller.quorum.voters` can be removed
+    /// from the configuration.
     fn follow_kraft_version(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
         let version = self.metadata.kraft_version;
         if version <= self.quorum().kraft_version() {
@@ -265,7 +268,8 @@ impl<S: LogStore> Replica<S> {
         self.decide(cx, |_, _, log| log.upgrade(version))
     }
 
-    /// Brings Kafka's znodes up to date with the metadata before a client reads them.
+    /// Updates the znodes that mirror Kafka's cluster metadata, such as its brokers and topics,
+    /// before a client reads them.
     pub fn open_mirror(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
         if let Some(runtime) = self.log.runtime_mut() {
             let tree = runtime.tip().clone();
@@ -358,7 +362,8 @@ impl<S: LogStore> Replica<S> {
         decisions.into_iter().chain(self.deadline).chain(self.links.deadline()).min()
     }
 
-    /// Takes the oldest event that has not been reported.
+    /// Takes the replica's oldest pending event for its ZooKeeper server, such as a commit or a
+    /// change of leader.
     pub fn take_news(&mut self) -> Option<ReplicaEvent> {
         self.news.pop_front()
     }
@@ -382,7 +387,8 @@ impl<S: LogStore> Replica<S> {
         self.execute_effects(cx, effects)
     }
 
-    /// Queues the outcomes of requests as events for the server.
+    /// Queues an event for the local ZooKeeper server with the outcome of each finished request in
+    /// `answers`.
     fn queue_outcomes(&mut self, answers: impl IntoIterator<Item = (Token, Outcome)>) {
         self.news.extend(answers.into_iter().map(|(token, outcome)| ReplicaEvent::Answered(token, outcome)));
     }
@@ -460,9 +466,10 @@ impl<S: LogStore> Replica<S> {
     }
 }
 
-/// Writes the first file of a new znode log, a snapshot with the metadata quorum's voters, and
-/// returns the files to sync. A power loss before that sync can leave the snapshot empty. So every
-/// start rewrites it until the quorum state file exists, which becomes durable only after the sync.
+/// Initialises the Raft log that stores ZooKeeper's znodes with a snapshot of the metadata quorum's
+/// voters, and returns the files to sync. A power loss before that sync can leave the snapshot
+/// empty. It is therefore rewritten at every start until `quorum-state` exists, a file that becomes
+/// durable only after the sync.
 fn bootstrap_log<S: LogStore>(
     cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
     metadata: &Quorum<S>,

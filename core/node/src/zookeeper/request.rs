@@ -187,7 +187,7 @@ impl Operation {
         }
     }
 
-    /// Decodes an operation from another server.
+    /// Decodes a ZooKeeper write operation that another server of the ensemble has forwarded.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let op = reader.int()?;
         read_operation(op, reader)?.ok_or(Malformed)

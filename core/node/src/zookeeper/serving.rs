@@ -334,8 +334,8 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 }
 
-/// Tells whether a write touches Kafka's znodes. The controller may have to decide on it, which is
-/// slow, so later requests could overtake it.
+/// Tells whether a write touches the znodes that represent Kafka's metadata. Such a write may need
+/// a decision by the Kafka controller, which is slow, so later requests could overtake it.
 fn touches_kafka_znodes(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| operation.as_kafkas().is_some())
 }

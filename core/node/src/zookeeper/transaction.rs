@@ -19,7 +19,8 @@ pub struct Transaction {
     pub changes: Vec<Change>,
 }
 
-/// One change of a transaction. Paths are final: a sequential znode already has its number.
+/// One change in a ZooKeeper transaction, such as creating a znode or closing a session. The path
+/// of a sequential znode already includes its sequence number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     OpenSession {
@@ -215,6 +216,7 @@ fn write_acl(writer: &mut Writer, acl: &[Acl]) {
     writer.vector(acl.iter(), |writer, acl| acl.write(writer));
 }
 
+/// Decodes a znode's list of ACL entries.
 fn read_acl(reader: &mut Reader<'_>) -> Result<Acls, Malformed> {
     reader.vector(Acl::read).map(Arc::from)
 }

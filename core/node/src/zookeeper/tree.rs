@@ -39,7 +39,7 @@ pub struct Session {
 
 pub const PASSWORD_BYTES: usize = 16;
 
-/// A node of the tree.
+/// A node of the ZooKeeper data tree, with its data, ACL, lifetime and version numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Znode {
     /// The znode's data. Clients distinguish null from empty.
@@ -212,8 +212,8 @@ impl Tree {
         self.znodes.iter().map(|(key, znode)| (path::from_key(key), znode))
     }
 
-    /// Applies one change of a transaction. The leader has checked that the znodes and sessions it
-    /// needs exist.
+    /// Applies one change of the transaction `zxid` to the znode tree. The leader has already
+    /// checked that the znodes and sessions which the change needs exist.
     pub fn replay(&mut self, zxid: i64, time: i64, change: &Change) {
         self.zxid = zxid;
         match change {
@@ -261,7 +261,8 @@ impl Tree {
         }
     }
 
-    /// Inserts a znode as it is, without updating its parent.
+    /// Inserts a previously saved znode at `path`. Unlike a client's create, it does not update the
+    /// parent znode.
     pub fn restore(&mut self, path: &str, znode: Znode) {
         match znode.lifetime {
             Lifetime::Ephemeral(session) => self.ephemerals.insert_mut((session, path.to_owned())),
@@ -313,6 +314,8 @@ impl Znode {
         self.data_len().saturating_add(i64::try_from(path.len()).unwrap_or(i64::MAX))
     }
 
+    /// Builds the znode's ZooKeeper `Stat`: its transaction ids, times, versions, data length and
+    /// number of children.
     pub fn stat(&self) -> Stat {
         Stat {
             czxid: self.czxid,
@@ -335,6 +338,7 @@ impl Znode {
 }
 
 impl Stat {
+    /// Decodes a znode's `Stat` from ZooKeeper's wire format.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(Self {
             czxid: reader.long()?,

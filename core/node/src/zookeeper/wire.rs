@@ -126,6 +126,8 @@ fn read_ask(reader: &mut Reader<'_>) -> Result<Ask, Malformed> {
     })
 }
 
+/// Reads the password that resumes a ZooKeeper session. Fails unless it has exactly
+/// `PASSWORD_BYTES` bytes.
 fn read_password(reader: &mut Reader<'_>) -> Result<[u8; PASSWORD_BYTES], Malformed> {
     reader.buffer()?.and_then(|bytes| bytes.try_into().ok()).ok_or(Malformed)
 }

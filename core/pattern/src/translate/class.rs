@@ -121,7 +121,8 @@ fn without_surrogates(first: u32, last: u32) -> ClassUnicode {
     ClassUnicode::new((first <= last).then(|| ClassUnicodeRange::new(first, last)))
 }
 
-/// Escapes a character so that the engines take it literally, inside and outside a class.
+/// Escapes a character so that a regular expression matches it literally, both inside and outside a
+/// character class.
 pub(super) fn escape_literal(letter: char) -> String {
     match letter.is_ascii_alphanumeric() {
         true => letter.to_string(),

@@ -157,9 +157,10 @@ impl Draft {
         all
     }
 
-    /// Stores the partitions' newest records and the groups' state. `replies` holds the Fetch
-    /// responses for [`unread`](Self::unread), followed by a DescribeGroups and an OffsetFetch
-    /// response for each group.
+    /// Stores the partitions' newest records and the consumer groups' state, for the view of a real
+    /// cluster. `replies` begins with one Fetch response for each entry of
+    /// [`unread`](Self::unread). A DescribeGroups and an OffsetFetch response follow for each
+    /// group.
     pub fn take_records(&mut self, replies: &[Reply]) -> Result<(), Failure> {
         let (tails, of_groups) = replies.split_at(self.unread().len().min(replies.len()));
         for reply in tails {

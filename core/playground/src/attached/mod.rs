@@ -70,7 +70,7 @@ impl Attached {
         }
     }
 
-    /// Applies a user's input at the current time.
+    /// Passes a user's input to the playground at the current simulated time.
     pub fn input(&mut self, input: Input) {
         self.playground.input(input);
     }
@@ -197,7 +197,8 @@ impl Attached {
         self.playground.elsewhere = Some(view);
     }
 
-    /// Freezes the view at `at_us`, or at the present, until [`follow`](Self::follow) is called.
+    /// Freezes the view of the cluster as it was at `at_us`; a future time selects the latest view.
+    /// [`follow`](Self::follow) returns to the live view.
     pub fn seek(&mut self, at_us: u64) {
         self.shown = Some(self.past.partition_point(|view| view.now_us <= at_us).saturating_sub(1));
     }
@@ -217,8 +218,8 @@ impl Attached {
         }
     }
 
-    /// Returns the extras to draw with the view, which are only the consumer groups' lag statuses.
-    /// All other annotations need the internals of simulated brokers.
+    /// Returns the annotations for the diagram of an attached real cluster. They hold only the
+    /// consumer groups' lag statuses, since all others need the internals of simulated brokers.
     #[doc(hidden)]
     pub fn annotations(&self, sheet: Sheet) -> Annotations {
         Annotations { verdicts: self.playground.verdicts.view(sheet), ..Annotations::default() }

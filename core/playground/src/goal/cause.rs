@@ -108,8 +108,8 @@ impl Cause {
     }
 }
 
-/// A record of past events, such as member crashes and record removals, that shows how a lesson's
-/// goal was reached. They cannot be derived from the cluster's current state.
+/// The past events, such as member crashes and record removals, that show how a playground lesson's
+/// goal was reached. They are kept because the cluster's current state does not reveal them.
 #[derive(Clone, Debug, Default)]
 pub struct Causes {
     /// Each topic's last removal.

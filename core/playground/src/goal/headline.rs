@@ -228,8 +228,8 @@ fn group_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
-/// Builds the headline that reports a lesson's goal about producing, such as a write being
-/// acknowledged or refused.
+/// Builds the caption to show when a lesson's goal about producing is reached, such as a write
+/// being acknowledged or refused.
 fn write_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     Some(match goal {
         Goal::Withheld { topic } => {

@@ -24,8 +24,9 @@ impl About {
         (topic == self.topic).then_some(if self.is_unreplicated { shared } else { 0 })
     }
 
-    /// Parses the selection of records to highlight while a lesson's question is open. `goals` is
-    /// the lesson's number of goals, against which the question's position is checked.
+    /// Parses the part of a lesson's JSON that says which records to highlight during a question.
+    /// The question is placed before one of the lesson's goals, and that index is checked against
+    /// `goals`, the number of goals.
     pub(super) fn read(json: &Json, goals: usize) -> Result<Self, String> {
         let is_unreplicated = match json.get("records") {
             None => false,

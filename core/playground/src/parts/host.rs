@@ -113,8 +113,9 @@ impl Host<'_> {
         })
     }
 
-    /// Installs the started process, or its early exit, as the job of program `id`, and delivers
-    /// the queued input.
+    /// Makes the simulated program `id` run a newly started Connect or SQL process, and delivers
+    /// its queued `input`. If `started` is an early exit, the program ends with that output and
+    /// exit code.
     pub(super) fn install_process(
         &mut self,
         id: ProcessId,

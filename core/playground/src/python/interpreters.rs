@@ -69,8 +69,8 @@ enum State {
 }
 
 impl Interpreters {
-    /// Allows Python interpreters to start in a terminal if the visitor's input there is a command
-    /// line that may run Python.
+    /// Inspects a user's input. If it is a command line that may run Python, its terminal is from
+    /// then on allowed to start Python interpreters.
     pub fn note(&mut self, input: &Input) {
         if let Input::ShellLine { terminal, text } = input
             && may_start_python(text)
@@ -80,8 +80,8 @@ impl Interpreters {
         }
     }
 
-    /// Ends all running Python interpreters by sending an end command for each to `order`. They
-    /// cannot be rewound with the simulation.
+    /// Ends all running Python interpreters, since they cannot be rewound with the simulation. The
+    /// callback `order` is given an end command for each of them.
     pub fn forget(&mut self, order: &mut dyn FnMut(Order)) {
         self.allowed.clear();
         self.running.drain(..).for_each(|interpreter| order(Order::End(interpreter.id)));
@@ -108,9 +108,10 @@ impl Interpreters {
         false
     }
 
-    /// Applies the Python interpreters' actions to the session, and sends them their new events.
-    /// Returns the virtual time in µs up to which the session may run before the next call, or
-    /// `None` while it has to wait for an interpreter.
+    /// Applies the Python interpreters' actions to the playground session, and sends the
+    /// interpreters their new events through `order`. Returns the virtual time in µs up to which
+    /// the session may run before the next call. Returns `None` while the session has to wait for
+    /// an interpreter.
     pub fn serve(&mut self, session: &mut Session, now_ms: f64, order: &mut dyn FnMut(Order)) -> Option<u64> {
         if session.now_us() < session.ends_us() {
             return Some(session.ends_us());

@@ -21,8 +21,8 @@ pub struct Handover {
 
 #[doc(hidden)]
 impl Session {
-    /// Installs the implementation of Connect and SQL in the session and all its checkpoints. The
-    /// session must not have needed either so far.
+    /// Adds the optional Connect and SQL implementations to the playground session and all its
+    /// checkpoints. The session must not have needed Connect or SQL before this call.
     #[must_use]
     pub fn with_parts(mut self, parts: Option<Box<dyn Parts>>) -> Self {
         let branches = self.others.iter_mut().chain([&mut self.branch]);

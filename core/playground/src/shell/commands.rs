@@ -171,13 +171,15 @@ fn is_script(name: &str) -> bool {
     TOOLS.iter().chain(&MORE_TOOLS).chain(&SERVER_SCRIPTS).any(|script| *script == name)
 }
 
+/// Tells whether a shell word is a variable assignment, `NAME=value`.
 fn is_assignment(word: &str) -> bool {
     word.split_once('=').is_some_and(|(name, _)| syntax::is_name(name))
 }
 
 impl Terminal {
-    /// Runs a built-in command that the shells of earlier playground releases lacked or ran
-    /// differently. Returns false if the command is the same in all releases, or unknown.
+    /// Runs a built-in shell command such as `cd`, `ls` or `cat`, and returns whether it was
+    /// handled. It handles only the commands that earlier playground releases lacked or ran
+    /// differently.
     pub(super) fn run_dialect_command(
         &mut self,
         world: &mut Machines,
@@ -333,7 +335,9 @@ impl Terminal {
         }
     }
 
-    /// Runs a script with `options`, or else with those of its `#!` line. False if it is missing.
+    /// Runs the shell or Python script at `path`, and returns false if there is no such file. A
+    /// shell script runs with the shell `options`, or if they are `None`, with those on its `#!`
+    /// line.
     fn run_file(
         &mut self,
         world: &Machines,

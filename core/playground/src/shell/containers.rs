@@ -99,7 +99,9 @@ impl Terminal {
         }
     }
 
-    /// Runs a command inside the container, or stays there if the command is an interactive shell.
+    /// Runs a command as if inside a Kafka container, in `directory` if one is given. If the
+    /// command is an interactive shell, the terminal remains in the simulated container for the
+    /// following commands.
     fn run_inside(&mut self, world: &Machines, files: &Files, command: &[String], directory: Option<&str>) {
         let is_shell =
             |word: &String| ["bash", "sh", "zsh"].contains(&word.rsplit('/').next().unwrap_or(word));
@@ -254,7 +256,7 @@ fn skip_options(mut words: &[String]) -> &[String] {
     words
 }
 
-/// The containers among the arguments of a verb such as `logs` or `stop`.
+/// Returns the container names among the arguments of a Docker subcommand such as `logs` or `stop`.
 fn container_names(arguments: &[String]) -> Vec<&str> {
     let is_value = |at: usize| match at.checked_sub(1).map(|before| arguments[before].as_str()) {
         // It is a timeout for `stop`, but asks `logs` for timestamps.
@@ -279,7 +281,8 @@ fn container_names(arguments: &[String]) -> Vec<&str> {
     operands.map(|(_, word)| word.as_str()).collect()
 }
 
-/// The value of an option, given as `NAME VALUE` or `NAME=VALUE`.
+/// Returns the value of the first option in `arguments` that has one of these `names`. It may be
+/// given as `NAME VALUE` or `NAME=VALUE`.
 pub fn option<'a>(arguments: &'a [String], names: &[&str]) -> Option<&'a str> {
     arguments.iter().enumerate().find_map(|(at, word)| match word.split_once('=') {
         Some((name, value)) => names.contains(&name).then_some(value),

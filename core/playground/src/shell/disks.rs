@@ -49,7 +49,8 @@ impl Terminal {
     }
 }
 
-/// The terminal, machines and files on which a disk tool runs.
+/// The playground's terminal, simulated machines and files, as needed by a command-line tool that
+/// works directly on a broker's disk.
 struct DiskToolContext<'a> {
     shell: &'a Terminal,
     world: &'a mut Machines,

@@ -119,6 +119,7 @@ impl Terminal {
         broker
     }
 
+    /// Imitates `docker ps`, listing each running broker of the playground as a container.
     fn docker_ps(&mut self, world: &Machines) {
         self.print(
             LineKind::Out,

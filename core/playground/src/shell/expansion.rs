@@ -234,7 +234,9 @@ impl Values<'_> {
         Some(product)
     }
 
-    /// Parses and evaluates a number, a variable, a negation or a parenthesised expression.
+    /// Consumes one operand of a shell arithmetic expression from `rest`, and returns its value. It
+    /// may be a number, a variable, a negation or a parenthesised expression. Returns `None` if it
+    /// is invalid or nested too deeply.
     fn factor(&self, rest: &mut &str, depth: usize) -> Option<i64> {
         match take_sign(rest, "(-") {
             Some(_) if depth == FORMULA_DEPTH_MAX => None,

@@ -7,6 +7,8 @@ use crate::view::{EditorView, LineKind};
 use crate::{Machines, nodes};
 
 impl Terminal {
+    /// Runs the shell's `cd` to the directory `to`. If there is no such directory, the path is also
+    /// tried under Kafka's directory, where tutorials expect to be.
     pub(super) fn cd(&mut self, world: &Machines, files: &Files, to: Option<&str>, arguments: &[String]) {
         let to = match to {
             None if arguments == ["-"] => self.variables.value("OLDPWD").unwrap_or(BIN),

@@ -26,8 +26,8 @@ impl Options {
         Ok(options)
     }
 
-    /// Applies the leading options, and returns the words after them. The letters of `skipped`
-    /// are accepted without effect.
+    /// Applies the shell options, such as `-e` or `-o pipefail`, at the start of `words`, and
+    /// returns the remaining words. Option letters listed in `skipped` are accepted without effect.
     pub fn read<'a>(&mut self, mut words: &'a [String], skipped: &str) -> Result<&'a [String], String> {
         while let Some(word) = words.first().filter(|word| word.starts_with(['-', '+'])) {
             words = &words[1..];

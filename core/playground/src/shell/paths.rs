@@ -47,7 +47,8 @@ const ZOOKEEPER: &str =
     "# ZooKeeper is part of the brokers here, which do not read this file.\nclientPort=2181\n";
 
 impl Terminal {
-    /// The absolute path that a typed one stands for, whether or not something is there.
+    /// Converts a path typed in the terminal to an absolute path in the simulated file system. The
+    /// file need not exist.
     pub(super) fn resolve(&self, files: &Files, path: &str) -> String {
         if self.dialect != Dialect::Current {
             return absolute(&self.directory, path);
@@ -97,10 +98,10 @@ impl Terminal {
         self.find(world, files, path).map(|(_, text)| text)
     }
 
-    /// Returns the absolute path of the file that a command overwrites, or edits if `modifies` is
-    /// set. For convenience, `path` may also match an existing file in Kafka's directories. Outside
-    /// the terminal's starting directory this applies only to configuration files, so that a
-    /// program of the same name is not overwritten.
+    /// Resolves `path` to the file that a command overwrites, or edits if `modifies` is set. For
+    /// convenience, the result may be an existing file in Kafka's directories instead of one in the
+    /// current directory. Outside the terminal's starting directory only configuration files are
+    /// found that way, so that a program of the same name is not overwritten.
     pub(super) fn target(&self, world: &Machines, files: &Files, path: &str, modifies: bool) -> String {
         let own = self.resolve(files, path);
         let is_meant = |found: &String| match below(CONFIG, found) {
@@ -142,7 +143,8 @@ impl Terminal {
         files.read(path).map(str::to_owned).or_else(of_broker).or_else(of_machine)
     }
 
-    /// The paths that the operands name. A `*` in the last name matches the files of a directory.
+    /// Expands a `*` in the last path component of each operand to the matching paths. An operand
+    /// without a match is returned unchanged.
     pub(super) fn expand_globs(&self, world: &Machines, files: &Files, operands: &[&str]) -> Vec<String> {
         let matches = |operand: &str| {
             let (directory, pattern) = operand.split_at(operand.rfind('/').map_or(0, |at| at + 1));
@@ -180,15 +182,16 @@ pub fn absolute(directory: &str, path: &str) -> String {
     }
 }
 
-/// The rest of `path` below `directory`, which is empty for the directory itself.
+/// Returns `path` relative to `directory`, or `None` if it lies outside. The result is empty if
+/// `path` is the directory itself.
 pub fn below<'a>(directory: &str, path: &'a str) -> Option<&'a str> {
     let rest = path.strip_prefix(directory.trim_end_matches('/'))?;
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
 }
 
-/// Maps a path inside any directory named like a Kafka installation to the playground's
-/// `/opt/kafka`. If `is_own` says that the visitor made that directory, only Kafka's usual
-/// subdirectories are mapped.
+/// Rewrites a path inside any directory named like a Kafka installation to the same place under the
+/// playground's `/opt/kafka`. `is_own` tells whether the user created that directory. If so, only
+/// paths in Kafka's usual subdirectories are rewritten.
 fn map_installation_path(path: &str, is_own: impl Fn(&str) -> bool) -> String {
     if let Some(rest) = [DATA].iter().chain(&OTHER_DATA).find_map(|data| below(data, path)) {
         return format!("{DATA}/{rest}");
@@ -215,7 +218,8 @@ fn map_installation_path(path: &str, is_own: impl Fn(&str) -> bool) -> String {
     format!("{KAFKA}/{}", rest.join("/"))
 }
 
-/// Whether a directory is named as an unpacked Kafka or ZooKeeper is, such as `kafka_2.13-4.1.0`.
+/// Tells whether `name` looks like the directory of an unpacked Kafka or ZooKeeper distribution,
+/// such as `kafka_2.13-4.1.0`.
 fn is_installation(name: &str) -> bool {
     let name = name.to_lowercase();
     let products = ["kafka", "confluent", "zookeeper", "apache-zookeeper"];

@@ -167,7 +167,8 @@ impl Pending {
         Self { pipeline, input: None, failure: None }
     }
 
-    /// Creates a pending pipeline of a single command, which runs if `condition` holds.
+    /// Creates a shell pipeline, not yet started, of the single command `words`. `condition` says
+    /// whether running it depends on the previous command's exit code.
     pub fn of(words: Vec<String>, condition: Condition) -> Self {
         let commands = [Command { words, ..Command::default() }].into();
         Self::new(Pipeline { condition, commands })

@@ -164,7 +164,8 @@ fn clients(world: &Machines) -> impl Iterator<Item = (ProcessId, u32, &str)> {
     })
 }
 
-/// The ports of the running brokers, with the numbers of their processes.
+/// Lists the ports on which the running simulated brokers listen, each with its broker's process
+/// id.
 fn listening_ports(world: &Machines) -> impl Iterator<Item = (u16, u32)> {
     processes(world).flat_map(|(config, process)| {
         let listeners = config.advertised_listeners.iter().chain(&config.advertised_controller_listeners);

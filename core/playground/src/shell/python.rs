@@ -166,8 +166,8 @@ impl Terminal {
         world.tell(id, ToolEvent::Tick);
     }
 
-    /// Marks the records that a Python consumer has received as processed. For a lesson's goals, a
-    /// record is processed once the program has printed after receiving it.
+    /// Marks the records that a Python consumer has received as processed. Lesson goals count a
+    /// record as processed once the program prints any output after receiving it.
     fn count_as_printed(&mut self, id: ProcessId, is_on_host: bool, process: &mut Process) {
         let Some(client) = process.client.as_ref().filter(|_| !process.unprinted.is_empty()) else { return };
         let earlier =

@@ -18,9 +18,9 @@ const NEWER: [&str; 7] = ["connect-", "curl", "docker restart", "ksql", "ottla",
 const DIRECTORIES: [&str; 7] = ["/", "/opt", "/opt/kafka", BIN, CONFIG, "/bin", "/tmp"];
 
 impl Input {
-    /// Converts an input to the form stored in a recording, where `Input::Line` becomes
-    /// `Input::ShellLine`. The commands `undo` and `clear` are not converted. They mean the same in
-    /// every release, and cannot themselves be undone.
+    /// Prepares an input for a session recording by turning `Input::Line` into `Input::ShellLine`,
+    /// which distinguishes it from lines recorded by earlier releases. `undo` and `clear` stay as
+    /// they are, since they mean the same in every release and cannot themselves be undone.
     #[doc(hidden)]
     #[must_use]
     pub fn recorded(self) -> Self {
@@ -58,7 +58,8 @@ pub fn without_default_host(arguments: &[String]) -> Vec<String> {
     arguments
 }
 
-/// Tells whether the command was added to the shell after the first release.
+/// Tells whether the command was added to the shell after the first release. Such a command must
+/// still fail when a session from that release is replayed.
 fn is_newer_command(words: &[String]) -> bool {
     let Some((path, arguments)) = words.split_first() else { return false };
     let name = path.rsplit('/').next().unwrap_or(path);

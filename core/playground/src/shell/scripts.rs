@@ -88,8 +88,9 @@ impl Terminal {
         !self.pending.is_empty() && self.running.is_none() && self.editor.is_none()
     }
 
-    /// Executes the next queued shell step. Abandons the command line after `STEPS_MAX` steps in
-    /// which no virtual time has passed.
+    /// Executes the next queued part of a shell command line, such as a pipeline or a loop's
+    /// iteration. To stop endless loops, it abandons the line after `STEPS_MAX` parts in which no
+    /// virtual time has passed.
     pub fn run_next(&mut self, world: &mut Machines, files: &mut Files) {
         let now = Some(world.now().monotonic);
         self.steps.count = if self.steps.at == now { self.steps.count + 1 } else { 0 };
@@ -147,7 +148,7 @@ impl Terminal {
         }
     }
 
-    /// Puts statements at the front of the queue.
+    /// Queues the script's statements to run next, before the terminal's other pending commands.
     pub(super) fn queue_front(&mut self, script: Script) {
         for statement in script.into_iter().rev() {
             self.pending.push_front(Step::Statement(statement, Vec::new()));

@@ -224,8 +224,8 @@ impl Terminal {
         }
     }
 
-    /// Tells the visitor that Kafka is already running, and notes that they are following a
-    /// tutorial.
+    /// Prints that a setup command is unnecessary, because the playground's Kafka is already
+    /// running. Also records in `files` that the user is following a tutorial.
     pub(super) fn explain_already_running(&mut self, files: &mut Files) {
         files.follows_tutorial = true;
         self.explain(
@@ -259,7 +259,8 @@ impl Terminal {
         );
     }
 
-    /// Tells the visitor that there are no users, permissions, services or firewall to set up.
+    /// Prints a note that the typed command is not needed, since the playground has no users,
+    /// permissions, services or firewall to set up.
     fn has_one_user(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. 설정할 사용자, 권한, 서비스, 방화벽이 없습니다.",
@@ -267,7 +268,8 @@ impl Terminal {
         );
     }
 
-    /// Sets exit code 1, and explains in both languages why the playground cannot run the command.
+    /// Sets exit code 1, and shows why the playground cannot run the command. The explanation is
+    /// given in Korean and in English.
     pub(super) fn fail_unsupported(&mut self, korean: &str, english: &str) {
         self.exit_code = Some(1);
         self.explain(korean, english);

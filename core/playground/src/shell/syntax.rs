@@ -16,7 +16,7 @@ const CLOSING_KEYWORDS: [&str; 7] = ["do", "done", "then", "elif", "else", "fi",
 
 pub type Script = Vec<Statement>;
 
-/// A pipeline whose words have not been expanded.
+/// A parsed shell pipeline, before variables and command substitutions are expanded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Statement {
     pub condition: Condition,
@@ -56,6 +56,8 @@ pub enum Compound {
     Group { body: Script, is_subshell: bool },
 }
 
+/// The reason why the playground's shell cannot parse a command line, such as unfinished input or
+/// unsupported syntax.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyntaxError {
     /// The text ends in a quote, a here-document or a loop, or with a sign that continues it.
@@ -66,6 +68,7 @@ pub enum SyntaxError {
     Placeholder,
 }
 
+/// Parses a command line or script of the playground's shell.
 pub fn parse(text: &str) -> Result<Script, SyntaxError> {
     let is_windows =
         [".bat", ".\\", ":\\", "bin\\", "config\\", "%\\"].iter().any(|marker| text.contains(marker));
@@ -215,7 +218,8 @@ impl Parser {
         if self.depth > DEPTH_MAX { Err(SyntaxError::Unsupported("nesting this deep")) } else { Ok(()) }
     }
 
-    /// Reads a loop, an `if` or a group, if one begins here. A `for` puts its values into `values`.
+    /// Parses a shell loop, an `if`, or a command group in braces or parentheses, if one begins
+    /// here. The words that a `for` loop iterates over are stored in `values`.
     fn compound(&mut self, values: &mut Vec<Word>) -> Result<Option<Compound>, SyntaxError> {
         if let Some(keyword) =
             ["case", "function", "select"].into_iter().find(|keyword| self.keyword(keyword))
@@ -278,7 +282,8 @@ impl Parser {
         Ok(Compound::If { test, then, otherwise })
     }
 
-    /// Reads a redirection, if one begins here.
+    /// Parses a shell redirection, such as `> file` or `2>&1`, and applies it to the pipeline's
+    /// command `stage`. Returns false if none begins at the current position.
     fn redirection(&mut self, stage: &mut Stage) -> Result<bool, SyntaxError> {
         const SIGNS: [&str; 15] = [
             "2>&1", "1>&2", ">&2", "&>>", "&>", "2>>", "2>", "1>>", "1>", ">>", ">", "<<<", "<<-", "<<", "<",
@@ -396,6 +401,7 @@ impl Parser {
         is_there
     }
 
+    /// Returns the input that has not been parsed yet.
     fn rest(&self) -> &str {
         &self.text[self.at..]
     }
@@ -417,6 +423,8 @@ pub fn is_name(text: &str) -> bool {
     words::split_name(text).is_some_and(|(_, rest)| rest.is_empty())
 }
 
+/// Builds the shell's syntax error for the unexpected operator `sign`. Any other character is
+/// reported as `newline`.
 fn unexpected(sign: char) -> SyntaxError {
     let signs = ["|", "&", ";", "(", ")", "<", ">"];
     SyntaxError::Unexpected(signs.into_iter().find(|token| token.starts_with(sign)).unwrap_or("newline"))

@@ -158,7 +158,8 @@ impl Edit {
         })
     }
 
-    /// Returns the edited line, or `None` if it is deleted.
+    /// Applies a `sed` substitution or deletion to one line. Returns the resulting line, or `None`
+    /// if it is deleted.
     fn apply(&self, line: &str) -> Result<Option<String>, PipeError> {
         let groups =
             (0..=self.pattern.group_count().min(9)).map(|number| self.pattern.find_group(line, number));
@@ -226,6 +227,8 @@ pub fn is_in_place(words: &[String]) -> bool {
 }
 
 impl Terminal {
+    /// Runs `sed -i`, which edits the named files in place. A suffix after `-i` keeps a backup of
+    /// each.
     pub(super) fn sed_in_place(&mut self, world: &Machines, files: &mut Files, arguments: &[String]) {
         let backup = arguments.iter().find_map(|word| word.strip_prefix("-i")).unwrap_or_default();
         let done = TextFilter::parse("sed", arguments).and_then(|(filter, paths)| {

@@ -35,8 +35,9 @@ struct Poll {
 }
 
 impl Polls {
-    /// Starts a timeline for each `sim consumer` that has just polled its first record. Call it
-    /// after every event, so that each poll gets its exact time.
+    /// Begins to record the timing of the first poll of each simulated consumer (`sim consumer`)
+    /// that has just received a record. Call it after every event, so that each poll gets its exact
+    /// time.
     pub fn notice(&mut self, world: &Machines) {
         let now_us = world.now().monotonic.0;
         for (process, program) in world.programs().filter(|(_, program)| program.has_polled()) {
@@ -64,8 +65,8 @@ impl Polls {
         self.0.iter_mut().filter(|poll| poll.is_committed.is_none()).for_each(|poll| poll.look(world));
     }
 
-    /// Marks the pending polls of this group's running consumers as committed, after the
-    /// coordinator has accepted a commit.
+    /// Records, for the playground's diagram, that the records polled by the group's running
+    /// consumers are now committed. Called after the coordinator has accepted an offset commit.
     pub fn commit(&mut self, world: &Machines, group: &str) {
         let running = self.0.iter_mut().filter(|poll| world.program(poll.process).is_some());
         for poll in running.filter(|poll| *poll.group == *group && poll.is_committed.is_none()) {

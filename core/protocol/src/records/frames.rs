@@ -91,7 +91,7 @@ impl MetadataRecord {
     }
 }
 
-/// Decodes a varint that must fit an `i16`.
+/// Decodes a varint that must fit an `i16`. `kind` builds the error for one that does not.
 fn decode_varint_i16(
     decoder: &mut Decoder,
     kind: impl Fn(i64) -> DecodeErrorKind,

@@ -81,7 +81,8 @@ impl Encoder {
         Ok(Bytes::from(whole))
     }
 
-    /// Returns the frame as pieces, to be sent in order.
+    /// Returns the encoded frame as chunks to be sent in order: slices of the encoder's buffer,
+    /// interleaved with the data that was inserted without copying.
     pub fn into_pieces(self) -> Vec<Piece> {
         let mut buffer = Bytes::from(self.buffer);
         let mut pieces = Vec::with_capacity(self.inserts.len() * 2 + 1);
@@ -116,6 +117,8 @@ impl Encoder {
         Ok(())
     }
 
+    /// Appends raw bytes without a length prefix. An encoder that only measures the size counts
+    /// them instead.
     #[inline]
     pub fn put(&mut self, bytes: &[u8]) {
         if self.counting {

@@ -18,6 +18,7 @@ struct Detail<K> {
     position: usize,
 }
 
+/// The reason why a Kafka protocol message could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DecodeErrorKind {
@@ -45,6 +46,7 @@ pub enum DecodeErrorKind {
     UnknownType(i64),
 }
 
+/// The reason why a protocol message cannot be encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EncodeErrorKind {

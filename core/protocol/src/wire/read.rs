@@ -275,7 +275,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Stores a decoded null in `slot`, and records it in the field tree if one is being built.
+    /// Stores a decoded null in `slot`. If the reader is tracing the fields that it decodes, also
+    /// adds the null to that trace.
     fn null(&mut self, slot: Mut<'_>) {
         self.trace.value(format_args!("null"));
         match slot {

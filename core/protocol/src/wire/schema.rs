@@ -38,7 +38,8 @@ pub enum Kind {
     Array(&'static Kind),
 }
 
-/// A field's default. [`Preset::Zero`] is zero, false, or empty.
+/// The default value of a protocol message's field. [`Preset::Zero`] stands for zero, false or
+/// empty, depending on the field's type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Preset {
     Zero,
@@ -72,7 +73,8 @@ pub struct Field {
 }
 
 impl Field {
-    /// Returns whether `version` has the field, and has it untagged.
+    /// Tells whether the field exists in this message version as an ordinary field, not a tagged
+    /// one.
     pub(crate) const fn is_plain_at(&self, version: i16) -> bool {
         self.versions.contains(version) && !self.is_tagged_at(version)
     }

@@ -44,6 +44,8 @@ impl Writer<'_> {
         if self.flexible { self.tagged_fields(schema, value) } else { Ok(()) }
     }
 
+    /// Writes the tagged fields section of the struct `value`, leaving out fields that have their
+    /// default value.
     fn tagged_fields(&mut self, schema: &'static Schema, value: &dyn Struct) -> Result<(), EncodeError> {
         let version = self.version;
         // One bit for each of the schema's tags. build.rs checks that there are at most 64.
@@ -171,6 +173,7 @@ fn length(count: usize) -> Result<u32, EncodeError> {
     i32::try_from(count).map(|count| count as u32).map_err(|_| too_long(count))
 }
 
+/// Builds the error for a value whose `length` is too large to encode.
 fn too_long(length: usize) -> EncodeError {
     EncodeError::new(EncodeErrorKind::TooLong(length))
 }

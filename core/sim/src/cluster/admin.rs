@@ -54,6 +54,7 @@ impl Admin {
         self.attempt.iter().map(|attempt| &attempt.operation).chain(&self.queue)
     }
 
+    /// Tells whether the simulated admin client has no pending operations.
     pub fn is_idle(&self) -> bool {
         self.pending().next().is_none()
     }

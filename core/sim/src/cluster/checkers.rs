@@ -172,8 +172,9 @@ impl Scenario {
         }
     }
 
-    /// Checks that a killed broker is in no ISR or ELR when it registers again, whether or not it
-    /// has lost records this time (KIP-966).
+    /// Checks that a killed broker, on registering again, is not among the in-sync or eligible
+    /// leader replicas of any replicated partition (KIP-966). This must hold even if the kill lost
+    /// no records.
     fn check_unclean_returns(&mut self) {
         let returned: Vec<i32> =
             self.seen.killed.iter().copied().filter(|id| self.is_registered(*id)).collect();
@@ -189,8 +190,9 @@ impl Scenario {
         }
     }
 
-    /// Checks a leader that has not yet learnt that the controller expanded its ISR. It must
-    /// already wait for the new member before committing records.
+    /// Checks that a leader waits for a replica that is joining its ISR before it commits records.
+    /// The check applies when the controller has already expanded the ISR, but the leader has not
+    /// learnt of it yet.
     fn check_joiner_awaited(&mut self, id: TopicIdPartition) {
         let Some((leader, known)) = self.leader(id).zip(self.registration(id)) else { return };
         let is_behind = leader.partition_epoch() + 1 == known.partition_epoch;
@@ -205,7 +207,8 @@ impl Scenario {
         self.promises.check(Promise::InSyncHaveCommitted, is_awaited, || sentence);
     }
 
-    /// Checks that a log which was opened, truncated or restored knows its open transactions.
+    /// Checks that a replica's last stable offset has not passed a transaction that is still open.
+    /// It is called after the replica's log was opened, truncated or restored.
     fn check_open_transactions(&mut self, node: i32, name: &TopicPartition) {
         let found = self.replicas().find(|(id, replica)| *id == node && replica.name() == name);
         let Some((_, replica)) = found.filter(|(_, replica)| !replica.log().needs_repair()) else { return };

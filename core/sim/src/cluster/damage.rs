@@ -40,7 +40,7 @@ struct BitFlip {
 }
 
 impl BitFlip {
-    /// Returns whether the damaged batch is still on the disk.
+    /// Tells whether `disk` still holds the batch that this injected bit flip has damaged.
     fn is_on(&self, disk: &SimDisk) -> bool {
         let content = disk.readable().read(&self.path).unwrap_or_default();
         content.get(self.batch_position..).is_some_and(|rest| rest.starts_with(&self.damaged_batch))
@@ -55,7 +55,8 @@ impl BitFlip {
 }
 
 impl Scenario {
-    /// Flips a bit in the records of a committed batch, often in the leader's active segment.
+    /// Flips a bit in the records of a random committed batch, often in the leader's active
+    /// segment. Returns `None` if the attempt found no batch that is safe to damage.
     pub(super) fn damage_segment(&mut self, rng: &mut Rng) -> Option<()> {
         // The node that is switched off for good may have the only sound copy.
         if self.growth.will_lose_replicas() {
@@ -140,10 +141,10 @@ impl Scenario {
         }
     }
 
-    /// Corrupts or deletes a random remote segment. If there is none, or if its local copy may soon
-    /// be deleted, the next upload is damaged instead. The latter case is avoided because a broker
-    /// cannot notice damage done between its last check of a remote segment and its deletion of the
-    /// local copy.
+    /// Corrupts or deletes a random remote segment. If there is none, or if the chosen segment's
+    /// local copy may be deleted, the next upload is damaged instead. Such a segment is spared
+    /// because a broker cannot notice damage done between its last check of the remote copy and its
+    /// deletion of the local one.
     pub(super) fn harm_some_object(&mut self, rng: &mut Rng, fault: Fault) {
         let objects: Vec<Uuid> = self.objects().collect();
         let stays_local = |object: &Uuid| {

@@ -42,8 +42,8 @@ impl BadDisk {
 }
 
 impl Scenario {
-    /// Fills a broker's disk, or fails it so that only synced data remains. A node with another
-    /// disk keeps running.
+    /// Injects a temporary fault into one of broker `id`'s disks. With `is_full` the disk fills up;
+    /// otherwise it fails, and only synced data remains. A node with another disk keeps running.
     pub(super) fn break_disk(&mut self, rng: &mut Rng, id: i32, is_full: bool) -> bool {
         let until_us =
             self.world.now().monotonic.0 + rng.below(if is_full { FULL_MAX_US } else { BAD_MAX_US });
@@ -103,9 +103,9 @@ impl Scenario {
     }
 
     /// Replaces one of a broker's log directories with an empty one, and checks that the broker
-    /// refuses to start and changes no file. The broker is then restarted with its real directories
-    /// either in reverse order or without the second one. It must replicate a dropped directory's
-    /// partitions again.
+    /// refuses to start and changes no file. The broker then gets its real directories back, either
+    /// in reverse order or without the second one. In the latter case it must replicate that
+    /// directory's partitions again.
     pub(super) fn mix_up_disks(&mut self) {
         let brokers = self.shape.brokers.clone();
         let Some(id) = brokers.into_iter().find(|id| self.device_count(*id) > 1 && self.may_die(*id, true))

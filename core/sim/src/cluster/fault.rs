@@ -156,8 +156,8 @@ impl Fault {
         Self::DiskStalled,
     ];
 
-    /// Iterates over all kinds of fault: those in `ALL`, and also those in `MISTAKES` and
-    /// `OF_DATA`.
+    /// Iterates over every kind of fault that the simulation can inject. The list `ALL` alone omits
+    /// the kinds in `MISTAKES` and `OF_DATA`.
     #[doc(hidden)]
     pub fn every() -> impl Iterator<Item = Self> {
         [&Self::ALL, Self::MISTAKES, Self::OF_DATA].concat().into_iter()

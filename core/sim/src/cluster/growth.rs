@@ -202,9 +202,9 @@ impl Scenario {
         self.node(self.active_controller()?)?.published.balance.clone()
     }
 
-    /// Returns whether the balancer has reported a balanced cluster for at least `SETTLED_US`; it
-    /// does not wait. If so, and the run has had no fault or dead node, it also checks the number
-    /// of voters and the spread of the replicas.
+    /// Tells, without waiting, whether the balancer has reported a balanced cluster for at least
+    /// `SETTLED_US`. Once it has, this also checks the number of voters and the spread of the
+    /// replicas. Those checks are skipped if the run has had a fault or a dead node.
     fn await_balance(&mut self) -> bool {
         let members: Vec<i32> =
             self.shape.brokers.iter().copied().filter(|id| Some(*id) != self.growth.removed).collect();
@@ -229,8 +229,8 @@ impl Scenario {
         true
     }
 
-    /// Checks that the brokers' replica counts differ by at most one, and that adding a fourth
-    /// broker did not copy too much.
+    /// Checks that the brokers' replica counts differ by at most one. With four brokers, also
+    /// checks that balancing copied at most one replica more than the fourth broker now holds.
     fn check_balance(&mut self, members: &[i32]) {
         let Growth { layout, copies, .. } = &self.growth;
         let count = |id: &i32| layout.values().filter(|replicas| replicas.contains(id)).count();

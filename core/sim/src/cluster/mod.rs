@@ -38,7 +38,7 @@ pub use protocols::Protocols;
 pub use scenario::{Report, Scenario, Trim};
 
 /// Runs one cluster simulation from `seed` and returns its report. `mutation` injects a deliberate
-/// bug, and `trim` selects the steps and faults.
+/// bug. `trim` limits the steps and faults, to minimise a failing run.
 #[doc(hidden)]
 pub fn play(preset: Preset, seed: u64, mutation: Option<Mutation>, trim: Trim) -> Report {
     let mut scenario = Scenario::start(preset, seed, mutation, trim);
@@ -53,13 +53,15 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trim: Trim) -> Report {
     run_with(seed, mutation, trim, Protocols::Classic)
 }
 
-/// Runs [`Preset::Cluster`] with the given group protocols.
+/// Runs the cluster simulation ([`Preset::Cluster`]) for `seed` with the given group protocols, and
+/// returns its report.
 #[doc(hidden)]
 pub fn run_with(seed: u64, mutation: Option<Mutation>, trim: Trim, protocols: Protocols) -> Report {
     play(Preset::Cluster(protocols), seed, mutation, trim)
 }
 
-/// Finds a smaller set of steps and faults with which a seed still fails.
+/// Minimises a failing simulation run, by shortening it and then leaving out individual steps and
+/// faults. `fails` tells whether the same seed still fails with a given reduction.
 pub fn shrink(fails: impl Fn(Trim) -> bool) -> Trim {
     let mut trim = Trim::default();
     while trim.steps > 1 && fails(Trim { steps: trim.steps / 2, ..trim }) {

@@ -72,7 +72,8 @@ impl Model {
         self.metadata.as_ref().map(|published| &published.image)
     }
 
-    /// Lists the partitions of the topic that has this name now.
+    /// Iterates over the model's history of each partition of the topic `name`. An earlier, deleted
+    /// topic of that name does not count.
     pub fn partitions_of(&self, name: &str) -> impl Iterator<Item = &History> + use<'_> {
         let topic_id = self.image().and_then(|image| image.topic(name)).map(|topic| topic.id);
         self.histories.values().filter(move |history| Some(history.id.topic_id) == topic_id)
@@ -110,17 +111,17 @@ impl Model {
         &self.histories[&id].entries[offset as usize]
     }
 
-    /// Returns the location, including the topic id, of the workload's record `number`. Returns
-    /// `None` unless it was committed at this partition and offset. If several topics have it
-    /// there, the newest counts.
+    /// Finds the topic in which the simulated record `number` was committed at this partition index
+    /// and offset, and returns its full location. If there are several such topics, the newest
+    /// counts. Returns `None` if there is none.
     pub fn place_of(&self, number: usize, partition: i32, offset: i64) -> Option<RecordLocation> {
         let places = &self.records.get(number)?.places;
         places.iter().rfind(|place| place.0.partition == partition && place.1 == offset).copied()
     }
 
     /// Records that a node's wall clock is `off_ms` ahead of the true time `now`, or behind it if
-    /// negative. The model's upper bound on time, `latest_time`, allows for this skew: it becomes
-    /// at least `now` plus the largest lead plus the largest lag.
+    /// negative. To allow for clock skew, raises the model's upper bound on time, `latest_time`, to
+    /// at least `now` plus the largest lead and the largest lag of any clock so far.
     pub fn learn_clock(&mut self, now: Timestamp, off_ms: i64) {
         self.clock_lag_ms = self.clock_lag_ms.max(-off_ms);
         self.clock_lead_ms = self.clock_lead_ms.max(off_ms);

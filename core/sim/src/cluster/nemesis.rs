@@ -142,6 +142,8 @@ impl Scenario {
         self.network_heals_at_us.get_or_insert(until_us);
     }
 
+    /// Ends the injected network faults: reconnects all hosts, and restores the default delay and
+    /// loss rate.
     pub(super) fn heal_network(&mut self) {
         self.log_event(format_args!("the network is whole"));
         self.world.join();
@@ -195,9 +197,9 @@ impl Scenario {
         }
     }
 
-    /// Begins a clean shutdown of a healthy node, which then stays down for `down_us`. Declines if
-    /// that could elect leaders that have lost committed records. Returns whether the shutdown has
-    /// begun.
+    /// Begins a clean shutdown of a healthy node, which then stays down for `down_us`. Does nothing
+    /// if the shutdown could lead to the election of a replica that has lost committed records.
+    /// Returns whether the shutdown has begun.
     pub(super) fn stop(&mut self, id: i32, down_us: u64) -> bool {
         let is_stopping = self.stopping.contains_key(&id) || self.world.is_paused(id);
         let is_spared = is_stopping || self.bad_disks.contains_key(&id);

@@ -183,11 +183,14 @@ fn create_topic(name: Str, partitions: i32, replicas: i16, settings: &[Setting])
     CreateTopicsRequest { topics: vec![topic], ..Default::default() }
 }
 
+/// Builds a DeleteTopics request for one topic, by its id.
 fn delete_topic(topic_id: Uuid) -> DeleteTopicsRequest {
     let topics = vec![DeleteTopicState { name: None, topic_id }];
     DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() }
 }
 
+/// Builds the CreatePartitions request that grows the topic `name` to a total of `count`
+/// partitions.
 fn add_partitions(name: Str, count: i32) -> CreatePartitionsRequest {
     let topics = vec![CreatePartitionsTopic { name, count, assignments: None }];
     CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() }
@@ -209,6 +212,7 @@ fn set_configs(
     IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
 }
 
+/// Builds a DeleteRecords request for one partition's records below `offset`.
 fn delete_records(name: TopicPartition, offset: i64) -> DeleteRecordsRequest {
     let partitions = vec![DeleteRecordsPartition { partition_index: name.partition, offset }];
     let topics = vec![DeleteRecordsTopic { name: name.topic, partitions }];

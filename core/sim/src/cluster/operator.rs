@@ -154,8 +154,8 @@ impl Scenario {
         one_of(rng, &changes)
     }
 
-    /// Picks random target replicas for a reassignment; `None` if the partition is gone or moving,
-    /// or the administrator is busy.
+    /// Picks random target replicas for a partition's reassignment. Returns `None` if the partition
+    /// no longer exists or is already being reassigned, or if the simulated admin client is busy.
     fn draw_replicas(&self, rng: &mut Rng, history: &History) -> Option<Vec<i32>> {
         // As in Apache Kafka, a reassignment that replaces another may name a replica as coming and
         // as going, and then waits to be cancelled.

@@ -77,7 +77,8 @@ pub struct Report {
     pub features: BTreeSet<Feature>,
 }
 
-/// One run of a cluster, which advances step by step.
+/// The state of one cluster simulation: its nodes, workloads, injected faults and invariant checks.
+/// It advances step by step.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     seed: u64,
@@ -200,7 +201,8 @@ impl Scenario {
         }
     }
 
-    /// Runs the next step. Returns `false` if the run had already ended.
+    /// Runs one step of the cluster simulation, which may inject a random fault and then advances
+    /// virtual time. Returns `false` if the run had already ended or broken an invariant.
     pub fn step(&mut self) -> bool {
         if self.is_done || self.promises.is_broken() {
             return false;
@@ -228,7 +230,8 @@ impl Scenario {
         true
     }
 
-    /// Returns the results so far.
+    /// Returns the simulation run's results so far, such as the injected faults and the violated
+    /// invariants.
     pub fn report(&self) -> Report {
         let InvariantChecks { of_cluster, of_logs } = self.promises.clone();
         let broken =

@@ -76,7 +76,8 @@ impl Workloads {
         self.copiers.is_some() || self.queue.is_some()
     }
 
-    /// Makes the members of a group leave, so that it can be deleted. Others join afterwards.
+    /// Makes the members of the first simulated group leave, so that the group can be deleted. New
+    /// members join afterwards.
     pub fn dissolve_group(&mut self, run: &mut Scenario) -> Option<()> {
         self.groups.first_mut()?.dissolve(run)
     }

@@ -203,6 +203,7 @@ impl<P: Program> Stage<P> {
         }
     }
 
+    /// Iterates over the simulated nodes that are running.
     fn nodes(&self) -> impl Iterator<Item = &Node<SimDisk>> {
         self.world.hosts().filter_map(|(_, host)| host.node())
     }

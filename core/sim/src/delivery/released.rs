@@ -83,8 +83,8 @@ fn play<P: Copy + Debug + Ord>(
     }
 }
 
-/// Re-keys counts by the values in `all` that have the same `Debug` name, dropping those without a
-/// match.
+/// Converts the keys of `counts` to the type `T`: each becomes the element of `all` with the same
+/// `Debug` name. Keys without a match are dropped.
 fn rekey_by_name<T: Copy + Debug + Ord>(counts: &BTreeMap<impl Debug, u64>, all: &[T]) -> BTreeMap<T, u64> {
     counts.iter().filter_map(|(key, count)| Some((find_by_name(all, &format!("{key:?}"))?, *count))).collect()
 }

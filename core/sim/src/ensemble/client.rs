@@ -121,6 +121,8 @@ impl Client {
         }
     }
 
+    /// Opens a new connection to a random simulated ZooKeeper server, forgetting any watches and
+    /// pending request.
     fn connect(&mut self) {
         self.link += 1;
         (self.is_connected, self.heard_at, self.watches, self.asked) = (false, self.now, None, None);
@@ -143,6 +145,7 @@ impl Client {
         self.send(frame);
     }
 
+    /// Queues a frame for the ZooKeeper server, prefixed with its length.
     fn send(&mut self, frame: Writer) {
         let frame = frame.into_bytes();
         let length = (frame.len() as u32).to_be_bytes();

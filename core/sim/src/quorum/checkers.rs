@@ -71,7 +71,8 @@ impl Checker {
     ];
 }
 
-/// A batch that is committed.
+/// The end offset, epoch and digest of a committed Raft batch, kept for the simulation's invariant
+/// checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct CommittedBatch {
     next_offset: i64,
@@ -120,7 +121,8 @@ impl Checkers {
         }
     }
 
-    /// Records that a replica failed on an impossible state.
+    /// Records an invariant violation because the Raft replica `id` has failed with the internal
+    /// error `reason`.
     pub fn failed(&mut self, id: i32, reason: &str) {
         self.check(Checker::NobodyFails, false, || format!("{id}: {reason}"));
     }
@@ -154,8 +156,9 @@ impl Checkers {
         }
     }
 
-    /// Checks a request that Raft replica `id` sends. A Vote counts as its own vote in that epoch.
-    /// A Fetch must not start beyond the offset that it has synced to disk.
+    /// Checks a request that Raft replica `id` sends. A Vote request is recorded as the sender's
+    /// vote for itself in that epoch. A Fetch must not start beyond the offset that the sender has
+    /// synced to disk.
     pub fn sent(&mut self, nodes: &BTreeMap<i32, Node>, id: i32, request: &Request) {
         let Some(node) = nodes.get(&id) else { return };
         if let Some((candidate, epoch)) = vote_asked(request) {
@@ -195,7 +198,8 @@ impl Checkers {
         });
     }
 
-    /// Notes the synced offset of a replica that is about to stop.
+    /// Records the offset up to which replica `id` has synced its log to disk. Call it just before
+    /// the replica stops.
     pub fn stopped(&mut self, nodes: &BTreeMap<i32, Node>, id: i32) {
         let Some(node) = nodes.get(&id) else { return };
         if let Some(quorum) = &node.quorum {
@@ -316,7 +320,8 @@ impl Checkers {
         }
     }
 
-    /// Checks a snapshot that a replica starts from against the known state at its offset.
+    /// Checks the state `ledger` that replica `id` has loaded from a snapshot. It must equal the
+    /// state that the checkers recorded earlier for the same offset.
     pub fn installed(&mut self, id: i32, ledger: &Ledger) {
         let (offset, state) = (ledger.next_offset, ledger.digest());
         let known = self.states.get(&offset).copied();

@@ -50,8 +50,8 @@ impl Ledger {
         }
     }
 
-    /// Applies one record to the map and updates the digest. Ignores a record whose key or value is
-    /// missing or too short.
+    /// Stores one record's key and value in the simulated quorum's key-value state, and updates
+    /// that state's digest. Ignores a record whose key or value is missing or too short.
     fn set(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let key = key.and_then(|key| Some(u32::from_be_bytes(*key.first_chunk()?)));
         let value = value.and_then(|value| Some(u64::from_be_bytes(*value.first_chunk()?)));
@@ -100,7 +100,7 @@ impl Ledger {
         bytes.into()
     }
 
-    /// Builds the state from a snapshot file.
+    /// Restores a simulated Raft replica's state machine from the contents of the snapshot `id`.
     pub fn load(id: SnapshotId, bytes: &Bytes) -> Self {
         let mut ledger = Self::default();
         ledger.apply(bytes);

@@ -51,7 +51,7 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
-    /// Returns whether any direction is cut.
+    /// Tells whether the simulated network blocks the traffic from any node to another.
     pub fn has_cuts(&self) -> bool {
         !self.cut.is_empty()
     }

@@ -13,7 +13,8 @@ use crate::SimDisk;
 /// Where the replicas keep their logs.
 pub const ROOT: &str = "./data";
 
-/// The sender of a request that awaits its response.
+/// The sender of a request that a simulated Raft replica has yet to answer: another replica or the
+/// administrator.
 #[derive(Clone, Copy, Debug)]
 pub enum Asker {
     /// Another replica, in its incarnation `life`.

@@ -180,8 +180,9 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Creates a quorum with a random number of voters and observers, chosen by `seed`, and formats
-    /// their disks.
+    /// Creates a simulated quorum with a random number of voters and observers, chosen by `seed`,
+    /// and formats their disks. `mutation` is a deliberate bug to enable, which the simulator
+    /// should detect.
     pub fn new(seed: u64, mutation: Option<Mutation>) -> Self {
         let mut rng = Rng::from_seed(seed);
         let planted = Planted::new(mutation);
@@ -416,7 +417,8 @@ impl Scenario {
         }
     }
 
-    /// Acknowledges the appends that their leader has committed in the same epoch.
+    /// Records each pending append as acknowledged once the leader that accepted it has committed
+    /// it, still in the same epoch. Forgets the appends of leaders that have lost their leadership.
     fn acknowledge(&mut self) {
         let (mut acknowledged, mut waiting) = (Vec::new(), Vec::new());
         for pending in std::mem::take(&mut self.pending) {

@@ -553,8 +553,8 @@ impl World {
         }
     }
 
-    /// Makes a node write a snapshot of the records that it has applied, if it can and has none
-    /// yet.
+    /// Makes node `id` write a snapshot of the records that it has applied. Does nothing if the
+    /// node cannot take a snapshot now, or already has one at that offset.
     pub fn snapshot(&mut self, id: i32) {
         let now_us = self.now_us;
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.paused_until_us <= now_us) else {

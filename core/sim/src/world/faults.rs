@@ -7,7 +7,8 @@ use ottla_base::tree::BTreeMap;
 use super::{CLIENTS, Event, Program, World};
 use crate::{Disk, Host, Network};
 
-/// The way in which new connections fail to reach a healthy host.
+/// A simulated fault that keeps new connections from reaching a healthy host: its name does not
+/// resolve, or each connection is accepted and closed at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Astray {
     /// The node's name cannot be resolved.
@@ -127,7 +128,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Returns the ids of all other hosts, and the id that stands for the clients.
+    /// Returns the ids of all simulated hosts except `id`, followed by the special id `CLIENTS`,
+    /// which stands for all clients.
     fn others(&self, id: i32) -> Vec<i32> {
         self.hosts.keys().copied().filter(|other| *other != id).chain([CLIENTS]).collect()
     }
@@ -147,7 +149,8 @@ impl<S: Disk, P: Program> World<S, P> {
         self.config.network = network;
     }
 
-    /// Sets the delay and loss rate of one direction, between hosts or [`CLIENTS`].
+    /// Sets the network delay and loss rate for traffic from `from` to `to`, in that direction
+    /// only. Each end is a host's id or [`CLIENTS`].
     pub fn set_line(&mut self, from: i32, to: i32, network: Network) {
         self.slow.insert((from, to), network);
     }

@@ -451,7 +451,8 @@ impl<S: Disk, P: Program> World<S, P> {
         Some(until)
     }
 
-    /// Returns the host whose process handles an event. Accepting a connection needs no process.
+    /// Returns the id of the host whose process has to handle an event. Returns `None` if no host's
+    /// process is involved, as when a connection is accepted.
     fn handling_host(&self, event: &Event<S::Pending>) -> Option<i32> {
         match event {
             Event::ToHost { connection, .. } | Event::CloseAtHost { connection } => {

@@ -29,8 +29,9 @@ pub(crate) struct RemoteStore {
 }
 
 impl RemoteStore {
-    /// Measures how much a partition's uploaded segments overlap, including unfinished uploads. It
-    /// counts the distinct segment end offsets, from `start` on, that lie inside another segment.
+    /// Counts the overlaps among a partition's segments in the simulated remote store, including
+    /// unfinished uploads. An overlap is a distinct segment end offset, at or above `start`, that
+    /// lies inside another segment.
     pub(crate) fn overlaps(&self, partition: TopicIdPartition, start: i64) -> u64 {
         let copies = || self.begun.iter().filter(|(of, _)| *of == partition).map(|(_, offsets)| offsets);
         let ends = BTreeSet::from_iter(copies().map(|copy| copy.end));

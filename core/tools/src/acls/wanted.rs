@@ -54,7 +54,8 @@ pub enum Fault {
     Refused(Refusal),
 }
 
-/// A resource pattern, which selects resources by name or prefix. The types are Kafka's codes.
+/// An ACL resource pattern, which selects resources by name or prefix. Its resource type and
+/// pattern type are stored as the Kafka protocol's numeric codes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pattern {
     pub resource_type: i8,
@@ -86,6 +87,7 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Formats this ACL entry and its resource `pattern` as one JSON object.
     pub fn to_json(&self, pattern: &Pattern) -> Json {
         object([
             ("resource_type", string(named(&RESOURCE_TYPES, pattern.resource_type))),

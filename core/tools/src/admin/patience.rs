@@ -42,7 +42,8 @@ impl Trouble {
         }
     }
 
-    /// Returns the more informative of two servers' failures.
+    /// Chooses which of two servers' failures to report, preferring the more informative. A missing
+    /// leader takes precedence over any other failure, and a refusal over an unreachable server.
     pub fn or(self, other: &Self) -> Self {
         match (&self, other) {
             (_, Self::NoLeader) | (Self::Unreachable(_), Self::Refused) => other.clone(),
@@ -50,7 +51,8 @@ impl Trouble {
         }
     }
 
-    /// Returns the error message for the user, about the cluster at the address `connect`.
+    /// Returns a message that tells the user why the cluster at the address `connect` cannot be
+    /// used, and what to do about it.
     fn error_message(&self, connect: &str) -> String {
         match self {
             Self::Unreachable(reason) => format!(

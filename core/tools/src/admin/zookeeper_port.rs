@@ -30,7 +30,8 @@ pub struct ZooKeeperPort {
     stage: Stage,
 }
 
-/// The progress of the search for a server that can take the tool's requests.
+/// The progress of a tool's search for a server to send its requests to, when it was given
+/// ZooKeeper addresses.
 #[derive(Clone, Debug)]
 enum Stage {
     Due(Instant),
@@ -175,8 +176,9 @@ impl ZooKeeperPort {
     }
 }
 
-/// Parses a `zookeeper.connect` into its servers, and fallback addresses in case a broker runs
-/// there without ZooKeeper. Each host with ZooKeeper's default port gets a fallback on port 9092.
+/// Parses a `zookeeper.connect` string. Returns its servers, and fallback broker addresses in case
+/// their hosts run Kafka without ZooKeeper. Each server on ZooKeeper's default port gives a
+/// fallback on port 9092.
 pub fn addresses(connect: &str) -> (Vec<Target>, Vec<Target>) {
     let target = |(host, port): (&str, u16)| Target { host: host.into(), port };
     let servers: Vec<Target> = servers(connect).into_iter().map(target).collect();

@@ -59,7 +59,8 @@ impl<T: Copy> Entries<T> {
         self.next = self.next.saturating_add(1);
     }
 
-    /// Reports a fault in the entry at `slot`, or only a note if the next start repairs it.
+    /// Reports the problem `what` in the index entry number `slot`. It counts as a fault, or only
+    /// as a note if the broker's next start will repair the index.
     fn fault<S: LogStore>(&self, run: &mut Run<'_, S>, slot: usize, what: impl std::fmt::Display) {
         let at = FileLocation::Byte((slot as u64).saturating_mul(self.entry_size));
         run.report.fault_unless(self.mended, &self.path, at, what);

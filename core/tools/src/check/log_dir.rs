@@ -17,7 +17,7 @@ use super::partition::{Extent, ReplicaDirectory};
 use super::report::FileLocation;
 use super::{LogStore, Run};
 
-/// A log directory that can be read.
+/// A readable log directory that `ottla check` inspects, with its partitions and checkpoints.
 #[derive(Debug)]
 pub(super) struct LogDir {
     pub(super) path: String,
@@ -74,7 +74,7 @@ impl LogDir {
         Some(log_dir)
     }
 
-    /// Returns the `directory.id`, if there is one.
+    /// Returns the `directory.id` from the log directory's `meta.properties`, if it has one.
     pub(super) fn id(&self) -> Option<Uuid> {
         self.properties.as_ref()?.directory_id
     }
@@ -101,7 +101,8 @@ impl LogDir {
         }
     }
 
-    /// Checks every replica but the metadata log, and the checkpoint files against them.
+    /// Checks every replica in the log directory except the metadata log. Then checks that the
+    /// offsets in the checkpoint files agree with those replicas.
     pub(super) fn check<S: LogStore>(&self, run: &mut Run<'_, S>, metadata: Option<&Metadata>) {
         let mut extents = BTreeMap::new();
         for (topic, partition) in &self.partitions {

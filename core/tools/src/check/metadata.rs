@@ -222,7 +222,8 @@ fn snapshots<S: LogStore>(run: &mut Run<'_, S>, dir: &str) -> Vec<SnapshotId> {
     ids
 }
 
-/// Checks every snapshot, loads the newest intact one, and returns its id.
+/// Checks every metadata snapshot, loads the newest intact one into `state`, and returns its id.
+/// Returns the default id if none is intact.
 fn load_newest<S: LogStore>(
     run: &mut Run<'_, S>,
     dir: &str,

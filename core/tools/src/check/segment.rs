@@ -39,7 +39,8 @@ impl ScanState {
     }
 }
 
-/// The segments of a replica.
+/// The context for checking one replica's log segments: its directory and the index files found
+/// there.
 #[derive(Debug)]
 pub(super) struct Segments<'a> {
     pub(super) place: &'a ReplicaDirectory,
@@ -235,7 +236,8 @@ impl Segment<'_> {
     }
 }
 
-/// Describes the gap from `next_offset` up to, but excluding, `found`.
+/// Formats the message that the offsets from `next_offset` up to, but excluding, `found` are
+/// missing from a log.
 fn describe_gap(next_offset: i64, found: i64) -> String {
     match found.saturating_sub(1) {
         last if last == next_offset => format!("offset {last} is missing before it"),

@@ -268,7 +268,8 @@ fn with_advice(command: &Command, mut refusal: Refusal) -> Refusal {
     refusal
 }
 
-/// Formats an entity as Kafka 2's tool did.
+/// Formats a configuration entity as `kafka-configs` of Kafka 2.x did, such as `topic 'orders'` or
+/// `default client-id`.
 fn format_entity(kind: &str, name: &str) -> String {
     let kind = match kind {
         TOPICS => "topic",

@@ -122,9 +122,9 @@ impl Command {
     }
 }
 
-/// Builds the error message and exit code of a failed `kafka-configs` command. As in Kafka, a Java
-/// exception is preceded by a line that quotes the command's arguments, given in `line`. The tool's
-/// own messages are printed alone.
+/// Builds the error output and exit code of a failed `kafka-configs` command. An error that
+/// imitates a Java exception is preceded by a line quoting the command's arguments, `line`, as in
+/// Kafka. Any other error is printed alone.
 pub fn complaint(line: &str, refusal: Refusal) -> Exit {
     let refusal = refusal.executed();
     let stderr = match refusal.class.as_str() {
@@ -188,7 +188,8 @@ fn names(options: &Options) -> Vec<Str> {
     names
 }
 
-/// Checks that the combination of options is valid.
+/// Checks that the options of `kafka-configs` are valid together, and for these entity `types` and
+/// `names`.
 fn check(options: &Options, types: &[&str], names: &[Str]) -> Result<(), String> {
     let has_short = FLAGS.iter().chain(&DEFAULTS).any(|(flag, _)| options.has(flag));
     if has_short && ["entity-name", "entity-type", "entity-default"].iter().any(|name| options.has(name)) {

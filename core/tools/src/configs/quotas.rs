@@ -53,7 +53,7 @@ fn mechanism(name: &str) -> Option<(&'static str, &'static str, i8, i32)> {
     MECHANISMS.iter().copied().find(|(known, ..)| *known == name)
 }
 
-/// Whether an `--alter` changes quotas or SCRAM credentials.
+/// The kind of setting that `kafka-configs --alter` changes: client quotas or SCRAM credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
     Limits,
@@ -125,7 +125,8 @@ pub fn one_by_one(changes: &Changes) -> Vec<Changes> {
     parts.filter(|part| !(part.set.is_empty() && part.unset.is_empty())).collect()
 }
 
-/// Builds the error for config names that an entity type does not accept.
+/// Builds the error for the config `names` that the entity type `whose` does not accept. `what` is
+/// the phrase that says which configs are accepted.
 fn unexpected_configs_error(what: &str, whose: &str, names: &str) -> Refusal {
     Refusal::terse(format!(
         "Only {what} for '{whose}' using --bootstrap-server. Unexpected config names: {names}"
@@ -220,7 +221,8 @@ fn java_double(value: f64) -> String {
     }
 }
 
-/// Fails if a key in `unset` is not among the entity's quotas, since it cannot be unset.
+/// Checks that every quota key to be removed, in `unset`, is currently set in `limits`. The error
+/// lists those that are not.
 pub fn without_limit(limits: &Limits, unset: &[Str]) -> Result<(), Refusal> {
     let known = limits.first().map_or(&[][..], |(_, values)| values);
     let missing = unset.iter().filter(|key| !known.iter().any(|(known, _)| known == *key));

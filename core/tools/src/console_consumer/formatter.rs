@@ -173,6 +173,8 @@ impl Formatter {
         Ok(())
     }
 
+    /// Converts a record to a JSON object with its topic, partition, offset, timestamp, key, value
+    /// and headers. Fails if a deserialiser does.
     fn to_json(&self, record: &ConsumerRecord) -> Result<Json, String> {
         let field = |deserializer: &Deserializer, bytes: &Option<Bytes>| match bytes {
             Some(bytes) => deserializer

@@ -59,8 +59,9 @@ impl ConsoleConsumer {
         })
     }
 
-    /// Makes each record take `record_ms` to process. With `commits_first` its offset is committed
-    /// before it is printed, otherwise after.
+    /// Makes the consumer spend `record_ms` on each record, to imitate slow processing. With
+    /// `commits_first`, a record's offset is committed before the record is printed, and otherwise
+    /// afterwards.
     pub fn takes_time(&mut self, record_ms: i64, commits_first: bool) {
         self.work = Some(Work::new(record_ms, commits_first));
     }

@@ -11,7 +11,7 @@ use crate::pattern::Pattern;
 use crate::reader::Source;
 use crate::{Environment, Exit, addresses};
 
-/// The parsed command line.
+/// The parsed command line of `kafka-console-consumer`.
 #[derive(Clone, Debug)]
 pub struct Command {
     pub config: ConsumerConfig,

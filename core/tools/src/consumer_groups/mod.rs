@@ -74,7 +74,7 @@ pub(super) enum NextAction {
     Exit,
 }
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-consumer-groups` and starts the tool.
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (command, options) = Command::parse(arguments, environment)?;
     let mut groups = command.groups.clone();

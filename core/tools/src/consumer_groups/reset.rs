@@ -52,7 +52,8 @@ enum Stage {
 }
 
 impl Reset {
-    /// Starts resetting a group at its coordinator.
+    /// Creates the state for resetting the committed offsets of `group`, whose coordinator is at
+    /// the address `coordinator`.
     pub fn new(group: Str, coordinator: Target) -> Self {
         Self {
             group,

@@ -29,7 +29,7 @@ pub enum View {
     State,
 }
 
-/// Which partitions `--reset-offsets` and `--delete-offsets` are about.
+/// The topics and partitions to which `--reset-offsets` or `--delete-offsets` applies.
 #[derive(Clone, Debug)]
 pub enum Scope {
     None,
@@ -194,7 +194,8 @@ impl Command {
         Ok((Self { states, types, scope, scenario, warning, ..plain }, options))
     }
 
-    /// Builds a command from only those options that need no validation.
+    /// Builds a `kafka-consumer-groups` command from the options that need no validation, such as
+    /// `--group` and `--verbose`. The other fields are left unset.
     pub fn plain(action: Action, options: &Options) -> Self {
         let views = [("members", View::Members), ("state", View::State)];
         Self {

@@ -7,7 +7,8 @@ use super::plan::{self, Offsets};
 use crate::failure::Refusal;
 use crate::table::{Column, columns};
 
-/// Formats the outcome of `--delete`.
+/// Formats the outcome of `--delete`: the groups that were deleted, and the error for each that was
+/// not. `kind` is the type of group, such as `consumer`.
 pub fn deleted(kind: &str, deleted: &[Str], refused: &[(Str, Refusal)]) -> String {
     let names = deleted.iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ");
     if refused.is_empty() {

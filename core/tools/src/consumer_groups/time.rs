@@ -52,7 +52,8 @@ fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     of_years + (153 * month + 2) / 5 + day - 1 - 719_468
 }
 
-/// Parses a zone offset. Minutes are read only after a colon, and trailing text is ignored.
+/// Parses a UTC offset, such as `Z`, `+09` or `+09:00`, into milliseconds. Minutes are read only
+/// after a colon, and trailing text is ignored.
 fn zone_ms(text: &str) -> Option<i64> {
     if text.starts_with('Z') {
         return Some(0);

@@ -35,8 +35,8 @@ impl<S: LogStore> Dump<'_, S> {
         Ok(())
     }
 
-    /// Appends a batch's line to `text`. With deep iteration it also appends the records, and notes
-    /// non-consecutive offsets.
+    /// Appends a line that describes the batch to `text`. With `--deep-iteration`, also appends the
+    /// batch's records and notes any non-consecutive offsets.
     fn batch(
         &mut self,
         path: &str,

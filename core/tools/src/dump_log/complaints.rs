@@ -37,7 +37,8 @@ impl Mismatches {
         self.order.entry(path.to_owned()).or_default().push((timestamp, before));
     }
 
-    /// Records a time index entry whose offset is not the last of any batch.
+    /// Records a mismatch in the time index at `path`: an entry has the offset `indexed`, but no
+    /// batch ends at that offset.
     pub(super) fn not_found(&mut self, path: &str, indexed: i64, found: i64) {
         self.not_found.entry(path.to_owned()).or_default().push((indexed, found));
     }

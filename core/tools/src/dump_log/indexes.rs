@@ -29,6 +29,7 @@ impl<const N: usize> IndexBytes<N> {
         Ok(Self { bytes, base_offset })
     }
 
+    /// Returns the index file's complete entries, of `N` bytes each.
     fn entries(&self) -> &[[u8; N]] {
         self.bytes.as_chunks().0
     }

@@ -43,7 +43,9 @@ impl Committer {
         Ok(())
     }
 
-    /// Returns when [`Committer::drive`] next has work, unless it is waiting for a broker.
+    /// Returns the time at which [`Committer::drive`] should next begin or commit a transaction, or
+    /// `None` while the producer waits for a broker. `has_more` says whether records remain to be
+    /// sent.
     pub fn deadline(&self, producer: &Producer, has_more: bool) -> Option<Instant> {
         match producer.transaction_status()? {
             TransactionStatus::Busy => None,

@@ -103,7 +103,7 @@ impl ConsumedTotals {
     }
 }
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-consumer-perf-test` and starts the tool.
 pub fn start(
     arguments: &[String],
     environment: &Environment,

@@ -95,7 +95,7 @@ struct InFlightRecord {
     is_delivered: bool,
 }
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-e2e-latency` and starts the tool.
 pub fn start(
     arguments: &[String],
     environment: &Environment,

@@ -60,7 +60,8 @@ impl ReassignPartitions {
         admin.brokers().into_iter().filter(|broker| holders.contains(broker)).collect()
     }
 
-    /// Sends `DescribeLogDirs` to the brokers that hold the replicas concerned.
+    /// Sends `DescribeLogDirs` to find the current log directories of the replicas that the
+    /// reassignment command deals with.
     pub(super) fn request_directories(&self, now: Instant, admin: &mut Admin) {
         let replicas = self.replicas();
         for broker in self.brokers_to_query(admin) {

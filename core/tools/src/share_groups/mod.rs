@@ -294,12 +294,14 @@ impl ShareGroups {
         }
     }
 
-    /// Moves on to computing new start offsets for the partitions.
+    /// Starts the stage of an offset reset that computes the share group's new start offsets for
+    /// `partitions`.
     fn plan(&mut self, partitions: BTreeSet<(Str, i32)>) -> NextAction {
         self.enter_step(Step::Plan(Reset::new(self.id.clone(), self.coordinator.0.clone()).of(partitions)))
     }
 
-    /// Moves on to `step`.
+    /// Makes `step` the current stage of `kafka-share-groups`, and returns `NextAction::Proceed` so
+    /// that the stage runs.
     fn enter_step(&mut self, step: Step) -> NextAction {
         self.step = step;
         NextAction::Proceed

@@ -249,7 +249,8 @@ impl ApplicationReset {
         Ok(Step::Reset(Reset::new(id.clone(), coordinator)))
     }
 
-    /// Prints which internal topics are to be deleted, and returns the step that deletes them.
+    /// Prints which of the Streams application's internal topics are to be deleted. Returns the
+    /// tool's next step, which deletes them.
     fn deletion(&self, out: &mut String) -> Step {
         let (which, names) = if self.specified.is_empty() {
             ("inferred", &self.inferred)
@@ -261,8 +262,9 @@ impl ApplicationReset {
     }
 }
 
-/// Extracts the group's member ids from a DescribeGroups reply and a StreamsGroupDescribe reply, in
-/// that order. Returns `None` if the coordinator has to be looked up again.
+/// Returns two lists of the group's member ids: those in the DescribeGroups reply `classic`, and
+/// those in the StreamsGroupDescribe reply `streams`. Returns `None` if the coordinator has to be
+/// looked up again.
 fn members(classic: &Reply, streams: &Reply) -> Result<Option<[Vec<Str>; 2]>, Refusal> {
     let classic = classic.decode::<DescribeGroupsResponse>()?.groups.pop().unwrap_or_default();
     // An older broker has no streams groups.

@@ -368,6 +368,7 @@ fn decode_offsets(replies: &[Reply]) -> Result<Option<Offsets>, Refusal> {
     }
 }
 
+/// Sends a DeleteTopics request for these topics to any broker.
 fn ask_delete_topics(now: Instant, admin: &mut Admin, names: &[Str]) {
     let request =
         DeleteTopicsRequest { topic_names: names.to_vec(), timeout_ms: 30_000, ..Default::default() };

@@ -137,7 +137,8 @@ impl Description {
         }
     }
 
-    /// Handles the current stage's response, and prints the topics after the last stage.
+    /// Handles a response for `kafka-topics --describe`, which asks for partitions, configurations
+    /// and reassignments in turn. Prints the topics after the last response.
     pub fn answered(
         &mut self,
         cx: &mut ToolCx<'_>,

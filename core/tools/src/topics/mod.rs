@@ -126,7 +126,8 @@ impl TopicsTool {
         self.admin.exit(1);
     }
 
-    /// Sends the requests of the current step.
+    /// Sends the requests for the current step of `kafka-topics`, such as listing, creating or
+    /// deleting topics.
     fn send_requests(&mut self, now: Instant) {
         let (admin, command) = (&mut self.admin, &self.command);
         match &self.step {
@@ -315,6 +316,7 @@ fn check_topic_results(
     Ok(Next::Exit)
 }
 
+/// Builds the CreateTopics request for `kafka-topics --create`.
 fn create_request(command: &Command) -> CreateTopicsRequest {
     let assignments = command.replica_assignment.iter().flatten();
     let assignments = (0..).zip(assignments).map(|(partition_index, broker_ids)| {

@@ -23,7 +23,8 @@ pub enum Action {
     List,
 }
 
-/// Which partitions `--describe` shows.
+/// A filter for `kafka-topics --describe`, such as only under-replicated partitions or only topics
+/// with config overrides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Only {
     UnderReplicated,

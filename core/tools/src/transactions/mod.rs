@@ -22,7 +22,7 @@ use super::runner::{Next, Runner, Steps};
 use super::table::tabbed;
 use super::{Environment, Exit, Output, ToolCx};
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-transactions` and starts the tool.
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     if arguments.first().is_some_and(|first| first == "-v" || first == "--version") {
         return Err(Exit::version());
@@ -106,7 +106,8 @@ impl Steps for List {
     }
 }
 
-/// The steps of `describe` and `forceTerminateTransaction`, which act on one transactional id.
+/// The state of a `kafka-transactions` command that acts on one transactional id: `describe` or
+/// `forceTerminateTransaction`.
 #[derive(Clone, Debug)]
 struct TransactionalIdCommand {
     id: Str,

@@ -106,8 +106,8 @@ impl Producers {
         })
     }
 
-    /// Sets the stage that decides which requests the tool sends next. Returning to
-    /// `Stage::Metadata` counts as a retry.
+    /// Moves the lookup of active producers to `stage`, which decides the next requests to send.
+    /// Returning to `Stage::Metadata` counts as a retry.
     fn enter(&mut self, stage: Stage) -> Next {
         self.stage = stage;
         if matches!(self.stage, Stage::Metadata) { Next::Again } else { Next::Proceed }

@@ -243,8 +243,9 @@ impl Quota {
         self.writes.push_back((path, frame));
     }
 
-    /// Returns the next queued request that changes a quota znode. If none is left, `delquota` is
-    /// done. `listquota` and `setquota` then request the quota's current usage.
+    /// Returns the quota command's next request: the next queued change to a quota znode, if any.
+    /// After the last change, `delquota` is done, while `listquota` and `setquota` read the quota's
+    /// current usage.
     fn next_write(&mut self, root: &Root) -> Next {
         match (self.writes.pop_front(), self.action) {
             (Some((path, frame)), _) => {

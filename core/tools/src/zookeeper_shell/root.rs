@@ -12,7 +12,8 @@ use super::XID;
 pub struct Root(String);
 
 impl Root {
-    /// Takes the root from the chroot suffix of a connection string.
+    /// Reads the chroot from a ZooKeeper connection string such as `host:2181/kafka`. It is empty
+    /// if the string has none.
     pub fn of(connect: &str) -> Self {
         Self(chroot(connect).unwrap_or_default().to_owned())
     }

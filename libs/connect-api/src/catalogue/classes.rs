@@ -42,6 +42,7 @@ impl<T> Classes<T> {
         self.0.iter().map(|entry| (entry.class.as_str(), entry.version.as_str(), &entry.plugin))
     }
 
+    /// Lists the plugins' class names, each once however many versions it has.
     pub(crate) fn names(&self) -> Vec<&str> {
         let mut names: Vec<_> = self.iter().map(|(class, ..)| class).collect();
         names.dedup();

@@ -220,7 +220,7 @@ impl ConfigKey {
         })
     }
 
-    /// Refuses a string that is not a valid Java regular expression.
+    /// Adds a check that the key's value is a valid Java regular expression.
     #[must_use]
     pub fn pattern(self) -> Self {
         self.check(|text| match ottla_pattern::JavaPattern::new(text) {

@@ -15,6 +15,8 @@ pub(super) fn plugin() -> ConverterPlugin {
     ConverterPlugin::new(class, ConfigDef::new(), |_, _, _| Ok(Box::new(SimpleHeaderConverter)))
 }
 
+/// Kafka Connect's default header converter. It writes header values as text, and infers their
+/// types when it reads them.
 struct SimpleHeaderConverter;
 
 impl Converter for SimpleHeaderConverter {
@@ -214,8 +216,9 @@ fn number(text: &str) -> Option<Value> {
 }
 
 /// Converts the items of a parsed array or map to their common schema, and returns that schema with
-/// the values. If there is no common schema, the values are returned unchanged. Returns `None` if
-/// there is one but an item is null, since a common schema is never optional.
+/// the values. Without a common schema, returns `Some((None, values))` with the values unchanged.
+/// Returns `None` if a common schema exists but an item is null, since that schema is never
+/// optional.
 fn unify_schemas(items: Vec<SchemaAndValue>) -> Option<(Option<Schema>, Vec<Value>)> {
     let mut schemas = items.iter().filter_map(|item| item.schema.as_ref());
     let common = schemas.next().and_then(|first| schemas.try_fold(first, wider)).cloned();

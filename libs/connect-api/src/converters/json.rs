@@ -140,6 +140,7 @@ impl Converter for JsonConverter {
     }
 }
 
+/// Parses a Connect schema from its JSON form. A JSON `null` gives `None`.
 fn parse_schema(mapping: Mapping, text: &[u8]) -> Result<Option<Schema>, DataError> {
     let json = Json::parse(text)?;
     (!json.is_null()).then(|| mapping.schema_from_json(&json)).transpose()

@@ -78,7 +78,8 @@ impl Lines {
         self.mark_at(self.buffer.len())
     }
 
-    /// Returns the file position of a buffer index, with a fingerprint of the bytes before it.
+    /// Returns the position in the file that corresponds to `index` in the read buffer. The result
+    /// includes a hash of the bytes just before that position, as a fingerprint of the file.
     fn mark_at(&self, index: usize) -> Mark {
         let hash =
             twox_hash::XxHash64::oneshot(0, &self.buffer[index.saturating_sub(FINGERPRINT_BYTES)..index]);

@@ -10,6 +10,7 @@ use crate::{
     SinkTask, SourceOffset, Task, Value,
 };
 
+/// The sink connector that corresponds to Kafka's `FileStreamSinkConnector`.
 pub(crate) struct FileStreamSink;
 
 impl Connector for FileStreamSink {

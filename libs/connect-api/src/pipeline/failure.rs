@@ -31,6 +31,7 @@ pub(crate) enum Stage {
 }
 
 impl Stage {
+    /// Returns Kafka Connect's name for this stage of record processing, such as `VALUE_CONVERTER`.
     fn name(self) -> &'static str {
         match self {
             Self::TaskPoll => "TASK_POLL",
@@ -159,7 +160,8 @@ impl Policy {
         }
     }
 
-    /// Builds the dead letter, if a dead letter queue is configured and the record is at fault.
+    /// Builds the record to send to the dead letter queue after `failure`. Returns `None` if no
+    /// such queue is configured, or the failure was not caused by the record.
     pub(super) fn dead_letter(
         &self,
         failure: &Failure,
@@ -229,8 +231,8 @@ impl RetryState {
     }
 }
 
-/// Extracts from a failed record's error message the prefix that names the stage, topic, partition,
-/// offset and plugin. Returns `None` for any other message.
+/// Returns the start of a failed record's error message, which names the pipeline stage, topic,
+/// partition, offset and plugin. Returns `None` if the message is not about a failed record.
 pub fn place_of_failure(message: &str) -> Option<&str> {
     let stage = message.split(' ').next()?;
     serde_json::from_value::<Stage>(stage.into()).ok().and(message.split_once(": ")).map(|(place, _)| place)

@@ -206,7 +206,8 @@ impl SinkPipeline {
         Error { message, ..error }
     }
 
-    /// Calls `pre_commit` for `partitions`, or for all if `None`, and emits the offsets to commit.
+    /// Calls the sink task's `pre_commit` for `partitions`, or for all partitions if that is
+    /// `None`. Appends an event with the offsets that may be committed to `events`.
     fn flush(&mut self, partitions: Option<&[TopicPartition]>, events: &mut Vec<Event>) -> Result<()> {
         let mut current = self.current.clone();
         current.retain(|partition, _| partitions.is_none_or(|partitions| partitions.contains(partition)));

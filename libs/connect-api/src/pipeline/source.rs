@@ -174,8 +174,9 @@ impl SourcePipeline {
         Ok(original.and_then(|original| self.policy.dead_letter(failure, place, original)))
     }
 
-    /// Serializes a record for a dead letter without its converters, which may refuse it. Strings
-    /// and bytes stay as they are; other values become JSON.
+    /// Serialises a failed record for the dead letter queue. The connector's converters are
+    /// bypassed, since they may refuse the record. Strings and bytes stay as they are; other values
+    /// become JSON.
     fn serialize_dead_letter(
         &mut self,
         Record { topic, key, value, timestamp, headers, .. }: Record,
@@ -311,6 +312,7 @@ impl RunningJob for SourcePipeline {
     }
 }
 
+/// Keeps only the last offset of each source partition, preserving their order.
 fn last_of_each_partition(mut offsets: Vec<SourceOffset>) -> Vec<SourceOffset> {
     if offsets.len() > 1 {
         let mut seen = HashSet::new();

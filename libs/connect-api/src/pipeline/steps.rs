@@ -13,8 +13,8 @@ use crate::{
     TransformPlugin,
 };
 
-/// A task's configured transforms and converters. A task in a separate plugin process takes out the
-/// ones that it applies itself.
+/// A task's configured transforms and converters. If the task runs in a separate plugin process,
+/// those that run in that process are removed from here.
 #[derive(Debug)]
 pub struct Steps {
     pub(crate) transforms: Vec<TransformStep>,

@@ -53,7 +53,8 @@ fn malformed(reason: impl std::fmt::Display) -> Error {
     Error::failed(format!("The records from the other process are malformed: {reason}."))
 }
 
-/// Encodes the frame bodies of one connection.
+/// An encoder of the message bodies sent on one connection between a Connect worker and a plugin
+/// process.
 #[derive(Default)]
 pub(super) struct Encoder {
     pub(super) body: Vec<u8>,

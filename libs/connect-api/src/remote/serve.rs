@@ -162,7 +162,8 @@ enum State {
 }
 
 impl Session<'_> {
-    /// Handles a call, catching panics, and builds the reply with the plugin's pending requests.
+    /// Executes a call from the Connect worker, turning a panic into an error. Returns the reply,
+    /// which also carries any requests that the plugin has queued for the worker.
     fn reply(&mut self, call: Call) -> Reply {
         let handled = contain(|| self.handle(call)).unwrap_or_else(|panic| {
             // Without its task the session can confirm no further offset.

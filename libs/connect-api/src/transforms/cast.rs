@@ -34,7 +34,8 @@ pub(super) fn definition() -> ConfigDef {
     ConfigDef::new().define(spec).define(NullReplacement::key())
 }
 
-/// Parses an item of `spec` into its field name, if any, and its target type.
+/// Parses one entry of the `Cast` transform's `spec` setting, `field:type` or just `type`. Returns
+/// the field name, if any, and the target type.
 fn parse(item: &str) -> Result<(Option<&str>, Type), String> {
     let (field, name) = match colon_parts(item)[..] {
         [name] => (None, name.trim()),

@@ -173,6 +173,7 @@ impl SchemalessMap {
         SchemaAndValue::schemaless(self.entries)
     }
 
+    /// Returns the index of the map entry whose key is the string `name`.
     fn position(&self, name: &str) -> Option<usize> {
         self.entries.iter().position(|(key, _)| key.as_str() == Some(name))
     }

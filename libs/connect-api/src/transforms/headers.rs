@@ -6,6 +6,7 @@ use super::replace_field::Selection;
 use crate::converters::parse_string;
 use crate::{Config, ConfigDef, ConfigKey, Error, Header, Record, Result, SchemaAndValue, Transform, Value};
 
+/// The transform that adds a fixed header to each record.
 pub(super) struct InsertHeader(Header);
 
 impl InsertHeader {

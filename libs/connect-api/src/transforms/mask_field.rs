@@ -17,6 +17,8 @@ pub(super) fn definition() -> ConfigDef {
         .define(NullReplacement::key())
 }
 
+/// Connect's `MaskField` transform, which replaces the values of chosen fields with a zero, an
+/// empty value or a configured replacement.
 pub(super) struct MaskField {
     fields: Vec<String>,
     replacement: Option<String>,

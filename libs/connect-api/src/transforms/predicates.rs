@@ -32,6 +32,7 @@ impl Predicate for HasHeaderKey {
     }
 }
 
+/// The Connect predicate that matches records with a null value.
 struct RecordIsTombstone;
 
 impl Predicate for RecordIsTombstone {

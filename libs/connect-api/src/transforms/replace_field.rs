@@ -13,6 +13,7 @@ use crate::{Config, ConfigDef, ConfigKey, Record, Result, Schema, SchemaAndValue
 
 const PURPOSE: &str = "field replacement";
 
+/// Defines the configuration keys of the `ReplaceField` transform.
 pub(super) fn definition() -> ConfigDef {
     let renames = ConfigKey::list("renames").default("").check(|item| parse_rename(item).map(drop));
     ConfigDef::new()

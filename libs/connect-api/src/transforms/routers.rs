@@ -8,7 +8,7 @@ use ottla_schema::time_pattern::{TimePattern, Zone};
 use super::timestamp_converter::{format_key, time_pattern};
 use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Transform};
 
-/// A regular expression for whole names of topics.
+/// A Java regular expression that must match a topic's entire name.
 pub(super) struct TopicPattern {
     pattern: JavaPattern,
     key: &'static str,
@@ -22,6 +22,8 @@ impl TopicPattern {
         Ok(Self { pattern, key })
     }
 
+    /// Tells whether the regular expression matches the topic's name. Fails if matching takes too
+    /// many steps.
     pub(super) fn matches(&self, topic: &str) -> Result<bool> {
         self.pattern.matches(topic).map_err(|_| self.too_many_steps())
     }
@@ -32,6 +34,8 @@ impl TopicPattern {
     }
 }
 
+/// Kafka's `RegexRouter` transform, which renames a record's topic by a regular expression and a
+/// replacement.
 pub(super) struct RegexRouter {
     whole: TopicPattern,
     /// The pattern anchored at the start. Java replaces the first match, which may be shorter than
@@ -43,6 +47,7 @@ pub(super) struct RegexRouter {
 }
 
 impl RegexRouter {
+    /// Defines the configuration keys of the `RegexRouter` transform.
     pub(super) fn definition() -> ConfigDef {
         let regex = ConfigKey::string("regex").pattern().high();
         let replacement = ConfigKey::string("replacement").high();
@@ -57,7 +62,9 @@ impl RegexRouter {
         Self::with_keys(config, "regex", "replacement")
     }
 
-    /// Builds a router from the two named settings, checking the replacement's group references.
+    /// Creates the transform from the regular expression in the setting `regex_key` and the
+    /// replacement in the setting `replacement_key`. Fails if the replacement's references to
+    /// capture groups are invalid.
     pub(super) fn with_keys(config: &Config, regex_key: &'static str, replacement_key: &str) -> Result<Self> {
         let (regex, replacement) = (config.string(regex_key), config.string(replacement_key));
         let whole = TopicPattern::new(regex, regex_key)?;

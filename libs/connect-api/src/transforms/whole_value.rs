@@ -52,6 +52,7 @@ pub(super) struct SetSchemaMetadata {
 }
 
 impl SetSchemaMetadata {
+    /// Defines the transform's configuration keys, such as `schema.name` and `schema.version`.
     pub(super) fn definition() -> ConfigDef {
         ConfigDef::new()
             .define(ConfigKey::string("schema.name").optional().high().doc("The name that the schema gets."))

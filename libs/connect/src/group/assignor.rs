@@ -36,8 +36,8 @@ impl Assignor {
         self.owners.get(job).map(String::as_str)
     }
 
-    /// Fills in each worker's assigned and revoked jobs. Returns the delay in ms until the next
-    /// scheduled rebalance, or 0 for none.
+    /// Decides which connectors and tasks each worker gains and gives up, and writes that into
+    /// `shares`. Returns the delay in ms until the next scheduled rebalance, or 0 for none.
     pub(crate) fn assign(
         &mut self,
         now: Instant,
@@ -134,8 +134,9 @@ impl WorkerLoad {
     }
 }
 
-/// Divides `total` jobs evenly among the workers. The remainder goes to those that already have the
-/// most, so that few jobs move.
+/// Returns how many of `total` connectors or tasks each worker should run, divided evenly. The
+/// remainder goes to the workers that already run the most, so that few have to move. `is_meant`
+/// selects the kind of job that is being divided.
 fn quotas(shares: &[WorkerLoad], total: usize, is_meant: &impl Fn(&Job) -> bool) -> Vec<usize> {
     let count = shares.len().max(1);
     let mut quotas = vec![total / count; shares.len()];

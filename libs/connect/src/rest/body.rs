@@ -90,7 +90,8 @@ pub(super) fn parse_task_configs(json: &Json) -> Result<Vec<Properties>, RestErr
     tasks.iter().map(|task| Ok(parse_patch(task)?.into_iter().filter_map(set).collect())).collect()
 }
 
-/// Parses `{"offsets": [{"partition": {…}, "offset": {…}}]}`.
+/// Parses the body of a request to alter a connector's offsets: `{"offsets": [{"partition": {…},
+/// "offset": {…}}]}`.
 pub(super) fn parse_offsets(json: &Json) -> Result<Vec<SourceOffset>, RestError> {
     let offsets = json["offsets"].as_array().filter(|offsets| !offsets.is_empty());
     let offsets = offsets.ok_or_else(|| {

@@ -14,7 +14,8 @@ const BACKOFF: Backoff = Backoff::from_ms(250, 60_000);
 /// The minimum interval between notifying a connector of new offsets.
 const OFFSETS_INTERVAL_MS: i64 = 1_000;
 
-/// Sends a running connector's task configurations to the leader until they are stored.
+/// A sender of a running connector's task configurations to the leading worker. It retries until
+/// they appear in the config store.
 #[derive(Clone)]
 pub(super) struct TaskConfigPublisher {
     /// The connector's configuration with its placeholders. `expanded` has them resolved.
@@ -51,9 +52,9 @@ impl TaskConfigPublisher {
         self.published.is_some()
     }
 
-    /// Accepts the task configurations that the connector has generated, to be sent to the leader.
-    /// Restores their placeholders, since the values of config providers must not reach the config
-    /// topic.
+    /// Stores the task configurations that the connector has generated, to be sent to the leader.
+    /// Values resolved by config providers are changed back to their placeholders, since they must
+    /// not reach the config topic.
     pub(super) fn take(&mut self, mut tasks: Vec<Properties>) {
         for (key, stored) in
             self.stored.iter().filter(|(key, stored)| self.expanded.get(*key) != Some(*stored))

@@ -103,11 +103,14 @@ impl ExactlyOnceSource {
         Ok(is_at_rest && (self.is_broken || self.ending.is_none() && self.outbox.is_empty()))
     }
 
+    /// Returns the status of the task's producer transaction, or `Busy` if the producer reports
+    /// none.
     fn status(&self) -> TransactionStatus {
         self.outbox.producer.transaction_status().unwrap_or(TransactionStatus::Busy)
     }
 
-    /// Handles deliveries, writes the waiting batches in a transaction, and ends it when due.
+    /// Advances an exactly-once source task. It handles the producer's delivery results, writes the
+    /// waiting batches in a transaction, and ends the transaction when that is due.
     fn advance(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) -> Result<()> {
         self.outbox.take_deliveries(scope.io.monotonic_now(), |delivery| {
             let error = delivery.outcome.as_ref().err().map(|error| delivery_error(&delivery.topic, error));
@@ -153,10 +156,10 @@ impl ExactlyOnceSource {
         self.status() == TransactionStatus::Open
     }
 
-    /// Commits the transaction if `transaction.boundary` says that it is due. Batches are
-    /// acknowledged only after a commit, so the plugin could stall at its limit of unacknowledged
-    /// batches. To prevent that, this commits early, or lets the plugin send more if the connector
-    /// defines the boundaries.
+    /// Commits the transaction if `transaction.boundary` says that it is due. Also commits early if
+    /// the task nears its limit of unacknowledged batches, since only a commit acknowledges them
+    /// and the task would stall. If the connector defines the boundaries, the task is allowed to
+    /// send more instead.
     fn end_if_due(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) {
         let sent = &mut self.outbox.sent;
         let is_short_of_credit = sent.len() >= SOURCE_CREDIT_BATCHES / 2

@@ -140,12 +140,15 @@ impl Preparation {
         }
     }
 
-    /// Creates the task's transactional producer, and returns the step that awaits its epoch.
+    /// Creates the task's transactional producer. Returns the next step of the task's set-up, which
+    /// waits for the producer to get its epoch.
     fn make_producer(&mut self, scope: &mut RunContext<'_>) -> Result<Step> {
         self.producer = Some(self.new_producer(scope, Some(&transactional_id(scope)))?);
         Ok(Step::GettingEpoch)
     }
 
+    /// Creates the Kafka producer of the task that is being prepared, with its connector's producer
+    /// settings.
     fn new_producer(
         &self,
         scope: &mut RunContext<'_>,
@@ -156,8 +159,8 @@ impl Preparation {
         keys.producer(scope.io, client, transactional_id).map_err(setting_error)
     }
 
-    /// Creates the reader of the connector's source offsets, and returns the step that waits for
-    /// them.
+    /// Creates the reader of the connector's source offsets. Returns the next state of the startup,
+    /// which waits until they are read.
     fn read_offsets(&self, scope: &mut RunContext<'_>) -> Result<Step> {
         let connector = (&*scope.job.connector, &self.plan.config);
         SourceOffsets::new(scope.io, scope.id, scope.settings, connector).map(Step::ReadingOffsets)
@@ -196,8 +199,9 @@ pub(super) fn transactional_id(scope: &RunContext<'_>) -> String {
     format!("{}-{}", scope.settings.exactly_once_group().unwrap_or_default(), scope.job)
 }
 
-/// Asks the leader, with retries, to fence the producers of earlier tasks. Returns `true` once no
-/// fencing is needed.
+/// Asks the Connect cluster's leader, with retries, to fence the transactional producers of the
+/// connector's earlier tasks. Returns `true` once that is done or unnecessary, and `false` if the
+/// caller must poll again.
 fn await_fencing(
     scope: &mut RunContext<'_>,
     is_asking: &mut bool,

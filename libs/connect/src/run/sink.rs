@@ -64,6 +64,8 @@ pub(crate) fn group_id(connector: &str) -> String {
 }
 
 impl Sink {
+    /// Creates the worker's state for a sink task, with its consumer and any producer for the dead
+    /// letter queue.
     pub(super) fn new(scope: &mut RunContext<'_>, config: &Properties) -> Result<Self> {
         let keys = scope
             .settings

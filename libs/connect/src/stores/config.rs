@@ -91,6 +91,8 @@ impl Default for ConfigStore {
 }
 
 impl ConfigStore {
+    /// Returns the state that has been requested for the connector, such as paused, or the default
+    /// state if none is stored.
     pub(crate) fn target_state(&self, connector: &str) -> TargetState {
         self.target_states.get(connector).copied().unwrap_or_default()
     }
@@ -115,6 +117,8 @@ impl ConfigStore {
         }
     }
 
+    /// Returns the stored configuration of the task `job`. Returns `None` if `job` is a connector
+    /// or an unknown task.
     pub(crate) fn task_config(&self, job: &Job) -> Option<&Arc<Properties>> {
         self.connectors.get(&job.connector)?.tasks.get(usize::try_from(job.task?).ok()?)
     }
@@ -237,7 +241,8 @@ pub(crate) fn target_state_entry(name: &str, state: TargetState) -> Entry {
     Entry::json(format!("target-state-{name}"), &json!({ "state": old, "state.v2": state }))
 }
 
-/// Builds the task count record, which marks the earlier tasks' producers as fenced.
+/// Builds the config topic record that stores a connector's task count. Writing it also signals
+/// that the producers of the connector's previous tasks have been fenced.
 pub(crate) fn task_count_entry(name: &str, count: usize) -> Entry {
     Entry::json(format!("tasks-fencing-{name}"), &json!({ "task-count": count }))
 }

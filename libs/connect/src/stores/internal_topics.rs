@@ -104,7 +104,8 @@ impl InternalTopics {
         self.writer.write(io, &self.names[store as usize], entries)
     }
 
-    /// Starts a write to the config topic, and returns its number for `config_outcome`.
+    /// Starts writing `entries` to Connect's config topic. Returns the write's sequence number,
+    /// with which `config_outcome` can be polled for the result.
     pub(super) fn write_config(&mut self, io: &mut Io, entries: Vec<Entry>) -> u64 {
         self.config = match &mut self.leader_writer {
             Some(writer) => {

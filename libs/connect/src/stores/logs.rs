@@ -16,7 +16,7 @@ use crate::topics::{NewTopic, TopicCreation};
 
 const LATEST: i64 = -1;
 
-/// Creates and reads a set of compacted topics, like Java's `KafkaBasedLog`.
+/// A reader of a set of compacted topics that also creates them, like Java's `KafkaBasedLog`.
 #[derive(Clone)]
 pub(crate) struct Logs {
     admin: Client<AdminLoop>,
@@ -65,6 +65,7 @@ impl Logs {
         })
     }
 
+    /// Returns the admin client that manages the Connect worker's internal topics.
     pub(crate) fn admin(&self) -> &AdminLoop {
         &self.admin
     }
@@ -90,7 +91,8 @@ impl Logs {
         self.logs[index].finished >= number
     }
 
-    /// Creates missing topics, then passes each new record to `take` with the index of its topic.
+    /// Creates any of these Connect storage topics that are missing. Once all exist, passes each
+    /// newly read record to `take`, with the index of its topic.
     pub(crate) fn tick(&mut self, io: &mut Io, take: impl FnMut(usize, ConsumerRecord)) -> Result<()> {
         self.admin.receive(io);
         let outcome = self.create(io).and_then(|exist| if exist { self.read(io, take) } else { Ok(()) });

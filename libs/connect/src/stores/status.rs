@@ -92,6 +92,7 @@ impl StatusStore {
         }
     }
 
+    /// Tells whether `topic` is recorded as one of the connector's active topics.
     pub(crate) fn has_topic(&self, connector: &str, topic: &str) -> bool {
         self.topics.get(connector).is_some_and(|topics| topics.contains(topic))
     }

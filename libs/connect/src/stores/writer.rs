@@ -65,6 +65,7 @@ impl Writer {
         self.producer.has_delivered_until(written.end).then(outcome)
     }
 
+    /// Tells whether the writer's producer has no records left to deliver.
     pub(crate) fn is_idle(&self) -> bool {
         self.producer.is_idle()
     }
@@ -100,7 +101,8 @@ impl LeaderWriter {
         io.wake();
     }
 
-    /// Returns whether the producer has its epoch and has committed its last write. After an error
+    /// Drives the leader's transactional producer, and returns whether it is ready for another
+    /// write. It is ready once it has its epoch and has committed its last write. After an error
     /// the writer must be replaced.
     pub(crate) fn poll(&mut self, io: &mut Io, topic: &str) -> Result<bool> {
         self.producer.receive(io);

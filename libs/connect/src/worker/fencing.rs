@@ -54,8 +54,9 @@ impl Worker {
         })))
     }
 
-    /// Fences the earlier tasks' producers in batches, then writes the task count record. Starts
-    /// over if the tasks or the leader have changed.
+    /// Fences the transactional producers of a connector's previous tasks, a limited number at a
+    /// time. Then writes the new task count to the config topic. Starts over if the tasks or the
+    /// leader have changed.
     pub(super) fn fence(&mut self, id: Id, fencing: &mut Fencing) -> Result<StepOutcome, RestError> {
         let (name, group_id) =
             (&fencing.connector, self.settings.cluster.as_ref().map_or("", |cluster| &cluster.group_id));

@@ -78,7 +78,8 @@ impl Jobs {
         self.slots.is_empty()
     }
 
-    /// Returns whether a job still runs here that the group has not assigned to this worker.
+    /// Tells whether this worker still runs a connector or task that `group` has not assigned to
+    /// it.
     pub(super) fn runs_any_but(&self, group: &Group) -> bool {
         self.slots.iter().any(|(job, slot)| slot.run.is_some() && !group.has(job))
     }
@@ -176,7 +177,8 @@ impl Worker {
         self.group.as_ref().is_none_or(|group| group.leads_at_rest(&self.stores.state.config))
     }
 
-    /// Deletes the statuses and active topics of removed jobs, if this worker is the leader.
+    /// Deletes the stored statuses of connectors and tasks that no longer exist, and the active
+    /// topics of such connectors. Only the leading worker does so.
     fn sweep_statuses(&mut self) {
         let (config, statuses) = (&self.stores.state.config, &self.stores.state.status);
         let state = (config.offset, statuses.changes, self.jobs.slots.len());
@@ -225,8 +227,8 @@ impl JobSlot {
         }
     }
 
-    /// Pauses, resumes or stops the running connector or task to match its target state and
-    /// version. `patience_ms` is the time that it gets to stop.
+    /// Pauses, resumes or stops the running connector or task to match its target state. One whose
+    /// configuration is outdated is stopped. `patience_ms` is the time allowed for stopping.
     fn reconcile(&mut self, io: &mut Io, patience_ms: i64) {
         let current = self.wanted.filter(|(version, _)| *version == self.version).map(|(_, state)| state);
         match (&mut self.run, current) {
@@ -298,8 +300,8 @@ impl JobSlot {
         io.wake();
     }
 
-    /// Releases a finished run, and fails the job if the run failed without having been told to
-    /// stop.
+    /// Releases the resources of a connector or task that has stopped running. If it ended with an
+    /// error, marks it as failed, unless it had been told to stop.
     fn end_run(&mut self, io: &mut Io, job: &Job) {
         let Some(run) = self.run.take() else { return };
         io.release(run.id);
@@ -331,7 +333,8 @@ impl JobSlot {
         }
     }
 
-    /// Returns the trace of a failure after which the job does not start again by itself.
+    /// Returns the error trace of a failed connector or task that will not be restarted
+    /// automatically, and `None` otherwise.
     pub(super) fn permanent_failure(&self) -> Option<&str> {
         let failure = self.failure.as_ref().filter(|_| self.run.is_none())?;
         failure.restart_at.is_none().then_some(&failure.trace)

@@ -24,7 +24,8 @@ pub(super) struct OffsetsCall {
     step: OffsetsStep,
 }
 
-/// Access to a connector's offsets, which differs between sources and sinks.
+/// The client that reads and changes one connector's offsets, with a variant each for source and
+/// sink connectors.
 #[derive(Clone)]
 enum OffsetsBackend {
     Source(SourceOffsets),

@@ -112,7 +112,9 @@ impl Worker {
         Ok(StepOutcome::Wait)
     }
 
-    /// Adds the worker's own errors to a validation, and redacts all secrets in it.
+    /// Completes the result of validating a connector's configuration. Adds the errors that the
+    /// Connect worker's own checks find, and redacts the secrets in the result's values and
+    /// messages.
     fn complete_validation(
         &self,
         validation: &mut Validation,

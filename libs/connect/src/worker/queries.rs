@@ -119,6 +119,8 @@ impl Worker {
             .ok_or_else(|| RestError::new(403, "Topic tracking is disabled."))
     }
 
+    /// Looks up the connector `name` in the config store, or returns the REST error for an unknown
+    /// connector.
     pub(super) fn connector(&self, name: &str) -> Result<&StoredConnector, RestError> {
         self.stores.state.config.connectors.get(name).ok_or_else(|| RestError::no_connector(name))
     }
@@ -160,7 +162,8 @@ impl Worker {
         Ok(ConnectorStatus { name, connector, tasks: jobs.collect(), kind: self.kind(self.connector(name)?) })
     }
 
-    /// Returns a job's status. For this worker's jobs, the local report wins over the status topic.
+    /// Returns the status of a connector or task. For one that runs on this worker, its locally
+    /// reported status takes precedence over the status topic.
     fn status(&self, job: &Job) -> Option<&Status> {
         let own = self.jobs.slots.get(job).and_then(|slot| slot.reported.as_ref());
         own.or(self.stores.state.status.jobs.get(job)).filter(|_| self.connector(&job.connector).is_ok())

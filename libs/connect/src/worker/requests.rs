@@ -318,8 +318,9 @@ impl Worker {
         self.leader().is_some_and(|leader| !matches!(leader, Leader::Other(known) if known == url))
     }
 
-    /// Forwards the request to the leader or makes it wait. Returns `None` if this worker may
-    /// execute it and write now.
+    /// Decides where a REST request that writes configuration is executed. Returns `None` if this
+    /// worker may execute it now. Otherwise forwards it to the group's leader or makes it wait, and
+    /// returns that outcome.
     pub(super) fn route_to_leader(
         &mut self,
         id: Id,
@@ -336,8 +337,8 @@ impl Worker {
         self.forward(id, pending, url).map(Some)
     }
 
-    /// Forwards a request to `url`. There are at most two hops: to the leader, and from there to a
-    /// job's worker.
+    /// Forwards a REST request to the worker at `url`. There are at most two hops: to the leader,
+    /// and from there to the worker that runs the connector or task.
     pub(super) fn forward(
         &mut self,
         id: Id,
@@ -447,6 +448,7 @@ impl Worker {
     }
 }
 
+/// Builds the HTTP 500 error for a request that fails because the worker is shutting down.
 fn shutdown_error() -> RestError {
     RestError::new(500, "Worker is shutting down")
 }

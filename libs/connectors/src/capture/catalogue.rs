@@ -30,6 +30,7 @@ pub(super) struct CapturedTable {
 }
 
 impl CapturedTable {
+    /// Returns the name as `schema.table`, without SQL quoting.
     pub(super) fn full_name(&self) -> String {
         format!("{}.{}", self.schema, self.name)
     }
@@ -112,7 +113,8 @@ pub(super) fn running_transactions(connection: &mut Connection) -> Result<HashSe
     connection.rows(sql, &[])?.iter().map(|[xid]| parse_number(xid)).collect()
 }
 
-/// Lists, by table, the transactions that may have written to it and are not visible yet.
+/// Maps each table's OID to the ids of the PostgreSQL transactions that hold a write lock on it.
+/// Any changes that they have made are not visible yet.
 pub(super) fn writing_transactions(connection: &mut Connection) -> Result<HashMap<u32, Vec<u32>>> {
     let sql = "WITH held AS (SELECT * FROM pg_locks WHERE granted) SELECT r.relation, x.transactionid \
                FROM held r JOIN held x USING (virtualtransaction) JOIN pg_database d ON d.oid = r.database \
@@ -125,7 +127,8 @@ pub(super) fn writing_transactions(connection: &mut Connection) -> Result<HashMa
     Ok(writers)
 }
 
-/// Waits some seconds for a commit to become visible, and returns whether it has.
+/// Waits a few seconds at most for the committed PostgreSQL transaction `xid` to become visible to
+/// queries. Returns whether it has.
 pub(super) fn await_visible(connection: &mut Connection, xid: u32) -> Result<bool> {
     for wait_ms in VISIBILITY_WAITS_MS {
         if are_visible(connection, &[xid])? {
@@ -208,7 +211,7 @@ pub(super) fn key_columns(connection: &mut Connection, table: u32) -> Result<Vec
     Ok(connection.rows::<1>(sql, &[&table.to_string()])?.into_flattened())
 }
 
-/// A column's type, with its domains resolved.
+/// A PostgreSQL column's type. A domain (`CREATE DOMAIN`) is resolved to its base type.
 #[derive(Debug, Default)]
 pub(super) struct ColumnType {
     /// The name of the type, or of an array's elements. It is empty for a composite type.

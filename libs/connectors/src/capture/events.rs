@@ -56,7 +56,8 @@ struct Topic {
 }
 
 impl Topic {
-    /// Builds a record for this topic from the key's only field and the value's fields.
+    /// Builds a record for this topic. Its key is a struct whose only field is `key`, and its value
+    /// is a struct with the fields in `value`.
     fn record(&self, key: Value, value: Vec<Value>) -> Record {
         let record =
             Record::new(self.name.clone(), SchemaAndValue::new(self.value.clone(), Value::Struct(value)));
@@ -202,8 +203,8 @@ impl Events {
         }
     }
 
-    /// Queues a record whose envelope begins with `start`: its `before`, `after`, `source` and
-    /// `transaction` fields.
+    /// Queues a Debezium change event for the table's topic. `start` holds the event's first four
+    /// fields: `before`, `after`, `source` and `transaction`.
     fn push(
         &mut self,
         table: &Table,
@@ -296,7 +297,8 @@ impl Events {
         format!("{}:{}", self.source.xid.unwrap_or_default(), self.source.lsn).into()
     }
 
-    /// Builds an event's `source` field for the current log position.
+    /// Builds the `source` field of a Debezium change event, which names the table and the current
+    /// position in PostgreSQL's write-ahead log.
     fn source_block(&self, [schema, table]: &[Value; 2], snapshot: Value) -> Value {
         let (SourceInfo { time, xid, lsn, last_commit, origin }, [version, connector, name, database]) =
             (&self.source, self.constants.clone());

@@ -55,9 +55,9 @@ const LOCK_RETRY: Duration = Duration::from_secs(1);
 /// Fewer failures in a row may come from migrations that ran at the same moment.
 const LASTING_FAILURES: u32 = 3;
 
-/// The state of `ottla.exact.copies`, which writes all rows of a table to its topic and then
-/// streams its changes. It tracks the tables that await a copy, the copy in progress and the tables
-/// being streamed.
+/// The capture connector's state in the `ottla.exact.copies` mode. In that mode, all rows of a
+/// table are first copied to its topic, and its changes are streamed afterwards. The state tracks
+/// the tables that await a copy, the copy in progress and the tables being streamed.
 pub(super) struct ExactCopies {
     stored: Stored,
     /// The stored state as JSON for the offset; `None` after it has changed.
@@ -203,12 +203,14 @@ impl ExactCopies {
         self.copy.is_none() && self.has_pending_copies() && self.writers.need_stream_from(lsn)
     }
 
-    /// Returns whether any table is waiting for a copy or being copied.
+    /// Tells whether any captured table still needs a full copy of its existing rows, or is being
+    /// copied now.
     fn has_pending_copies(&self) -> bool {
         self.streamed.len() < self.stored.tables.len()
     }
 
-    /// Schedules every table for a new copy, since the replication slot has lost changes.
+    /// Schedules a new full copy of every captured table. Call it when PostgreSQL's replication
+    /// slot has lost changes.
     pub(super) fn schedule_all_copies(&mut self) {
         // The server may be another, with a shorter log.
         self.stored.history = History::default();
@@ -217,8 +219,9 @@ impl ExactCopies {
         Vec::from_iter(self.stored.tables.keys().cloned()).iter().for_each(|topic| self.schedule_copy(topic));
     }
 
-    /// Records that the worker has saved a source offset. `text` is that offset's JSON state of the
-    /// table copies. A scheduled copy may begin only after a state that lists it has been saved.
+    /// Records that the Connect worker has saved a source offset. `text` is the JSON in that offset
+    /// which describes the table copies. A scheduled table copy may begin only after an offset that
+    /// lists it has been saved.
     pub(super) fn note_saved(&mut self, text: &str) {
         #[derive(Deserialize)]
         struct Saved {
@@ -231,8 +234,8 @@ impl ExactCopies {
         }
     }
 
-    /// Schedules the table for a new copy, stops streaming it, and marks any running copy of it as
-    /// outdated.
+    /// Schedules a new snapshot of the table whose events go to `topic`, and stops streaming that
+    /// table's changes. Any snapshot of it that is in progress is marked as outdated.
     fn schedule_copy(&mut self, topic: &str) {
         let entry = self.stored.tables.entry(topic.to_owned()).or_default();
         self.copy.iter_mut().for_each(|copy| copy.is_outdated |= *copy.table.topic == *topic);
@@ -340,9 +343,10 @@ impl ExactCopies {
         })
     }
 
-    /// Records a table's current structure, provided that the data already sent to `topic` is still
-    /// valid under it. Returns `false` if the table must be copied again instead. A new table
-    /// partition needs no copy if its OID is in `empty_leaves`.
+    /// Stores a captured table's current definition, provided that the rows already sent to `topic`
+    /// are still valid under that definition. Returns `false` if the whole table must be copied
+    /// again instead. `empty_leaves` holds the OIDs of new, empty table partitions, which need no
+    /// copy.
     fn try_adopt_structure(
         &mut self,
         topic: &str,
@@ -374,9 +378,10 @@ impl ExactCopies {
         Ok(!streamed.references.have_changed(sql)?)
     }
 
-    /// Begins a pending table copy or reads its next row, and returns the number of bytes read.
-    /// Returns `None` if no copy is running or due; only then may the replication stream be read.
-    /// Call it between transactions. `recent` holds the ids of the stream's last transactions.
+    /// Advances the copying of whole tables: begins a pending copy, or reads the running copy's
+    /// next row. Returns the number of bytes read, or `None` if no copy is running or due. The
+    /// replication stream may be read only after `None`. Call it between the stream's transactions,
+    /// with the ids of the latest ones in `recent`.
     pub(super) fn step(&mut self, recent: &VecDeque<u32>, parts: &mut CopyContext<'_>) -> Option<usize> {
         let (topic, outcome) = match &mut self.copy {
             Some(copy) => match copy.next(parts.events) {
@@ -433,8 +438,8 @@ impl ExactCopies {
             .map(|(topic, _)| topic.clone())
     }
 
-    /// Starts copying the topic's table, or marks it as dropped if it is gone. Schedules a retry if
-    /// the copy cannot start yet.
+    /// Starts copying the rows of the PostgreSQL table that is captured to `topic`, or emits a drop
+    /// marker if the table is gone. Schedules a retry if the copy cannot start yet.
     fn begin(
         &mut self,
         topic: &str,
@@ -561,9 +566,10 @@ impl ExactCopies {
         }
     }
 
-    /// Handles a logical decoding message if it is a signal to this connector: checks the captured
-    /// tables, and schedules the copies that the signal requests. Once a table's topic holds
-    /// everything committed before the signal, it gets a marker event with the signal's LSN.
+    /// Handles a PostgreSQL logical decoding message that carries a signal for this connector, and
+    /// ignores any other. It checks the captured tables, and schedules the table copies that the
+    /// signal requests. Each table's topic gets a marker event with the signal's LSN, once it holds
+    /// everything committed before the signal.
     pub(super) fn message(
         &mut self,
         prefix: &str,

@@ -58,9 +58,9 @@ impl History {
         Ok(())
     }
 
-    /// Returns whether the server's write-ahead log differs from what was streamed earlier, as
-    /// after a restore from backup. It checks the range from `confirmed`, the replication slot's
-    /// LSN, to `read`, the saved offset's LSN.
+    /// Returns whether PostgreSQL's write-ahead log differs from what was streamed earlier, as
+    /// after a restore from backup. It checks the log between the replication slot's LSN
+    /// (`confirmed`) and the LSN in the connector's saved offset (`read`).
     pub(super) fn has_diverged(
         &self,
         confirmed: u64,

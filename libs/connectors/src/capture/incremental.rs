@@ -73,6 +73,7 @@ struct Chunk {
 }
 
 impl IncrementalSnapshots {
+    /// Creates the state of a connector's incremental snapshots, resuming from `progress`.
     pub(super) fn new(progress: Progress) -> Self {
         Self { progress, ..Self::default() }
     }
@@ -142,7 +143,8 @@ impl IncrementalSnapshots {
         Ok(())
     }
 
-    /// Queues a snapshot of a whole table, unless one is about to begin.
+    /// Queues an incremental snapshot of a whole table, unless one that starts at its first row is
+    /// already queued.
     pub(super) fn read_again(&mut self, oid: u32, table: String, settings: &Settings) {
         let scan =
             Scan { oid, table, filter: String::new(), surrogate_key: String::new(), after: Vec::new() };
@@ -164,8 +166,8 @@ impl IncrementalSnapshots {
         );
     }
 
-    /// Remembers the id of a streamed transaction. It must be visible before the incremental
-    /// snapshot reads another chunk of rows.
+    /// Remembers the id of a transaction seen in the replication stream. The incremental snapshot
+    /// reads no further chunk of rows until that transaction is visible to queries.
     pub(super) fn note_transaction(&mut self, xid: u32, connection: &mut Connection) -> Result<()> {
         if self.recent.len() >= RECENT_MAX {
             let running = catalogue::running_transactions(connection)?;
@@ -176,9 +178,9 @@ impl IncrementalSnapshots {
     }
 
     /// Makes the incremental snapshot wait for all open writing transactions, if PostgreSQL has
-    /// synchronous standbys. A transaction that awaits a standby still looks open, although an
-    /// earlier task may already have streamed its commit. An unprivileged database user cannot tell
-    /// which ones these are.
+    /// synchronous standbys. A commit that awaits a standby is not visible yet, although an earlier
+    /// task may already have streamed it. All are awaited, since an unprivileged database user
+    /// cannot tell such transactions from other open ones.
     pub(super) fn note_earlier_transactions(&mut self, connection: &mut Connection) -> Result<()> {
         if connection.command("SHOW synchronous_standby_names")? != [[""]] {
             self.recent.extend(catalogue::writing_transactions(connection)?.into_values().flatten());
@@ -206,9 +208,9 @@ impl IncrementalSnapshots {
         chunk.indexes.remove(&key).and_then(|index| chunk.rows[index].take()).is_some()
     }
 
-    /// Advances an incremental snapshot; call it between transactions. It reads and buffers a chunk
-    /// of rows, which a later call emits once the replication stream's LSN `received` has caught up
-    /// with the chunk. Returns the size in bytes of the emitted rows.
+    /// Advances an incremental snapshot; call it between transactions. One call reads and buffers a
+    /// chunk of rows. A later call emits them, once the replication stream's LSN `received` has
+    /// caught up with the chunk, and returns their size in bytes.
     pub(super) fn step(
         &mut self,
         received: u64,

@@ -101,7 +101,8 @@ impl Migrations {
         self.check(connection, settings)
     }
 
-    /// Clears a table's warning about a migration, because its rows are being read again.
+    /// Clears the warning that a schema migration has altered `table`. Call it when the table's
+    /// rows are being read again.
     pub(super) fn clear_warning(&mut self, table: &str) {
         self.tables.get_mut(table).into_iter().for_each(|known| known.change = None);
         self.schedule.expedite();
@@ -232,9 +233,9 @@ impl Known {
 }
 
 /// Tells whether adding a column has filled the existing rows of `leaf` with a default value.
-/// `leaf` is `table` itself or one of its partitions. A column is new if its number in `table`
-/// exceeds `last_column`, and is found in `leaf` by name, since partitions number their columns
-/// separately.
+/// `leaf` is `table` itself or one of its partitions. The new columns are those numbered above
+/// `last_column` in `table`. They are matched in `leaf` by name, since partitions number their
+/// columns separately.
 fn has_filled_column(leaf: &Structure, table: &Structure, last_column: i16) -> bool {
     let mut added = table.columns.iter().filter(|column| column.number > last_column);
     added.any(|column| leaf.columns.iter().any(|own| own.name == column.name && own.is_filled))

@@ -254,6 +254,7 @@ impl<'a> Reader<'a> {
         self.0.split_off(..2)?.try_into().ok().map(u16::from_be_bytes)
     }
 
+    /// Reads a big-endian 32-bit integer, or returns `None` if too few bytes are left.
     fn int(&mut self) -> Option<u32> {
         self.0.split_off(..4)?.try_into().ok().map(u32::from_be_bytes)
     }

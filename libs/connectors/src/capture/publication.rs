@@ -74,8 +74,8 @@ impl Publication {
         self.pubgencols == "s"
     }
 
-    /// Describes the columns and rows of a table that a snapshot reads, by the publication's column
-    /// lists and row filters.
+    /// Determines which columns and rows of `table` a snapshot should read, according to the
+    /// PostgreSQL publication's column lists and row filters.
     pub(super) fn select(
         &self,
         table: &CapturedTable,
@@ -113,7 +113,9 @@ impl Publication {
         Ok(Selection { table: Table::new(oid, relation, &[], connection, settings)?, from, has_row_filter })
     }
 
-    /// Whether all changes of the table's rows reach its topic.
+    /// Tells whether this PostgreSQL publication delivers all of the table's row changes to the
+    /// table's topic. A partitioned table also qualifies if all its partitions are published and
+    /// none is captured separately.
     fn covers(
         &self,
         table: &CapturedTable,
@@ -138,8 +140,9 @@ fn wanted_tables(connection: &mut Connection, settings: &Settings) -> Result<Vec
     Ok(tables)
 }
 
-/// Prepares the publication. It must exist before the slot, because the server decodes each change
-/// with the publication of that time.
+/// Creates or updates the connector's PostgreSQL publication, as `publication.autocreate.mode`
+/// allows. The publication must exist before the replication slot, because the server decodes each
+/// change with the publication as it was when the change was made.
 pub(super) fn prepare(connection: &mut Connection, settings: &Settings) -> Result<()> {
     let (config, mut tables) = (&settings.config, wanted_tables(connection, settings)?);
     tables.retain(|table| table.is_logged);

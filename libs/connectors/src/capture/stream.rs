@@ -149,9 +149,9 @@ impl Stream {
         Ok(Some(bytes.len()))
     }
 
-    /// Records that all transactions committed before `lsn` have arrived. Moves `position` to
-    /// `lsn`, unless a snapshot is waiting. Any progress within a partly read transaction is kept,
-    /// because that transaction commits later.
+    /// Records that all transactions committed before `lsn` have arrived. Moves the connector's
+    /// `position` to `lsn`, unless a snapshot is waiting for the stream. If a transaction is partly
+    /// read, `position` keeps the progress within it, because that transaction commits after `lsn`.
     fn advance(&mut self, lsn: u64, position: &mut Position) {
         self.received = self.received.max(lsn);
         if self.until.is_none() && lsn > position.lsn {
@@ -237,8 +237,8 @@ impl Stream {
     }
 
     /// Handles a replication message when `ottla.exact.copies` is on. Messages about tables and
-    /// their rows go to `ExactCopies`, which emits the events that keep the tables' copies equal to
-    /// them.
+    /// rows are passed to `ExactCopies`. That emits the events which keep each downstream copy
+    /// identical to its source table.
     fn handle_with_copies(
         &mut self,
         lsn: u64,
@@ -364,7 +364,9 @@ impl Stream {
         Ok(())
     }
 
-    /// Counts a change in the current transaction, and calls `write` if its table is captured.
+    /// Handles a change event of the replication stream for the table whose OID is `relation`, and
+    /// counts it in the current transaction. If that table is captured, calls `write` to produce
+    /// the event's records.
     fn handle_change(
         &mut self,
         lsn: u64,
@@ -389,10 +391,9 @@ impl Stream {
         }
     }
 
-    /// Advances the stream position past the current change event. `length` is the number of
-    /// records that were buffered before this event. If the event was already read before a
-    /// restart, its records are dropped instead: they were built only to keep the transaction's
-    /// event counts right.
+    /// Advances the replication stream's position past the current change event. If the event was
+    /// already read before a restart, drops its records instead, by truncating the buffer to its
+    /// earlier `length`. Such records are built only to keep the transaction's event counts right.
     fn finish_event(&self, kind: &'static str, length: usize, reading: &mut StreamContext<'_>) -> Result<()> {
         let (xid, event) = self.transaction.ok_or_else(unexpected_response)?;
         if reading.position.covers(xid, event) {

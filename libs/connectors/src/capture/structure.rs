@@ -167,14 +167,14 @@ pub(super) struct TypePart {
     text: String,
 }
 
-/// Digests of a table's file numbers and column versions, for detecting that a column's values were
-/// converted. `ALTER COLUMN … TYPE … USING` changes both, even if it keeps the type. `VACUUM FULL`
-/// and `TRUNCATE` change only the files.
+/// Two digests that reveal whether a PostgreSQL table's column values were converted: one of its
+/// data files' numbers, and one of its columns' versions. `ALTER COLUMN … TYPE … USING` changes
+/// both, even if it keeps the type. `VACUUM FULL` and `TRUNCATE` change only the files.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Rewrites(String, String);
 
-/// The time at which the tables' structure is next checked for migrations. A large catalogue is
-/// read less often.
+/// The timing of the next check for schema changes in the captured PostgreSQL tables. Checks are
+/// less frequent if the database's catalogue is large.
 pub(super) struct Schedule {
     earliest: Instant,
     due: Instant,
@@ -269,8 +269,9 @@ impl Attribute {
 }
 
 impl Rewrites {
-    /// Combines several tables' digests of file numbers and column versions into one value, which
-    /// changes if any of the tables is rewritten.
+    /// Combines the fingerprints of several tables into one, which changes if PostgreSQL rewrites
+    /// any of the tables. A fingerprint consists of digests of a table's file numbers and column
+    /// versions.
     pub(super) fn of_all<'a>(tables: impl Iterator<Item = &'a Self>) -> Self {
         let (files, versions): (Vec<_>, Vec<_>) = tables.map(|table| (&table.0, &table.1)).unzip();
         Self(digest(&files), digest(&versions))
@@ -289,7 +290,8 @@ pub(super) fn digest(value: &impl Serialize) -> String {
 }
 
 impl Schedule {
-    /// Creates a schedule that is due at once.
+    /// Creates the schedule for checking the tables' structure for changes, with the first check
+    /// due at once.
     pub(super) fn now() -> Self {
         Self::after_pause(Duration::ZERO, Duration::ZERO)
     }

@@ -360,9 +360,9 @@ pub(super) fn generated_key_error(column: &str) -> Error {
 }
 
 /// Returns the indexes of the columns that form a table's record key. They come from
-/// `message.key.columns`, or else from `declared`, the current primary key or unique index. The
-/// replica identity is used instead if the table was dropped or changed after `relation` was
-/// logged.
+/// `message.key.columns`, or else from `declared`, the columns of the current primary key or unique
+/// index. If the table has been dropped or changed since the replication stream described it as
+/// `relation`, its replica identity replaces `declared`.
 fn key_indexes(
     relation: &Relation,
     declared: Vec<String>,
@@ -426,9 +426,8 @@ impl Column {
         })
     }
 
-    /// Marks the column's schema with `NO_BACKFILL` if rows that predate the column hold a value
-    /// other than its default in the source database. The marker says that the default must not be
-    /// applied to those rows.
+    /// Adds `NO_BACKFILL` to the column's schema if its default must not be applied to rows that
+    /// predate the column. That is so if those rows hold another value in the source database.
     fn with_backfill_marker(self, current: &CurrentColumn) -> Self {
         let older = text::parse_array(&current.older_value).and_then(|mut one| self.form.value(&one.pop()??));
         match self.schema.default_value().is_some_and(|default| Some(default) != older.as_ref()) {

@@ -117,8 +117,8 @@ impl CaptureTask {
         Ok(task)
     }
 
-    /// Opens a session: prepares the publication and the slot, and starts the snapshot and the
-    /// stream, each as needed.
+    /// Connects to PostgreSQL, and prepares the publication and the replication slot. Starts the
+    /// snapshot and the replication stream, each only if needed.
     fn connect(&mut self) -> Result<Session> {
         let mut sql = slot::connect(&self.settings)?;
         if !self.settings.streams() {

@@ -176,9 +176,10 @@ impl Conversion {
         }
     }
 
-    /// Returns whether Debezium lacks a placeholder for an unchanged TOAST value of this type. That
-    /// is so for arrays and vectors of `smallint` or of floats. Consumers would mistake Ottla's
-    /// placeholder for real data.
+    /// Returns whether Debezium defines no placeholder for an unchanged TOAST value of this type, a
+    /// large value that PostgreSQL omits from an update. This applies to arrays and vectors of
+    /// `smallint` or of floats. For these types, consumers would mistake Ottla's own placeholder
+    /// for real data.
     pub(super) fn lacks_known_placeholder(&self) -> bool {
         let (Self::Vector(element) | Self::Array { element, .. }) = self else { return false };
         matches!(**element, Self::Int16 | Self::Float32 | Self::Float64)
@@ -211,7 +212,8 @@ impl Conversion {
     }
 }
 
-/// `unavailable.value.placeholder`, which stands for a large value that an update has not changed.
+/// The value that change events carry in place of a large column value that an update has not
+/// changed. It is set by `unavailable.value.placeholder`.
 pub(crate) struct Placeholder {
     pub(super) bytes: Vec<u8>,
     /// The placeholder as a string, as an `hstore` in JSON, and in an array of UUIDs.

@@ -87,8 +87,8 @@ impl Generator {
     }
 }
 
-/// Writes one random record. Its methods return `None` if the step budget runs out, or if a value
-/// does not fit its type.
+/// A generator of one random Avro record. Its methods return `None` if the record takes too many
+/// steps to generate, or if a value does not fit its type.
 struct RandomWriter<'a> {
     schema: &'a AvroSchema,
     rules: &'a HashMap<NodeId, Rule>,
@@ -174,8 +174,9 @@ impl RandomWriter<'_> {
         Some(())
     }
 
-    /// Writes an Avro string from the rule's options, iteration, regular expression or length,
-    /// between its prefix and suffix.
+    /// Generates a string and writes it in Avro encoding. Depending on `rule`, it is a random
+    /// choice from a list, the next number of a sequence, a match of a regular expression, or
+    /// random letters. The rule's prefix and suffix are added.
     fn string(&mut self, rule: &Rule) -> Option<()> {
         let mut text = rule.prefix.clone().into_bytes();
         if let Some(index) = self.random_index(rule.options.len()) {
@@ -314,8 +315,8 @@ fn scale(node: &Node) -> i32 {
     }
 }
 
-/// Returns the default bounds for random values of an Avro `int` or `long`. `is_free` says that no
-/// rule constrains the value. Dates and times then get a narrower range.
+/// Returns the default bounds for random values of an Avro `int` or `long`. Dates and times get a
+/// narrower range if `is_free`, which means that the schema has no generation rule for the value.
 fn bounds(node: &Node, is_free: bool) -> [i64; 2] {
     match (node.logical.filter(|_| is_free), &node.kind) {
         (Some(Logical::Date), _) => [0, DAYS],

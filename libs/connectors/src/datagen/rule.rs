@@ -149,7 +149,8 @@ impl Iteration {
         })
     }
 
-    /// Returns the value of the sequence after this many steps.
+    /// Returns value number `iteration` of the generated arithmetic sequence. The sequence wraps
+    /// around if it has a period.
     fn at(&self, iteration: i64) -> i128 {
         let distance = self.initial.wrapping_add(self.step.wrapping_mul(iteration.into()));
         self.start.wrapping_add(self.period.map_or(distance, |period| distance % period))
@@ -172,7 +173,8 @@ fn field<'a, T>(
     given.get(key).map(|value| read(value).ok_or_else(|| format!("'{key}' must be {expected}"))).transpose()
 }
 
-/// Parses `min` and `max`; `None` if both are missing, one is not a number, or the range is empty.
+/// Parses the `min` and `max` fields of a range for generated values. Returns `None` if both are
+/// missing, either is not a number, or the range is empty.
 fn parse_range(given: &Json) -> Option<[Option<Json>; 2]> {
     let bounds = ["min", "max"].map(|key| given.get(key).cloned());
     let is_right = match bounds.each_ref().map(|bound| bound.as_ref().map(Json::as_f64)) {

@@ -86,7 +86,8 @@ impl Dialect {
         if self == Self::Postgres { format!("${number}") } else { "?".to_owned() }
     }
 
-    /// Returns the SQL for a built-in operator, such that no user's overload can take its place.
+    /// Returns the SQL for the built-in operator `symbol`. For PostgreSQL it is qualified with
+    /// `pg_catalog`, so that no user-defined overload can be chosen instead.
     pub(super) fn operator(self, symbol: &str) -> String {
         if self == Self::Postgres { format!("OPERATOR(pg_catalog.{symbol})") } else { symbol.to_owned() }
     }

@@ -11,8 +11,8 @@ pub(super) trait Driver: Send {
     /// Runs a statement without parameters.
     fn run(&mut self, sql: &str) -> Result<()>;
 
-    /// Runs a statement with parameters, and keeps it prepared for reuse. It may return before the
-    /// database has answered, so that only the next `run` reports an error.
+    /// Runs a statement with parameters, and keeps it prepared for reuse. This call may return
+    /// before the database has answered. An error is then reported by the next call of `run`.
     fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()>;
 
     /// Fails if the user's SQL could run a function or operator overload that another database user

@@ -225,6 +225,8 @@ fn record_keys() -> [ConfigKey; 5] {
     ]
 }
 
+/// Connects to the source database. For PostgreSQL and MySQL, also sets the configured transaction
+/// isolation level, if any.
 fn connect(settings: &Settings, context: &Context) -> Result<Box<dyn Driver>> {
     let mut driver = settings.database.connect(false, context)?;
     match (settings.database.dialect, &settings.isolation) {

@@ -101,6 +101,8 @@ impl ToSql for Cell<'_> {
     }
 }
 
+/// Converts a SQLite column value to the JDBC connector's `Cell`. Text that is not valid UTF-8
+/// becomes bytes.
 fn read_cell(value: ValueRef<'_>) -> Cell<'_> {
     match value {
         ValueRef::Null => Cell::Null,

@@ -64,6 +64,7 @@ pub(super) struct FileUrl {
 pub(super) struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
+    /// Returns the value of the JDBC URL's parameter `name`, ignoring the name's case.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         let found = self.0.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
         found.map(|(_, value)| value.as_str())

@@ -58,8 +58,8 @@ pub(super) fn placeholder(topic: &str) -> Acl {
     Acl::deny("User:mm2-placeholder", Operation::Read, ResourceType::Topic, topic)
 }
 
-/// Returns whether an ACL is not copied directly to the target cluster: its resource is not a
-/// literal topic name, or it allows Write.
+/// Tells whether an ACL is excluded from direct copying to the target cluster. It is excluded if
+/// its resource is not a literal topic name, or if it allows Write.
 pub(super) fn is_excluded(acl: &Acl) -> bool {
     (acl.resource_type, acl.pattern_type) != (ResourceType::Topic, PatternType::Literal)
         || (acl.permission, acl.operation) == (Permission::Allow, Operation::Write)

@@ -189,8 +189,9 @@ struct Groups {
 }
 
 impl Groups {
-    /// Records an offset sync. If the topic ids have changed or the target offset went back, first
-    /// drops the partition's earlier syncs and checkpoints.
+    /// Records a MirrorMaker offset sync, which maps a range of source offsets to target offsets.
+    /// If the topic ids have changed or the target offset went back, first drops the partition's
+    /// earlier syncs and checkpoints.
     fn add_offset_sync(&mut self, upstream: TopicPartition, run: OffsetRange, ids: Option<String>) {
         let at = TopicPartition::new(self.policy.target_topic(&upstream.topic), upstream.partition);
         let (runs, known) = self.runs.entry(upstream).or_default();
@@ -204,8 +205,9 @@ impl Groups {
         *known = ids;
     }
 
-    /// Returns the target partitions whose offset syncs are still valid, and drops the checkpoints
-    /// of all others. Stale syncs remain after a trial run, or when a topic is recreated.
+    /// Returns the target cluster's partitions whose MirrorMaker offset syncs are still valid, and
+    /// drops the group checkpoints of all other partitions. Syncs can be stale if they are left
+    /// from an earlier trial of mirroring, or if a topic was recreated.
     fn retain_valid_partitions(&mut self) -> Result<HashSet<TopicPartition>> {
         let (source, target, mut current) =
             (self.source.topic_ids()?, self.target.topic_ids()?, HashSet::new());
@@ -231,8 +233,9 @@ impl Groups {
         Ok(current)
     }
 
-    /// Translates the groups' offsets. Returns a checkpoint record for each that has advanced, or
-    /// whose group was rewound.
+    /// Translates the consumer groups' committed source offsets to target offsets. Returns a
+    /// MirrorMaker checkpoint record for each partition whose translated offset has advanced, or
+    /// whose source offset was rewound.
     fn translate(&mut self, now_ms: i64) -> Result<Vec<SourceRecord>> {
         let ask = |group: &String| self.source.block_on_call(self.source.admin.list_group_offsets(group));
         let committed = self.checkpoints.keys().map(ask).collect::<Result<Vec<_>>>()?;
@@ -274,10 +277,10 @@ impl Groups {
         Ok(records)
     }
 
-    /// Finds the partitions in which `group` has committed an offset at or before the source's log
-    /// start. Returns the log start offset of each one's target partition, if `is_chosen` accepts
-    /// it. No offset sync can translate such an offset, since the records before it were never
-    /// copied.
+    /// Translates the group's committed offsets that are at or before the source partition's log
+    /// start. Each becomes the log start offset of the target partition, if `is_chosen` accepts
+    /// that partition. Offset syncs cannot translate these offsets, since the records before them
+    /// were never copied.
     fn unread_start_offsets(
         &self,
         group: &str,

@@ -53,8 +53,9 @@ impl Side {
         Producer::new(&self.client(config, "producer")?).map_err(|error| self.bootstrap_error(&error))
     }
 
-    /// Builds the settings of a `consumer`, `producer` or `admin` client from the keys under
-    /// `SIDE.cluster.`, `KIND.` and `SIDE.KIND.`. A later prefix wins.
+    /// Builds the settings of a client of the source or target cluster. `kind` is `consumer`,
+    /// `producer` or `admin`. The source's consumer, for example, takes the keys under
+    /// `source.cluster.`, `consumer.` and `source.consumer.`, and a later prefix wins.
     pub(super) fn client(self, config: &Config, kind: &str) -> Result<ottla_kafka::Config> {
         let side = self.name();
         // In `connect-mirror-maker` a cluster's keys hold those of the worker too.

@@ -21,7 +21,8 @@ pub(super) const MIGRATION_PREFIX: &str = "_ottla_migrate_";
 pub(super) const ALLOWS_REVERSE: &str = "ottla.allow.reverse";
 const SCHEMAS: &str = "_schemas";
 
-/// A topic of the source, and the topic of the target in which its records arrive.
+/// A topic in MirrorMaker's source cluster, paired with the topic in the target cluster that its
+/// records are replicated to.
 pub(super) struct Route<'a> {
     pub(super) topic: &'a str,
     pub(super) destination: Arc<str>,
@@ -43,9 +44,9 @@ impl TopicCopy<'_> {
         self.route.topic == SCHEMAS && *self.route.destination == *SCHEMAS
     }
 
-    /// Lists the ids of the topics that were themselves replicated into this copy's source topic.
-    /// `upstream` holds the record keys of the source cluster's origins topic, which tracks where
-    /// each replicated topic came from.
+    /// Lists the ids of the topics that were replicated into this copy's source topic, earlier in a
+    /// chain of mirrors. The source cluster records them in its origins topic, whose record keys
+    /// are in `upstream`.
     fn origins<'a>(&self, upstream: &'a BTreeSet<String>) -> impl Iterator<Item = &'a str> {
         let prefixes = [key(self.original_id, ""), key(&placeholder_id(self.route.topic), "")];
         prefixes.into_iter().flat_map(|prefix| {
@@ -54,7 +55,8 @@ impl TopicCopy<'_> {
     }
 }
 
-/// Access to the records in both clusters that say where replicated topics and ACLs came from.
+/// A handle on MirrorMaker's source and target clusters, for the stored information on where each
+/// replicated topic and ACL came from.
 pub(super) struct Origins<'a> {
     pub(super) source: &'a Cluster,
     pub(super) target: &'a Cluster,
@@ -145,9 +147,9 @@ impl Origins<'_> {
         refuse_circle(&self.read(self.source)?).or_else(|circle| self.write(&keys, false).and(Err(circle)))
     }
 
-    /// Fails if `circle` holds a topic, one whose records would be replicated back to the cluster
-    /// that they came from. Such a cycle is accepted if the configuration allows reverse
-    /// replication, or filters records by a header.
+    /// Fails if `circle` is `Some`, meaning that this topic's records would be replicated back to
+    /// the cluster that they came from. Such a cycle is accepted if the configuration allows
+    /// reverse replication, or filters records by a header.
     fn refuse_cycle(&self, circle: Option<&TopicCopy<'_>>) -> Result<()> {
         let is_allowed = self.config.boolean(ALLOWS_REVERSE) || self.filters_by_header();
         let Some(topic) = circle.filter(|_| !is_allowed).map(|copy| copy.route.topic) else { return Ok(()) };
@@ -207,9 +209,9 @@ impl Origins<'_> {
     }
 
     /// Fails if a schema id means different schemas in the two clusters' `_schemas` topics. Before
-    /// the first replication (`is_first`), an id that only the target has fails too, since the
-    /// source could assign it. Later such an id is allowed, since the source may just have deleted
-    /// it.
+    /// the first replication (`is_first`), it also fails on an id that only the target has, since
+    /// the source could later assign that id. Afterwards such an id is allowed, since the source
+    /// may just have deleted the schema.
     fn refuse_other_schemas(&self, is_first: bool) -> Result<()> {
         let schemas = |cluster: &Cluster| {
             let values =

@@ -73,8 +73,9 @@ impl Policy {
         topic.rsplit(&self.separator).next() == Some(HEARTBEATS)
     }
 
-    /// Returns whether the identity policy renames an ordinary topic because its name ends with
-    /// `heartbeats`, as Java's does.
+    /// Tells whether the identity replication policy mistakes an ordinary topic for a heartbeat
+    /// topic, because its name ends with `heartbeats`. Such a topic is renamed when it is
+    /// replicated, as in Java's MirrorMaker.
     pub(super) fn is_mistaken_for_heartbeats(&self, topic: &str) -> bool {
         self.is_identity && self.has_aliases(topic) && !self.is_heartbeats(topic)
     }
@@ -84,14 +85,16 @@ impl Policy {
         [&self.source, "checkpoints", "internal"].join(&self.internal_separator)
     }
 
-    /// Returns the name of the offset syncs topic in `holder`. It contains the other cluster's
-    /// alias.
+    /// Returns the name of the offset syncs topic when it is stored in the cluster `holder`. The
+    /// name contains the other cluster's alias, as in `mm2-offset-syncs.ALIAS.internal`.
     pub(super) fn offset_syncs_topic(&self, holder: Side) -> String {
         let other = if holder == Side::Source { &self.target } else { &self.source };
         ["mm2-offset-syncs", other, "internal"].join(&self.internal_separator)
     }
 
-    /// Returns whether the policy reads the prefixes of this topic's name as cluster aliases.
+    /// Tells whether the replication policy treats prefixes in this topic's name as source cluster
+    /// aliases, such as `east` in `east.orders`. The identity policy does so only for names that
+    /// end with `heartbeats`.
     fn has_aliases(&self, topic: &str) -> bool {
         !self.separator.is_empty() && (!self.is_identity || topic.ends_with(HEARTBEATS))
     }

@@ -34,8 +34,9 @@ const EXCLUDED_SETTINGS: &str = "follower.replication.throttled.replicas, leader
     message.timestamp.difference.max.ms, message.timestamp.before.max.ms, message.timestamp.after.max.ms, \
     message.timestamp.type, unclean.leader.election.enable, min.insync.replicas";
 
-/// MirrorMaker 2's connector that replicates topics. It holds the jobs that keep remote topics in
-/// sync, but only once it is started and if it is enabled.
+/// MirrorMaker 2's connector that replicates topics. Its field holds the periodic jobs that keep
+/// remote topics in sync. It is `None` before the connector starts, or if the connector is
+/// disabled.
 #[derive(Default)]
 pub(crate) struct MirrorSourceConnector(Option<Mutex<TopicSync>>);
 
@@ -194,8 +195,8 @@ impl Partition {
         );
     }
 
-    /// Builds the Connect source offset for this Kafka offset, with the topic ids. The result is
-    /// always `Some`.
+    /// Builds the Connect source offset that records mirroring progress at the Kafka offset
+    /// `offset`, together with the topic ids. The result is always `Some`.
     fn offset(&self, offset: i64) -> Option<SourceOffset> {
         Some(SourceOffset::new(
             self.source_partition.clone(),

@@ -7,7 +7,8 @@
 /// The maximum number of runs kept for each partition.
 const MAX_RUNS: usize = 1024;
 
-/// A range of records whose offsets are consecutive in both the source and the target.
+/// A run of mirrored records whose offsets are consecutive in both the source and the target
+/// cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OffsetRange {
     /// The first source offset. The range includes `last`, whose target offset is
@@ -17,8 +18,8 @@ pub(super) struct OffsetRange {
     pub(super) last_downstream: i64,
 }
 
-/// A partition's latest range of consecutively replicated offsets, and the range in its last offset
-/// sync.
+/// The state from which MirrorMaker decides when to write a partition's next offset sync. It holds
+/// the latest range of consecutively replicated offsets, and the range reported in the last sync.
 #[derive(Default)]
 pub(super) struct Progress {
     run: Option<OffsetRange>,
@@ -26,10 +27,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Records that the source offset `upstream` was written at the target offset `downstream`. If
-    /// either offset does not follow the previous one, returns the range of consecutive offsets
-    /// that has just ended, for an offset sync. Nothing is returned if the last sync is within
-    /// `lag_max` records.
+    /// Records that the source offset `upstream` was written at the target offset `downstream`. A
+    /// jump in either offset ends the current range of consecutive offsets. That range is returned
+    /// for an offset sync, unless the last sync is within `lag_max` records of it.
     pub(super) fn copied(&mut self, upstream: i64, downstream: i64, lag_max: i64) -> Option<OffsetRange> {
         let first = self.run.filter(|run| (run.last + 1, run.last_downstream + 1) == (upstream, downstream));
         let ended = if first.is_none() { self.take_due_range(lag_max) } else { None };

@@ -41,6 +41,8 @@ struct Flow {
 }
 
 impl TopicSync {
+    /// Creates the MirrorMaker component that periodically discovers topics to mirror and copies
+    /// their settings and ACLs to the target cluster.
     pub(super) fn new(config: &Config, context: &Context) -> Result<Self> {
         let flow = Flow {
             source: Cluster::new(Side::Source, config, context)?,
@@ -161,8 +163,8 @@ impl Flow {
             .collect()
     }
 
-    /// Returns a handle to the records in both clusters that say where replicated topics and ACLs
-    /// came from.
+    /// Returns an accessor for the provenance data that both clusters store, which says from which
+    /// cluster each replicated topic and ACL came.
     fn origins(&self) -> Origins<'_> {
         Origins { source: &self.source, target: &self.target, config: &self.config }
     }
@@ -360,7 +362,8 @@ fn own_value<'a>(entries: &'a Entries, key: &str) -> Option<&'a String> {
     entries.get(key).filter(|entry| entry.is_own)?.value.as_ref()
 }
 
-/// Sets the warning `what` if `outcome` is an error, or else clears it. Returns `true` on success.
+/// Sets a connector warning if `outcome` is an error, and otherwise clears that warning. `what`
+/// identifies the warning and begins its text. Returns whether `outcome` is `Ok`.
 fn warn_on_error(cluster: &Cluster, what: &str, outcome: Result<(), Refusal>) -> bool {
     cluster.context.warn(what, None);
     outcome

@@ -50,6 +50,8 @@ pub(super) fn log_in(
     Ok(socket)
 }
 
+/// Answers PostgreSQL's password request, in clear text or by MD5 or SCRAM-SHA-256, and waits until
+/// the server is ready for queries.
 fn authenticate(socket: &mut Socket, server: &Server) -> Result<()> {
     let password = server.password.as_bytes();
     let mut scram = None;
@@ -98,6 +100,8 @@ fn authenticate(socket: &mut Socket, server: &Server) -> Result<()> {
     }
 }
 
+/// Creates the TLS client state for a connection to the PostgreSQL server `host`, from settings
+/// such as `sslmode` and `sslrootcert`.
 fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
     let mut keys = Keys::default();
     if let Some(path) = &tls.root_certificate {

@@ -59,8 +59,8 @@ impl File {
         Ok(())
     }
 
-    /// Returns the bytes written so far. The caller may drain them: the writer tracks its own
-    /// position.
+    /// Returns the buffer of Parquet bytes encoded so far. The caller may drain the buffer, since
+    /// the Parquet writer tracks its file position separately.
     pub(super) fn ready(&mut self) -> &mut Vec<u8> {
         self.writer.inner_mut()
     }

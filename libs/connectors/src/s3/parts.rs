@@ -42,8 +42,9 @@ pub(super) enum Part {
 }
 
 impl Part {
-    /// Returns the configuration key that selects this part's format, such as `keys.format.class`,
-    /// and the text before the extension in its objects' names, such as `.keys`.
+    /// Returns two strings for this part of a record: its key, value or headers. The first is the
+    /// setting that selects the part's format, such as `keys.format.class`. The second precedes the
+    /// extension in the names of its S3 objects, such as `.keys`.
     pub(super) fn key_and_suffix(self) -> (&'static str, &'static str) {
         match self {
             Self::Value => ("format.class", ""),

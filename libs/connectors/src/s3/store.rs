@@ -197,9 +197,10 @@ impl Store {
         Ok(store)
     }
 
-    /// Checks whether an object with the upload's name exists, and whether its topic id is this
-    /// topic's. Objects from earlier releases and from Confluent's sink have no topic id. Their
-    /// first bytes are compared with `start`, the first bytes of the upload.
+    /// Checks whether an S3 object with the upload's name exists, and if so whether it came from
+    /// the same topic. The topic id stored with the object decides. Objects from earlier releases
+    /// and from Confluent's sink have none, so their first bytes are compared with `start`, the
+    /// upload's first bytes.
     fn check_existing(&self, upload: &Upload, start: &[u8]) -> Result<ExistingObject> {
         if upload.path == upload.own_path {
             return Ok(ExistingObject::Own);
@@ -243,9 +244,9 @@ impl Store {
         })
     }
 
-    /// Uploads the remaining bytes and completes the object. Returns whether it was stored under
-    /// the fallback name that includes the topic id, which avoids overwriting another topic's
-    /// object.
+    /// Uploads the remaining bytes and completes the S3 object. Returns true if the object was
+    /// stored under its fallback name, which includes the topic id. That name is used to avoid
+    /// overwriting another topic's object.
     pub(super) fn finish(&self, mut upload: Upload, rest: Vec<u8>) -> Result<bool> {
         let Some(mut parts) = upload.parts.take() else { return self.put(&upload, &rest.into()) };
         if !rest.is_empty() {

@@ -196,9 +196,8 @@ impl Writer {
     }
 
     /// Encodes a record, and decides whether its partition's open S3 objects must be closed before
-    /// it is written. Closing is left to the caller, so that a record that is refused closes
-    /// nothing. A replay may begin after such a record, and must close the objects at the same
-    /// points.
+    /// it is written. The caller does the closing, so a record that is refused here closes nothing.
+    /// That keeps object boundaries the same in a replay that starts after the refused record.
     fn prepare<'a>(&mut self, record: &'a SinkRecord, now_ms: i64) -> Result<PreparedRecord<'a>> {
         let (Settings { config, formats, partitioner, interval_ms, .. }, has_value) =
             (&self.settings, !record.value.value.is_null());

@@ -64,7 +64,7 @@ impl Caller {
         }
     }
 
-    /// Fails unless the caller's ACLs allow this on the topic, which need not exist.
+    /// Fails unless the caller's ACLs allow `operation` on the topic. The topic need not exist.
     pub async fn need_on_topic(&self, operation: Operation, topic: &str) -> Result<(), Refusal> {
         let allowed = self.topics_allowing(operation, [topic].into_iter()).await?;
         if allowed.is_empty() {
@@ -127,7 +127,7 @@ impl Caller {
         self.name().map(str::to_owned).or_else(|| oauth::subject(&self.credentials.as_ref()?.secret))
     }
 
-    /// Whether the request comes from this machine, and not through a proxy.
+    /// Tells whether the request comes from this machine, and not through a proxy.
     pub fn is_on_this_machine(&self) -> bool {
         self.is_on_this_machine
     }
@@ -161,7 +161,8 @@ impl Caller {
         self.write_audit("refused", action, Some(reason));
     }
 
-    /// Writes a 403 response to the audit log, unless its route has logged a more exact refusal.
+    /// Records in the audit log that `action` was refused with HTTP 403. Does nothing if the
+    /// request's handler has already logged a more specific refusal.
     pub(crate) fn audit_forbidden(&self, action: &str) {
         let Audit { lacked, has_refusal } = std::mem::take(&mut *self.audit_state());
         if !has_refusal {

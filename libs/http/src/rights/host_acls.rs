@@ -26,7 +26,7 @@ const ALTER_CONFIGS: i8 = 11;
 const ALLOW: i8 = 3;
 const WILDCARD: &str = "*";
 
-/// The ACLs that a broker has listed.
+/// The ACLs in a broker's DescribeAcls response.
 pub(super) struct Acls(Vec<DescribeAclsResource>);
 
 impl Acls {

@@ -108,6 +108,8 @@ impl Admin {
         }
     }
 
+    /// Describes a group that uses the consumer protocol (KIP-848), by sending
+    /// ConsumerGroupDescribe.
     async fn describe_consumer_group(&self, group_id: &str) -> Result<GroupDescription, Error> {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![group_id.into()], ..Default::default() };
         self.request(Route::group(group_id), (0, 1), request, |response| {
@@ -188,6 +190,9 @@ impl Admin {
         self.fetch_offsets(group_id, None, false).await
     }
 
+    /// Fetches a group's committed offsets for `partitions`, or all of them if that is `None`.
+    /// Partitions without a commit are left out. `require_stable` asks the broker not to return
+    /// offsets while a transactional commit of them is pending.
     pub(crate) async fn fetch_offsets(
         &self,
         group_id: &str,

@@ -235,6 +235,8 @@ impl Admin {
     }
 }
 
+/// Builds a Metadata request for the named topics, or for all if `names` is `None`. It never
+/// creates a topic.
 fn metadata_request(names: Option<Vec<Str>>) -> MetadataRequest {
     let named = |name| MetadataRequestTopic { name: Some(name), ..Default::default() };
     let topics = names.map(|names| names.into_iter().map(named).collect());

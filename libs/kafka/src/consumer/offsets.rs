@@ -172,6 +172,7 @@ impl Consumer {
         Ok(partitions.iter().map(|described| TopicPartition::new(topic, described.partition)).collect())
     }
 
+    /// Returns the configured `group.id`. Fails if the consumer has no group.
     pub(super) fn group_id(&self) -> Result<&str, Error> {
         self.config
             .properties

@@ -83,14 +83,15 @@ impl std::fmt::Debug for Delivery {
     }
 }
 
-/// The delivery results that the futures of sent records wait for, in pages of consecutive records.
-/// Each page number maps to the page and its count of pending records. A page is removed when that
-/// count reaches zero.
+/// The delivery results that the futures of sent records wait for. Consecutive records share one
+/// `Page` of results, which is stored by page number with its count of pending records. A page is
+/// removed when that count reaches zero.
 #[derive(Debug, Default)]
 pub(super) struct Deliveries(BTreeMap<u64, (Arc<Page>, u64)>);
 
 impl Deliveries {
-    /// Returns the future of a record's outcome. Ids have to be passed in order, without gaps.
+    /// Returns a future that resolves to the delivery outcome of the record `id`. Successive calls
+    /// must pass consecutive ids.
     pub(super) fn expect(&mut self, id: RecordId) -> Delivery {
         let (number, index) = (id.0 / PAGE_RECORDS, (id.0 % PAGE_RECORDS) as usize);
         if let Some((_, (page, _))) = self.0.last_key_value().filter(|(last, _)| **last == number) {

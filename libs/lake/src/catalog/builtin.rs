@@ -19,7 +19,8 @@ use crate::warehouse::Warehouse;
 /// Every file of metadata repeats all snapshots, so only a few earlier ones are kept.
 const EARLIER_FILES_MAX: (&str, &str) = ("write.metadata.previous-versions-max", "20");
 
-/// The lake's own catalog, with metadata in the warehouse and its location in the state topic.
+/// The lake's built-in Iceberg catalog. It keeps each table's metadata files in the warehouse, and
+/// the URL of the current one in the lake's state topic.
 #[derive(Debug)]
 pub(crate) struct Builtin {
     pub(crate) state: Arc<SharedState<Tables>>,
@@ -27,7 +28,8 @@ pub(crate) struct Builtin {
 }
 
 impl Builtin {
-    /// The URL of a table's current metadata.
+    /// Returns the URL of the Iceberg table's current metadata file, or `None` if the table is
+    /// unknown.
     pub(crate) fn location(tables: &Tables, name: &TableName) -> Option<String> {
         tables.locations.get(&name.to_string()).map(|location| location.metadata.clone())
     }

@@ -191,8 +191,8 @@ pub(super) fn last_offset<T: Copy + Default>(ends: &[T]) -> T {
     ends.last().copied().unwrap_or_default()
 }
 
-/// Takes the values, leaving an empty vector with room for slightly more, since the next batch is
-/// likely as large.
+/// Moves the contents out of `values`. Leaves an empty vector whose capacity is slightly above the
+/// old length, since the next batch is likely to be as large.
 fn take<T>(values: &mut Vec<T>) -> Vec<T> {
     std::mem::replace(values, Vec::with_capacity(values.len() + values.len() / 8))
 }

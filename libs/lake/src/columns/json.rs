@@ -62,8 +62,8 @@ impl Fields {
         self.read(row, &mut Reader::new(text.as_bytes()), 0, growth).unwrap_or_else(|_| Some(text.to_owned()))
     }
 
-    /// Reads a JSON object into a row, adding columns as needed, and returns the JSON of any values
-    /// that fit none.
+    /// Reads a JSON object's members into the columns of row number `row`, adding columns as
+    /// needed. Returns any members that fit no column, as JSON text.
     pub(super) fn read(
         &mut self,
         row: usize,
@@ -102,16 +102,16 @@ impl Fields {
         Ok(rest)
     }
 
-    /// Returns whether this struct has reached its limit of members, or the table its limit for
-    /// nested fields.
+    /// Tells whether no more fields may be added to this struct column. There is one limit for each
+    /// struct, and another for the whole table.
     fn is_at_field_limit(&self, growth: &SchemaEvolution) -> bool {
         self.columns.len() >= MEMBERS_MAX || growth.count >= NESTED_FIELDS_MAX
     }
 
     /// Tries to store a JSON value that does not fit column `index` in an extra column of a
-    /// suitable type. If that fails, returns the JSON for the overflow column `_rest`. It is also
-    /// returned if its kind differs from the column's, such as text for a number, since that is
-    /// likely a producer's mistake.
+    /// suitable type. If that fails, returns the value's JSON for the overflow column `_rest`. A
+    /// value of another kind, such as text for a number, is always returned, since it is likely a
+    /// producer's mistake.
     #[cold]
     fn read_fallback(
         &mut self,
@@ -230,8 +230,8 @@ impl Column {
     }
 
     /// Reads a JSON array's elements into this column, and appends the list's end offset to `ends`.
-    /// Elements that do not fit the column are returned as a JSON array, in which null stands for
-    /// each stored element.
+    /// If some elements do not fit the column, returns a JSON array that has them at their original
+    /// positions, and null in place of those that were stored.
     fn read_list(
         &mut self,
         ends: &mut Vec<i32>,

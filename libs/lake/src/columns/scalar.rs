@@ -76,8 +76,8 @@ impl Column {
         Some(true)
     }
 
-    /// Appends one string or binary value. Always returns `Some(true)`, which is the result of
-    /// `push_scalar` for a value stored without loss.
+    /// Appends one string or binary value to the column. Always returns `Some(true)`, meaning
+    /// "stored without loss", so that `push_scalar` can return the result as its own.
     fn push_scalar_bytes(&mut self, bytes: &[u8]) -> Option<bool> {
         self.push_bytes(Some(bytes));
         Some(true)

@@ -63,7 +63,8 @@ impl Fields {
         }
     }
 
-    /// Adds or widens the column for one field at this depth of nesting.
+    /// Adds a table column for the record field `name`, or widens the existing one to fit `schema`.
+    /// `depth` is the field's nesting depth.
     pub(super) fn declare_field(
         &mut self,
         name: &str,
@@ -237,9 +238,9 @@ impl Column {
         }
     }
 
-    /// Writes a typed value into this column at `row`, or returns `None` if it does not fit. On
-    /// success, returns the JSON of any leftover part, which belongs in the overflow column
-    /// `_rest`. A list or map of structs that fits only in part is left over as a whole.
+    /// Writes a typed value into this column at `row`, or returns `None` if it does not fit. If
+    /// only part of it fits, returns the JSON of the remainder, which belongs in the overflow
+    /// column `_rest`. For a list or map of structs, that JSON is the whole value.
     fn set(
         &mut self,
         row: usize,

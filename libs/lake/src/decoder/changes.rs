@@ -13,7 +13,8 @@ const SIGNS: [&str; 5] = ["\"op\"", "__de", "X19k", "b68a35a7", "[95"];
 /// `ExtractNewRecordState` marks a deleted row so.
 const DELETED: &str = "__deleted";
 
-/// The effect of a change event on the table.
+/// The effect of a change data capture event on a lake table: an upsert, a deletion or a
+/// truncation.
 pub(super) enum Change {
     Upsert { unchanged: Vec<String> },
     Delete,

@@ -31,8 +31,8 @@ struct Part {
 }
 
 impl KeyShape {
-    /// Compares a record key's fields and types with those of the earlier keys, and notes if they
-    /// have changed. With `has_zeros`, a zero counts as null.
+    /// Compares a record key's fields and types with those of the earlier keys, and notes any
+    /// change. With `has_zeros`, a field whose value is zero is treated as null.
     pub(super) fn observe(&mut self, type_name: &str, key: &Json, has_zeros: bool) {
         self.has_changed = self.has_changed
             || self.type_name.get_or_insert_with(|| type_name.to_owned()).as_str() != type_name
@@ -41,9 +41,9 @@ impl KeyShape {
 }
 
 impl Part {
-    /// Checks that `value`, a record key or a part of one, has the same JSON type and fields as in
-    /// earlier keys, and records them. A field that has only ever been null may also be absent.
-    /// `count` is the number of fields tracked for the whole key.
+    /// Returns whether `value`, a record key or a part of one, has the same JSON type and fields as
+    /// in earlier keys. Also remembers its type and fields for later keys. A field that has only
+    /// ever been null may be absent. `count` is the number of fields tracked for the whole key.
     fn admit(&mut self, value: &Json, has_zeros: bool, count: &mut usize) -> bool {
         let is_first = self.kind.is_none();
         let kind = match value {

@@ -44,8 +44,9 @@ impl KeyDecoder {
         }
     }
 
-    /// Decodes a record key with the field names of its own schema, without mapping renamed fields
-    /// to earlier schemas. This suits tables in which renaming a key field replaces all rows.
+    /// Decodes a record's key with the field names of the schema that it was written with. A
+    /// renamed field is not matched with its name in earlier schemas. This suits tables in which
+    /// renaming a key field replaces all rows.
     pub(super) fn read_as_named<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Result<Key<'a>, RowError> {
         Ok(match self.readers[0].read(bytes, headers).transpose()? {
             Some(Decoded { schema: Some(schema), value, origin, .. }) => Key::Typed(schema, value, origin),
@@ -147,9 +148,9 @@ impl Key<'_> {
     }
 }
 
-/// Normalises a key's JSON against differences that a later schema may cause: the order of fields,
-/// absent fields, and a number's scale. With `has_zeros`, a field with a zero value counts as
-/// absent.
+/// Normalises a record key's JSON, so that the key compares equal across schema versions. It sorts
+/// the fields, drops those without a value, and strips trailing zeros from fractions. With
+/// `has_zeros`, a field with a zero value is dropped too.
 fn canonical(json: Json, has_zeros: bool) -> Json {
     match json {
         Json::Object(mut fields) => {
@@ -181,9 +182,9 @@ pub(super) fn is_absent(json: &Json, has_zeros: bool) -> bool {
     json.is_null() || has_zeros && ["0", "\"\"", "false", "[]"].contains(&&*json.to_string())
 }
 
-/// Builds a key's id of bounded length: the tag `kind`, which also versions the format, followed by
-/// `bytes`. If `bytes` exceeds `ID_BYTES_MAX`, its SHA-256 is used instead and the tag is put in
-/// upper case.
+/// Builds the id that stands for a record key: the letter `kind`, which also versions the id's
+/// format, followed by `bytes`. If `bytes` is longer than `ID_BYTES_MAX`, its SHA-256 hash is used
+/// instead, and the letter is put in upper case.
 fn bounded_id(kind: u8, bytes: &[u8]) -> Vec<u8> {
     match bytes.len() > ID_BYTES_MAX {
         true => [&[kind.to_ascii_uppercase()], digest(&SHA256, bytes).as_ref()].concat(),

@@ -212,8 +212,8 @@ pub(super) fn lag(status: &Status, topic: &TopicOffsets) -> i64 {
     distance_to_end(if status.topic_id == topic.id { &status.offsets } else { &[] }, topic)
 }
 
-/// Sums over all partitions how far `offsets` are behind the end. A missing or deleted offset
-/// counts as the partition's start.
+/// Returns the total lag of `offsets`, one per partition, behind the topic's end offsets. An offset
+/// that is missing or below the log start offset counts as the log start offset.
 fn distance_to_end(offsets: &[i64], topic: &TopicOffsets) -> i64 {
     let partitions = topic.starts.iter().zip(&topic.ends).enumerate();
     partitions

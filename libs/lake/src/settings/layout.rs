@@ -81,7 +81,8 @@ pub(crate) fn parse_partitions(text: &str) -> Option<Vec<(String, Transform)>> {
     split_items(text).map(field).collect()
 }
 
-/// Splits at the commas outside of brackets.
+/// Splits a setting's comma-separated list into trimmed items, ignoring commas inside parentheses
+/// or angle brackets. The text `none` gives no items.
 fn split_items(text: &str) -> impl Iterator<Item = &str> {
     let mut depth = 0;
     let items = text.split(move |letter| {

@@ -59,8 +59,8 @@ impl DataFiles {
         self.open.is_empty() && self.closed.is_empty()
     }
 
-    /// Returns whether the finished data files have accumulated `STATISTICS_MAX` column statistics,
-    /// the most that should be held in memory.
+    /// Returns whether the column statistics held in memory for the finished data files have
+    /// reached their limit, `STATISTICS_MAX`.
     pub(crate) fn is_full(&self) -> bool {
         self.statistics >= STATISTICS_MAX
     }
@@ -189,7 +189,8 @@ pub(super) fn properties(schema: &Schema) -> WriterProperties {
 }
 
 /// Returns Parquet writer settings that use small pages for the columns with large values in
-/// `first_rows`. Such a value is read back on its own when a later update of its row omits it.
+/// `first_rows`. Small pages make it cheap to read back one such value. That is needed when a later
+/// update of its row omits the value.
 fn lookup_properties(schema: &Schema, first_rows: &RecordBatch) -> WriterProperties {
     let (mut properties, mut widest) = (properties(schema).into_builder(), 0);
     for (field, column) in first_rows.schema_ref().fields().iter().zip(first_rows.columns()) {

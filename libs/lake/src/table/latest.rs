@@ -90,6 +90,8 @@ struct File {
 }
 
 impl LatestRows {
+    /// Creates an empty tracker of the latest row for each key in `table`, without reading the
+    /// table's files.
     fn new(table: &Table) -> Self {
         Self {
             index: Index::new(&table.home.state_dir, &table.metadata().uuid().to_string()),
@@ -164,7 +166,8 @@ impl LatestRows {
         Ok(())
     }
 
-    /// Reads the keys of one data file into the index.
+    /// Reads the row keys of the data file with this number, and adds them to the index that
+    /// locates each key's latest row.
     async fn read_keys(&mut self, table: &Table, number: u32) -> Result {
         let schema = schema_to_arrow_schema(table.metadata().current_schema())?;
         let schema = Arc::new(schema.project(&[schema.index_of(ID)?, schema.index_of(KAFKA)?])?);
@@ -250,7 +253,8 @@ impl LatestRows {
         self.updates.push(update);
     }
 
-    /// Returns whether the current batch has reached its limit of updates or of partial updates.
+    /// Returns whether the queue of row updates has reached its limit. Partial updates, which omit
+    /// some columns' values, also have a limit of their own.
     pub(crate) fn is_full(&self) -> bool {
         self.updates.len() >= UPDATES_MAX || self.partial_updates >= self.partial_updates_max
     }
@@ -264,8 +268,9 @@ impl LatestRows {
             .for_each(|file| (0..file.is_live.len()).for_each(|position| file.delete(position)));
     }
 
-    /// Applies the queued updates, writing only the last row of each key in the batch. Returns how
-    /// many partial updates omit values that the table cannot supply.
+    /// Applies the queued updates to the table, writing only the last row of each key in `batch`. A
+    /// partial update takes its omitted values from the key's previous row. Returns the number of
+    /// partial updates whose omitted values could not be found.
     pub(crate) async fn write(
         &mut self,
         table: &Table,

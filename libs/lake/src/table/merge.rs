@@ -41,9 +41,9 @@ struct Candidate {
 }
 
 impl Table {
-    /// Tells whether a data file is due to be rewritten without its expired rows, given its oldest
-    /// row's timestamp. That row must have outlived the retention period by a further `1 /
-    /// REWRITES_MAX` of the period.
+    /// Tells whether a data file should be rewritten to drop its expired rows, given its oldest
+    /// row's timestamp. That is so once the row is older than the retention period plus a margin,
+    /// which is that period divided by `REWRITES_MAX`.
     pub(super) fn has_expired(&self, oldest_us: i64) -> bool {
         self.row_retention_ms.is_some_and(|ms| {
             oldest_us / 1_000 < now_ms().saturating_sub(ms).saturating_sub(ms / REWRITES_MAX)

@@ -97,7 +97,8 @@ impl Progress {
         })
     }
 
-    /// Encodes the progress as table properties.
+    /// Encodes how far `topic` has been written to the table, such as each partition's offset, as
+    /// Iceberg table properties.
     pub(super) fn properties(&self, topic: &str) -> Properties {
         let offsets: Vec<_> = self.offsets.iter().map(i64::to_string).collect();
         let (version, lsn) = match self.is_captured {
@@ -147,8 +148,8 @@ impl Progress {
 }
 
 impl RejectedOffsets {
-    /// Parses the rejected offsets from table properties, ignoring those stored for another topic
-    /// id.
+    /// Parses the offset ranges of rejected records from an Iceberg table's properties. Returns no
+    /// ranges if the properties were stored for another topic id.
     pub(super) fn read(properties: &Properties, topic_id: &str) -> Result<Self> {
         let is_same_topic = properties.get(TOPIC_ID).is_some_and(|id| id == topic_id);
         let runs = properties.get(REJECTED).filter(|_| is_same_topic).map_or("[]", String::as_str);
@@ -157,7 +158,8 @@ impl RejectedOffsets {
         Ok(Self { runs: runs.into_iter().map(|(partition, first, end)| ((partition, first), end)).collect() })
     }
 
-    /// Encodes the rejected offsets as table properties.
+    /// Encodes the offset ranges of the rejected records as Iceberg table properties, together with
+    /// the id of their topic.
     pub(super) fn properties(&self, topic_id: &str) -> Properties {
         let runs: Vec<_> =
             self.runs.iter().map(|((partition, first), end)| (partition, first, end)).collect();
@@ -186,7 +188,8 @@ impl RejectedOffsets {
             .retain(|(partition, _), end| offsets.get(*partition as usize).is_none_or(|next| *end > *next));
     }
 
-    /// Returns whether the number of offset ranges has reached its limit.
+    /// Tells whether the number of remembered offset ranges of rejected records has reached
+    /// `RUNS_MAX`.
     pub(super) fn is_full(&self) -> bool {
         self.runs.len() >= RUNS_MAX
     }

@@ -31,7 +31,8 @@ const SLACK_MS: i64 = 20_000;
 /// The length limit of a column's type in the list of tables.
 const TYPE_CHARS_MAX: usize = 200;
 
-/// A topic's table of records and its table of errors, with their uncommitted rows.
+/// The two lake tables of one topic, with their uncommitted rows. One holds the topic's records,
+/// and the other the errors for rejected records.
 pub(crate) struct TopicTables {
     topic: String,
     pub(super) records: PendingTable,
@@ -57,7 +58,7 @@ pub(crate) struct TopicTables {
     seen_caught_up_ms: i64,
 }
 
-/// A table with the rows of its next commit.
+/// A lake table, with the rows that are buffered for its next commit.
 pub(super) struct PendingTable {
     table: Table,
     pub(super) columns: Columns,
@@ -128,9 +129,9 @@ impl TopicTables {
         })
     }
 
-    /// Adjusts the stored progress to the topic's current id and log start offsets, noting lost
-    /// records or a recreated topic. Fails if `topic_id` belongs to the topic's deleted
-    /// predecessor, since reading that again would duplicate rows.
+    /// Adjusts the stored read positions to the topic's current id and log start offsets, noting
+    /// lost records or a recreated topic. Fails if `topic_id` is that of an earlier, deleted topic
+    /// of the same name, since reading that again would duplicate rows.
     pub(crate) fn resume(&mut self, topic_id: &str, starts: &[i64], retention: Retention) -> Result {
         // Reading it again would double its rows.
         if topic_id == self.progress.former_topic_id {
@@ -170,9 +171,9 @@ impl TopicTables {
         Ok(())
     }
 
-    /// Tells whether the writer must track when it last caught up with its topic. It must if
-    /// compaction may remove tombstones before they are read. It also must if the table remembers
-    /// deleted keys, since those are kept until the writer has caught up.
+    /// Tells whether the handling of tombstones requires the writer to track when it last caught up
+    /// with its topic. This is so if compaction may remove tombstones before they are read. It is
+    /// also so if the table remembers deleted keys, which are kept until the writer has caught up.
     pub(crate) fn needs_tombstones(&self) -> bool {
         self.retention.tombstone_ms.is_some()
             || self.records.latest.as_ref().is_some_and(|latest| latest.has_partitions)
@@ -298,7 +299,8 @@ impl TopicTables {
         Ok(())
     }
 
-    /// Returns whether there is progress that has not been committed.
+    /// Returns whether the writer's progress in the topic, such as its offsets, has changed since
+    /// the last commit to the tables.
     pub(crate) fn has_uncommitted_progress(&self) -> bool {
         self.progress != self.committed
     }
@@ -325,7 +327,8 @@ impl TopicTables {
             .map_or(Ok(()), |latest| latest.close(&self.records.table))
     }
 
-    /// Whether waiting longer for a commit would take too much memory.
+    /// Tells whether the uncommitted state of the topic's tables has reached a memory limit, so
+    /// that a commit must not wait any longer.
     pub(crate) fn is_full(&self) -> bool {
         self.records.files.is_full() || self.errors.files.is_full() || self.rejected.is_full()
     }
@@ -476,9 +479,9 @@ impl PendingTable {
     }
 }
 
-/// Adds all field names nested in the Iceberg type `kind` to `names`. A field alias in a record's
-/// schema can then match a column of the table, even if no schema seen so far has a field of that
-/// name.
+/// Adds all field names nested in the Iceberg type `kind` to `names`. This lets a field alias in a
+/// record's schema match an existing table column, even one whose name has not appeared in any
+/// record's schema so far.
 fn add_names(names: &mut Names, kind: &Type) {
     match kind {
         Type::Struct(members) => {

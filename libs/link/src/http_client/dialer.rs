@@ -122,6 +122,7 @@ impl Dialer {
         Ok(Stream::new(timeout(SETUP_TIMEOUT, handshake).await??))
     }
 
+    /// Connects to the URI's host without a proxy, using TLS if its scheme requires it.
     async fn open_direct(&self, uri: &Uri) -> io::Result<Stream> {
         let tls = self.tls_for(uri)?;
         let port = uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });

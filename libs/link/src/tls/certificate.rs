@@ -109,7 +109,8 @@ impl Certificate {
         self.subject == self.issuer
     }
 
-    /// Whether the key of `issuer` has signed it. `None` if the key or algorithm is unsupported.
+    /// Tells whether this certificate's signature was made with the key of `issuer`. Returns `None`
+    /// if the key or algorithm is unsupported.
     pub fn is_signed_by(&self, issuer: &Self) -> Option<bool> {
         Some(issuer.key.as_ref().ok()?.has_signed(
             *self.algorithm.as_ref().ok()?,
@@ -154,8 +155,8 @@ impl Certificate {
         }
     }
 
-    /// Whether it is a CA certificate. Version 1 has no such flag, and counts as one if
-    /// self-issued.
+    /// Tells whether this is a CA certificate. An X.509 version 1 certificate has no CA flag, and
+    /// counts as a CA if it is self-issued.
     pub fn is_authority(&self) -> bool {
         let flag = self.sequence(BASIC_CONSTRAINTS).and_then(|mut constraints| constraints.take(BOOLEAN));
         flag.is_some_and(|flag| matches!(flag.0, [1..=0xff])) || (self.is_version_1 && self.is_self_issued())
@@ -183,7 +184,8 @@ impl Certificate {
         constraints.number()
     }
 
-    /// Checks that its key usages allow it to act as a client or server, by Java's rules.
+    /// Checks that the certificate's key usage extensions allow it to identify a TLS client or
+    /// server, as `role` says. It applies Java's rules.
     pub fn check_role(&self, role: Role) -> Result<(), String> {
         const DIGITAL_SIGNATURE: u8 = 0x80;
         const ANY_USAGE: &str = "2.5.29.37.0";

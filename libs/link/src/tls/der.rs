@@ -71,7 +71,7 @@ impl<'a> Der<'a> {
         Some(())
     }
 
-    /// Reads an integer of any size, without leading zeros.
+    /// Reads a DER integer of any size, and returns its big-endian bytes without leading zeros.
     pub fn magnitude(&mut self) -> Option<&'a [u8]> {
         self.take(INTEGER).map(|integer| without_leading_zeros(integer.0))
     }
@@ -120,7 +120,8 @@ pub fn without_leading_zeros(bytes: &[u8]) -> &[u8] {
     &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..]
 }
 
-/// Returns a value's tag, its length unless that is indefinite, and the bytes that follow.
+/// Parses the header of an ASN.1 value. Returns its tag, its length (`None` if indefinite) and the
+/// bytes after the header.
 fn header(bytes: &[u8]) -> Option<(u8, Option<usize>, &[u8])> {
     let (&[tag, short], rest) = bytes.split_first_chunk()?;
     match short {

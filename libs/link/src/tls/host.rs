@@ -35,7 +35,7 @@ pub fn address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 4]>::try_from(bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
-/// Whether a text could be the name of a host, with or without wildcards.
+/// Tells whether `text` has only the characters of a host name, with or without `*` wildcards.
 pub fn is_pattern(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_*".contains(&byte))
 }

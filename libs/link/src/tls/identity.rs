@@ -32,8 +32,8 @@ pub struct Identity {
 pub struct Identities(Vec<Identity>);
 
 impl Identity {
-    /// Pairs a private key with its certificate chain. `opened` is the entry's key after
-    /// decryption.
+    /// Pairs the private key of a key store entry with its certificate chain. `opened` is the
+    /// result of decrypting the key. `password_advice` is added to the error for a wrong password.
     pub fn new(
         store: &Store,
         entry: &KeyEntry,
@@ -166,7 +166,7 @@ fn complete_chain(chain: &mut Vec<Certificate>, all: &[Certificate]) {
     }
 }
 
-/// Finds an issuer of `chain[at]` that the chain lacks.
+/// Searches `all` for a certificate that issued `chain[at]` and is not yet in `chain`.
 fn next_issuer<'a>(chain: &[Certificate], at: usize, all: &'a [Certificate]) -> Option<&'a Certificate> {
     let below = chain.get(at).filter(|_| chain.len() < LENGTH_MAX)?;
     let namesakes = all.iter().filter(|issuer| issuer.subject == below.issuer);

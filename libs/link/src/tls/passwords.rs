@@ -274,6 +274,7 @@ impl Password<'_> {
         derived
     }
 
+    /// Returns the password's UTF-8 bytes, which are empty if no password is set.
     fn utf8(&self) -> &[u8] {
         self.text.unwrap_or_default().as_bytes()
     }
@@ -285,6 +286,7 @@ impl Password<'_> {
 }
 
 impl Cipher {
+    /// Returns the length of the cipher's key in bytes.
     fn key_bytes(self) -> usize {
         match self {
             Self::Aes(bytes) | Self::TripleDes(bytes) | Self::Rc2(bytes, _) | Self::Rc4(bytes) => bytes,
@@ -320,6 +322,7 @@ fn cbc<C: BlockCipherDecrypt>(cipher: Option<C>, iv: &[u8], mut bytes: Vec<u8>) 
     Ok(decryptor.decrypt_padded::<Pkcs7>(&mut bytes).map_err(|_| Failure::Password)?.to_vec())
 }
 
+/// Decrypts `bytes` with the RC4 stream cipher.
 #[cfg(feature = "rare-ciphers")]
 fn rc4(key: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
     use cbc::cipher::StreamCipher as _;

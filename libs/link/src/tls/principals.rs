@@ -35,8 +35,9 @@ impl Rules {
         }
     }
 
-    /// Maps a subject to a user by the first rule that matches all of it. If a rule's pattern takes
-    /// too many steps, there is no user, since the next rule might name a different one.
+    /// Maps a certificate's subject to a user name, using the first rule that matches the whole
+    /// subject. Returns `None` if no rule matches. It also returns `None` if a pattern hits the
+    /// backtracking limit, since the next rule might name a different user.
     pub fn name(&self, subject: &str) -> Option<String> {
         let named = self.0.iter().find_map(|rule| rule.name(subject).transpose())?;
         let warn = |error: &_| warn_once(&format!("ssl.principal.mapping.rules for {subject:?}: {error}"));

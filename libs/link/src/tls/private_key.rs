@@ -17,13 +17,14 @@ use super::signature::{Algorithm, KeyType, PublicKey, check_modulus, rsa_numbers
 
 const MALFORMED: &str = "malformed";
 
+/// An RSA or elliptic curve private key for TLS, together with its public part.
 pub struct PrivateKey {
     secret: Secret,
     /// The public part: the RSA modulus, or the curve point.
     public: Vec<u8>,
 }
 
-/// The signing key inside a private key, by algorithm and implementing library.
+/// A TLS signing key, with one variant for each algorithm and the library that implements it.
 enum Secret {
     Rsa(RsaKeyPair),
     /// An RSA key that ring refuses. It signs only with 2048, 3072 or 4096 bits, and with no small
@@ -151,6 +152,8 @@ impl PrivateKey {
         }
     }
 
+    /// Signs `text` with this key. Returns `None` if signing fails, for example because `algorithm`
+    /// does not suit an RSA key.
     fn sign(&self, algorithm: Algorithm, text: &[u8]) -> Option<Vec<u8>> {
         match (&self.secret, algorithm) {
             (Secret::Rsa(pair), _) => {

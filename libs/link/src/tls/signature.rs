@@ -266,7 +266,7 @@ impl Algorithm {
     }
 }
 
-/// Returns the schemes that this build can verify.
+/// Returns the TLS signature schemes that this build can verify.
 pub fn offered_schemes() -> Vec<SignatureScheme> {
     let is_built = |key_type| HAS_RARE_CIPHERS || !matches!(key_type, KeyType::P521 | KeyType::Ed448);
     SCHEMES.into_iter().filter(|(_, key_type, _)| is_built(*key_type)).map(|(code, ..)| code.into()).collect()
@@ -291,7 +291,8 @@ pub fn check_modulus(modulus: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Reads the hashes of the message and of the mask, and the salt's length in bytes (RFC 4055).
+/// Parses the parameters of an RSASSA-PSS signature (RFC 4055). Returns the hash algorithm of the
+/// message, that of the mask generation function, and the salt's length in bytes.
 fn pss_parameters(mut parameters: Der<'_>) -> Option<(Hash, Hash, u16)> {
     const MGF1: &str = "1.2.840.113549.1.1.8";
     let mut fields = parameters.take(SEQUENCE)?;

@@ -109,8 +109,8 @@ pub fn in_words(error: &Error) -> String {
     }
 }
 
-/// Converts a refusal to a rustls error, and saves its message as the cause of the failed
-/// handshake.
+/// Converts the reason for rejecting a peer's certificate to a rustls error. Also saves its
+/// message, to be reported as the cause of the failed handshake.
 fn refuse(Refusal { error, sentence }: Refusal) -> Error {
     _ = CAUSE.try_with(|cause| cause.set(Some(sentence)));
     error.into()

@@ -58,8 +58,8 @@ impl Submitted {
         self.id.filter(|id| *id >= 0)
     }
 
-    /// Builds the content to store. Without a text it takes the schema of `previous`, so that only
-    /// the metadata or rules change.
+    /// Builds the schema content to store for this registration request. If the request has no
+    /// schema text, the schema of `previous` is reused, so that only the metadata or rules change.
     fn content(&self, previous: Option<&Version>) -> Result<Content, Error> {
         if !self.schema_tags_to_add.is_empty() || !self.schema_tags_to_remove.is_empty() {
             return Err(Error::not_built("tags in schemas (schemaTagsToAdd, schemaTagsToRemove)"));

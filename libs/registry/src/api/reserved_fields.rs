@@ -26,12 +26,15 @@ pub(super) fn violations(new: &Content, parsed: &ParsedSchema, previous: Option<
     removed.chain(used).collect()
 }
 
-/// Returns the field names that the metadata reserves.
+/// Returns the field names that a schema's metadata lists as reserved, in the comma-separated
+/// property `RESERVED_PROPERTY`.
 fn reserved_names(content: &Content) -> BTreeSet<&str> {
     let list = content.metadata.iter().filter_map(|metadata| metadata.properties.get(RESERVED_PROPERTY));
     list.flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty()).collect()
 }
 
+/// Returns the names of an Avro record's fields, a JSON Schema's properties, or the fields of a
+/// Protobuf file's top-level messages.
 fn top_level_fields(schema: &ParsedSchema) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     if let Some(Kind::Record { fields, .. }) = schema.avro().map(|avro| &avro[avro.root()].kind) {

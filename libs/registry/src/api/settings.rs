@@ -120,8 +120,9 @@ impl Call<'_> {
         response_after_commit(records, &json!({"mode": mode}))
     }
 
-    /// Returns tombstones for a scope's soft-deleted versions, since an import has to begin in an
-    /// empty scope. Fails if the scope has live versions.
+    /// Returns tombstones for the soft-deleted schema versions in `scope`, which is a subject, a
+    /// context or the whole registry. Switching to `IMPORT` mode requires the scope to be empty, so
+    /// this fails if it has live versions.
     fn tombstones_for_import(self, scope: &str) -> Result<Vec<Record>, Error> {
         let subjects = self.store.subjects.iter().filter(|(name, _)| subject::is_in_scope(name, scope));
         for (name, versions) in subjects {
@@ -140,7 +141,8 @@ impl Call<'_> {
     }
 }
 
-/// Whether the scope is registry-wide, and so falls back to the defaults of the configuration file.
+/// Tells whether `scope` names the whole registry, as opposed to a subject or an ordinary context.
+/// The settings of such a scope fall back to the defaults in the configuration file.
 fn has_default(scope: &str) -> bool {
     scope.is_empty() || scope == GLOBAL_SCOPE
 }

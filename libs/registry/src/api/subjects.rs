@@ -71,6 +71,8 @@ impl<'a> Call<'a> {
         json_response(&self.request.page(numbers, usize::MAX)?)
     }
 
+    /// Responds with one version of a subject's schema. A soft-deleted version is found only if the
+    /// request has the `deleted` flag.
     pub(super) fn get_version(self, subject: &str, version: VersionId) -> Result<Answer, Error> {
         let (subject, version) = self.find_version(subject, version, self.request.flag("deleted"))?;
         json_response(&self.version_body(subject, version)?)
@@ -134,6 +136,9 @@ impl<'a> Call<'a> {
         self.not_found_error(subject, with_deleted, Code::VersionNotFound, message)
     }
 
+    /// Looks up a version of `subject`, searching the schema contexts, and returns it with the
+    /// subject name under which it was found. Soft-deleted versions count only if `with_deleted` is
+    /// set.
     fn find_version(
         self,
         subject: &str,
@@ -158,7 +163,8 @@ impl<'a> Call<'a> {
         move |is_deleted| if is_deleted { with_deleted || only_deleted } else { !only_deleted }
     }
 
-    /// Returns the aliases of each subject, if the request asks for them.
+    /// Maps each subject to the subjects that are configured as its aliases. The map is empty
+    /// unless the request sets the query parameter `aliases`.
     fn aliases(self) -> BTreeMap<String, Vec<&'a str>> {
         let mut aliases = BTreeMap::<String, Vec<&str>>::new();
         for (name, config) in self.store.configs.iter().filter(|_| self.request.flag("aliases")) {

@@ -92,6 +92,8 @@ fn nested_messages(message: &MessageDescriptor) -> impl Iterator<Item = MessageD
     message.child_messages().filter(|child| !child.is_map_entry())
 }
 
+/// Decodes a Protobuf payload as the type `message`. Fails if it is malformed or holds more than
+/// `MAX_RECORD_VALUES` values.
 fn parse(message: &MessageDescriptor, payload: &[u8]) -> Result<DynamicMessage, DataError> {
     let invalid =
         |error| DataError::new(format_args!("the record is not a {}: {error}", message.full_name()));

@@ -89,8 +89,9 @@ impl Decoder {
         self.decode_doubting(bytes, misfits, &mut false)
     }
 
-    /// Decodes a record like [`Decoder::decode_counting`]. Also sets `has_doubt` if the inferred
-    /// schema may have lost some of its data, such as an unknown field.
+    /// Decodes a JSON record like [`Decoder::decode_counting`], counting in `misfits` the values
+    /// that do not fit their type. Also sets `has_doubt` if the record has data that the inferred
+    /// schema may not cover, such as an unknown field.
     #[doc(hidden)]
     pub fn decode_doubting(
         &self,
@@ -136,7 +137,8 @@ impl Node {
         self.children.iter_mut().for_each(Self::mark_inferred);
     }
 
-    /// Selects the fields to read, by position.
+    /// Sets which fields of a JSON object are decoded, given their positions in the struct's
+    /// schema.
     fn select_fields(&mut self, positions: impl IntoIterator<Item = usize>) {
         let fields = positions.into_iter().filter_map(|position| self.schema.fields().get(position));
         self.wanted = fields.map(|field| (field.name().as_bytes().into(), field.index())).collect();

@@ -32,8 +32,9 @@ impl Default for Mapping {
 }
 
 impl Mapping {
-    /// Returns the dialect of Confluent's `JsonSchemaConverter`. A `oneOf` is written as its
-    /// member, an entry of a map as `{"key": …, "value": …}`, and any property may be absent.
+    /// Returns the mapping between Connect values and JSON that Confluent's `JsonSchemaConverter`
+    /// uses. A `oneOf` is written as the value of its chosen member, and a map entry as `{"key": …,
+    /// "value": …}`. Any property may be absent.
     pub fn of_json_schema() -> Self {
         Self { is_json_schema: true, ..Self::default() }
     }
@@ -54,7 +55,8 @@ impl Mapping {
         Self { keep_digits, ..self }
     }
 
-    /// Encodes a value as the bytes of a whole record.
+    /// Serialises a Connect value as JSON, producing the complete bytes of a Kafka record's key or
+    /// value.
     pub fn encode(self, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, DataError> {
         let mut writer = Writer::record();
         self.write(&mut writer, schema, value)?;

@@ -173,7 +173,7 @@ impl<'a> Reader<'a> {
         Ok(&self.bytes[start..self.position])
     }
 
-    /// Whether only white space is left.
+    /// Tells whether the rest of the JSON input is only white space.
     pub fn at_end(&mut self) -> bool {
         self.peek_non_whitespace().is_none()
     }

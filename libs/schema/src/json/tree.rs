@@ -27,7 +27,7 @@ pub enum Json {
 /// Fields in the order of the text. A repeated name keeps its first place and its last value.
 pub type Object = IndexMap<String, Json>;
 
-/// A number, as it was written.
+/// A JSON number, kept as its original text.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Number(Box<str>);
 

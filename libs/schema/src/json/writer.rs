@@ -8,7 +8,8 @@ use base64::prelude::BASE64_STANDARD;
 use super::Json;
 use crate::java;
 
-/// JSON being written. It places commas itself; the caller closes what it opens.
+/// A streaming JSON writer. It inserts commas itself, but the caller must close each object and
+/// array.
 #[derive(Debug)]
 pub struct Writer {
     out: String,
@@ -91,7 +92,7 @@ impl Writer {
         if value.is_finite() { self.raw(&java::float(value)) } else { self.string(&java::float(value)) }
     }
 
-    /// Writes Java's text of a double; NaN and the infinities in quotes.
+    /// Writes a double as Java formats it. NaN and the infinities are written as JSON strings.
     pub fn double(&mut self, value: f64) {
         if value.is_finite() { self.raw(&java::double(value)) } else { self.string(&java::double(value)) }
     }

@@ -64,7 +64,8 @@ pub enum Kind {
     Fixed { name: Name, size: usize },
 }
 
-/// The attributes that records, enums and fixed types have in common.
+/// The full name, aliases and documentation of a named Avro type: a record, an enum or a fixed
+/// type.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Name {
@@ -115,6 +116,8 @@ impl AvroSchema {
         self.nodes.len()
     }
 
+    /// Returns the full name of the schema's top-level record, or `None` if the schema is not a
+    /// record.
     pub(super) fn record_name(&self) -> Option<&str> {
         if let Kind::Record { name, .. } = &self[self.root].kind { Some(&name.full) } else { None }
     }

@@ -73,6 +73,8 @@ pub(super) fn parse(
     Ok((ProtobufSchema { written, linked, has_undeclared_options, name, with_own_options }, canonical))
 }
 
+/// Parses `.proto` source text into a file descriptor. The error gives the line and column, if
+/// known.
 fn parse_text(text: &str) -> Result<FileDescriptorProto, SchemaError> {
     protox::file::File::from_source(FILE_NAME, text).map(Into::into).map_err(|error| {
         // protox gives the location only in this form: `file:line:column: message`.

@@ -183,6 +183,7 @@ fn no_subject(subject: &str) -> Error {
     not_found(40401, format_args!("Subject '{subject}'"))
 }
 
+/// Builds the error saying that `what` was not found, with the schema registry's error `code`.
 fn not_found(code: i32, what: impl std::fmt::Display) -> Error {
     ErrorKind::NotFound.because(format_args!("{what} not found.")).with_code(code)
 }

@@ -182,7 +182,8 @@ impl Writer {
         Self { header, ..Self::of(id, codec) }
     }
 
-    /// Encodes a value, whose own schema is `schema`, as a record; see [`Codec::encode`].
+    /// Serialises a value as a record's key or value, in this writer's registered schema. `schema`
+    /// is the value's own Connect schema; see [`Codec::encode`].
     pub fn write(&self, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, DataError> {
         let mut out = self.start_record();
         self.codec.encode(schema, value, &mut out).map(|()| out)

@@ -34,8 +34,8 @@ pub(super) const NAMES: &[(&str, &str, i32, &str)] = &[
 
 const OFFSET_SECONDS_MAX: i32 = 18 * 3600;
 
-/// A region such as `Asia/Seoul`, or an offset such as `+09:00` or `GMT+9`.
-/// Regions need the feature `native`, which holds the database of zones.
+/// A time zone: a region such as `Asia/Seoul`, or a fixed offset such as `+09:00` or `GMT+9`.
+/// Regions need the Cargo feature `native`, which includes the time zone database.
 #[derive(Clone, Debug)]
 pub struct Zone {
     pub(super) id: Cow<'static, str>,
@@ -95,7 +95,8 @@ pub(super) fn instant(epoch_ms: i64) -> Result<Timestamp, TimeError> {
         .map_err(|_| TimeError(format!("{epoch_ms} ms is not within the years -9999 to 9999")))
 }
 
-/// Reads `+h`, `+hh`, `+hhmm`, `+hh:mm`, or the last two with seconds, from the start of a text.
+/// Parses a UTC offset at the start of `text`, and returns it in seconds with the remaining text.
+/// The forms are `+h`, `+hh`, `+hhmm`, `+hh:mm`, `+hhmmss` and `+hh:mm:ss`, with either sign.
 pub(super) fn offset_seconds(text: &str) -> Option<(i32, &str)> {
     let sign = if text.starts_with('-') { -1 } else { 1 };
     let mut rest = text.strip_prefix(['+', '-'])?;

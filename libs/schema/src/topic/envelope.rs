@@ -54,7 +54,8 @@ impl Envelopes {
         })
     }
 
-    /// Parses and caches an envelope's schema. Returns `None` if it is invalid.
+    /// Parses and caches the schema part of a Connect JSON envelope, the object with `schema` and
+    /// `payload`. Returns `None` if the schema is invalid.
     fn schema(&self, text: &[u8]) -> Option<Schema> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, schema)) = known.iter().rfind(|(own, _)| own == text) {

@@ -227,8 +227,8 @@ pub fn without_meanings(schema: &Schema) -> Schema {
     }
 }
 
-/// Returns whether the schema contains bytes or a logical type, such as a date, whose JSON cannot
-/// be interpreted without it.
+/// Tells whether a value's JSON form can be interpreted only with its schema. That is so if the
+/// schema contains bytes or a logical type, such as a date.
 pub fn needs_schema(schema: &Schema) -> bool {
     let mut inner = schema.fields().iter().map(|field| field.schema()).chain(schema.value_schema());
     schema.kind() == Type::Bytes

@@ -87,8 +87,8 @@ impl Names {
     }
 
     /// Returns `schema` with its fields renamed to the names that they had in earlier versions. New
-    /// field names and Protobuf numbers are remembered for later versions. `room` counts down how
-    /// many more may be remembered.
+    /// field names and Protobuf field numbers are remembered for later versions. `room` is the
+    /// number of names that may still be remembered, and is decremented for each.
     fn align_within(&mut self, schema: &Schema, room: &mut usize) -> Schema {
         if schema.kind().is_primitive() || schema.fields().len() > SPELLINGS_MAX {
             return schema.clone();
@@ -164,7 +164,7 @@ pub(crate) fn is_oneof(schema: &Schema) -> bool {
 }
 
 impl Known {
-    /// Returns whether the field has ever had this name.
+    /// Tells whether the field has had this name in any version of its schema seen so far.
     fn has_name(&self, name: &str) -> bool {
         self.spellings.iter().any(|(own, _)| own == name)
     }

@@ -101,7 +101,8 @@ pub fn integer(bytes: &[u8]) -> Option<i64> {
         .ok()
 }
 
-/// Whether this is Debezium's default placeholder for a large value that an update has not changed.
+/// Tells whether `value` is Debezium's default placeholder, which replaces a large column value
+/// that an update has not changed.
 pub fn is_unavailable(value: &Value) -> bool {
     const TEXT: &str = "__debezium_unavailable_value";
     const IN_HSTORE: &str = r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#;

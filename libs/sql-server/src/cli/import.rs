@@ -22,7 +22,8 @@ struct Options {
     brokers: Brokers,
 }
 
-/// The value of a record in ksqlDB's command topic, without its plan.
+/// A statement and its properties, as read from a record of ksqlDB's command topic. The record's
+/// execution plan is ignored.
 #[derive(Deserialize)]
 struct Command {
     statement: String,

@@ -31,7 +31,7 @@ A statement ends with a semicolon. Tab completes a name, and Ctrl-C ends a query
 
   output table|csv|json    history    clear    version    help    exit";
 
-/// The words that Tab offers.
+/// The names of topics, streams, tables and columns that the SQL prompt offers for tab completion.
 #[derive(Default)]
 struct Completions {
     /// Topics, streams, tables and columns, as they are written in a statement.

@@ -55,6 +55,8 @@ struct Aside<'a> {
 }
 
 impl RemoteBackend {
+    /// Creates a client for the SQL server at `url`, and requests `/info` to check that the server
+    /// is reachable and accepts `login`.
     pub(super) async fn connect(url: &str, login: &Login) -> Result<Self, String> {
         let keys = login.config_file.as_deref().map(ottla_link::command::read_keys).transpose()?;
         let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };

@@ -74,6 +74,8 @@ impl Backend {
 }
 
 impl Shell {
+    /// Creates a SQL shell that runs statements on `backend`, configured by the command-line
+    /// `options`. Fails if a `--define` is invalid.
     pub(super) fn new(backend: Backend, options: &Script) -> Result<Self, String> {
         let mut session = Session { dialect: options.dialect, ..Session::default() };
         for definition in &options.define {
@@ -178,6 +180,8 @@ impl Shell {
         Ok(())
     }
 
+    /// Prints a query's results as they arrive from `items`, under the column headings `names`.
+    /// Stops at the shell's row limit or, for an unbounded query, at its query timeout.
     async fn print_rows(
         &mut self,
         mut names: Vec<String>,
@@ -264,7 +268,7 @@ impl Shell {
     }
 }
 
-/// The progress of a scan on standard error, if that is a terminal.
+/// The progress bar of a query's topic scan. It is drawn on standard error, if that is a terminal.
 struct ScanProgress {
     /// When the scan started. `None` disables the bar once rows go to the same terminal.
     started: Option<Instant>,

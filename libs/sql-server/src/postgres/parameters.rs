@@ -102,9 +102,10 @@ pub(super) fn bind(statement: &mut Body, values: &[(ExprKind, usize)]) -> Result
     Ok(())
 }
 
-/// Wraps a number bound to a `bigint` or `numeric` parameter in a cast to that type. Without the
-/// cast, a `numeric` 2 would use integer division. A small `bigint` would be read as a narrower
-/// integer, changing a result type already described to the client.
+/// Wraps the number bound to a `bigint` or `numeric` parameter in a cast to that type. Without the
+/// cast, a `numeric` 2 would be taken for an integer and cause integer division. Likewise, a small
+/// `bigint` would become a narrower integer, which would change a result type already described to
+/// the client.
 pub(super) fn with_numeric_cast(value: ExprKind, ty: &Pg) -> ExprKind {
     let to = match (&value, ty) {
         (ExprKind::Literal(Literal::Integer(_)), &Pg::INT8) => Type::BigInt,

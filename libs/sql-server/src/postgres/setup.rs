@@ -6,8 +6,8 @@ use super::copy::CopyFormat;
 use super::variables::{READ_ONLY, READ_ONLY_DEFAULT};
 use super::wire::PostgresError;
 
-/// A PostgreSQL statement that the connection handles itself. Names are in lower case, and values
-/// are unquoted.
+/// A PostgreSQL session statement, such as `BEGIN`, `SET` or `FETCH`, which the connection handles
+/// instead of the SQL engine. Names are in lower case, and values are unquoted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SessionStatement {
     /// `BEGIN`, with the value for [`READ_ONLY`] if it names an access mode.

@@ -143,6 +143,7 @@ impl MessageStream {
         None
     }
 
+    /// Sends the buffered output to the client if it has reached `FLUSH_BYTES`.
     pub(super) async fn flush_if_full(&mut self) -> Result<(), PostgresError> {
         if self.output.len() < FLUSH_BYTES { Ok(()) } else { self.flush().await }
     }
@@ -165,6 +166,7 @@ impl PostgresError {
         Self { state, exact_state: None, message: message.to_string() }
     }
 
+    /// Creates a "feature not supported" error, with SQLSTATE `0A000`.
     pub(super) fn unsupported(message: impl Display) -> Self {
         Self::new("0A000", message)
     }

@@ -260,7 +260,8 @@ impl<'a> Attempt<'a> {
     }
 
     /// Scans the offset ranges `spans` in parallel, and feeds the batches to the query's plan.
-    /// `end` is the progress count to report once all are read.
+    /// After each batch it reports the query's progress, as `end` minus the number of offsets still
+    /// unread.
     async fn read_in_parallel(&mut self, spans: Spans, worker: &Worker, end: u64) -> Result {
         let mut scan = ParallelScan::start(&self.task.context.clients.config, spans, worker)?;
         while !self.has_scan_ended()
@@ -309,8 +310,8 @@ impl<'a> Attempt<'a> {
     }
 
     /// Sends the result's columns to the client, followed by the rows buffered during schema
-    /// inference. However, the records read so far may need more or wider columns. In that case it
-    /// prepares to restart the query instead, if that is possible.
+    /// inference. If the records read so far need more or wider columns and the query can be
+    /// restarted, prepares that restart and sends nothing.
     async fn finalize_columns(&mut self) -> Result {
         let Some(held) = self.held.take() else { return Ok(()) };
         let (mut wider, context) = (self.inputs.clone(), &self.task.context);

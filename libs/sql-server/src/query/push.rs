@@ -42,7 +42,8 @@ struct PushTask {
     last_hint: Option<String>,
 }
 
-/// The count of a push query's record errors, and the notices that are still to be sent.
+/// The errors that a push query has met in individual records: their count, and the notices about
+/// them that have yet to be sent to the client.
 #[derive(Default)]
 struct RecordErrors {
     count: u64,

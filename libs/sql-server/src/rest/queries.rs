@@ -69,7 +69,8 @@ pub(super) async fn query_stream(context: Context, headers: HeaderMap, body: Byt
     stream_response(context, &headers, &body, media_type, framing).await
 }
 
-/// Starts the request's query, and streams its header and rows in the given framing.
+/// Starts the query in an HTTP request, and streams the result's header and rows as the response.
+/// `framing` selects how these are delimited in the body.
 async fn stream_response(
     mut context: Context,
     headers: &HeaderMap,

@@ -60,8 +60,8 @@ struct OffsetSnapshot {
     notice_at: Option<Instant>,
 }
 
-/// A background task that follows the progress of the queries that write a push query's joined
-/// tables. The push query holds its events back until those have caught up.
+/// A background task that follows the progress of the persistent queries whose output tables a push
+/// query joins. The push query holds back its stream's records until those queries have caught up.
 struct Watcher {
     context: Context,
     settings: Settings,
@@ -74,8 +74,9 @@ struct Watcher {
 
 impl Gate {
     /// Creates a gate that holds back records of `streams` until the joined `tables` have caught
-    /// up. Its background task repeatedly notes the streams' end offsets, and waits for the queries
-    /// that write the tables. The caller must be allowed to describe these topics.
+    /// up. A background task repeatedly reads the streams' end offsets, and then waits for the
+    /// queries that write the tables to catch up. The caller needs Describe permission on these
+    /// topics.
     pub(crate) fn start(
         context: Context,
         settings: Settings,
@@ -99,9 +100,9 @@ impl Gate {
         Self { reports, current: None, open_until: BTreeMap::new(), _task: task }
     }
 
-    /// Lets the next range of stream records into a join, once the consumer has read the joined
-    /// tables far enough. A long wait adds a message to `notices`. Fails if permission to follow
-    /// the queries that write those tables is missing.
+    /// Releases the next range of stream records to a stream-table join, once the consumer has
+    /// caught up with the joined tables. A long wait adds a message to `notices`. Fails without
+    /// permission to read the progress of the queries that write those tables.
     pub(super) fn advance(&mut self, consumer: &mut Consumer, notices: &mut BTreeSet<String>) -> Result {
         if self.current.is_none() {
             match self.reports.try_recv() {
@@ -212,9 +213,9 @@ impl Watcher {
         of_server.unwrap_or_else(|| Arc::clone(&self.context.catalog))
     }
 
-    /// Updates the catalogue from the command topic. Does nothing in a server, which follows that
-    /// topic itself. If reading fails, the old catalogue is kept, since a partly read one may lack
-    /// the query being waited for.
+    /// Updates the SQL catalogue from the command topic. Does nothing inside a SQL server, which
+    /// keeps its catalogue up to date anyway. If reading fails, the old catalogue is kept, since a
+    /// partly read one may lack the persistent query that this watcher waits for.
     async fn read_commands(&mut self) {
         if self.context.server().is_some() {
             return;
@@ -234,8 +235,9 @@ impl Watcher {
     }
 }
 
-/// Builds the error for a user who may not read the progress of the query `id`, which feeds a
-/// joined table. That needs Describe on the consumer group and input topics of `stage`.
+/// Builds the error for a user who may not read the progress of the persistent query `id`, which
+/// writes a table that the user's query joins. The user needs Describe permission on the consumer
+/// group and the input topics named in `stage`.
 fn forbidden(id: &str, stage: &Stage) -> Error {
     let inputs: Vec<String> = stage.inputs.iter().map(ToString::to_string).collect();
     Code::Forbidden.because(format!(

@@ -47,8 +47,9 @@ pub(crate) struct Merge {
     notices: BTreeSet<String>,
 }
 
-/// A record with two times: its own, and the one by which it is merged with other partitions'
-/// records. The merge time is earlier if the record's own time is too far ahead.
+/// A record with its own timestamp and the time by which it is ordered among other partitions'
+/// records. The latter is earlier if the timestamp is too far ahead of the wall clock or of the
+/// records that follow.
 #[derive(Debug)]
 pub(crate) struct TimedRecord {
     pub record: ConsumerRecord,
@@ -95,8 +96,8 @@ impl Merge {
         })
     }
 
-    /// Merges by the query's `ROWTIME`, which `clock` extracts, instead of by Kafka timestamps. A
-    /// partition whose time has not risen for `idle_ms` counts as idle.
+    /// Makes the merge order records by the query's `ROWTIME`, which `clock` extracts, instead of
+    /// by Kafka timestamps. A partition whose time has not advanced for `idle_ms` counts as idle.
     pub(crate) fn by(mut self, clock: Arc<Clock>, idle_ms: Option<u64>) -> Self {
         self.queues.iter_mut().for_each(|queue| queue.is_table = clock.is_table(&queue.partition.topic));
         Self { clock: Some(clock), idle: Duration::from_millis(idle_ms.unwrap_or(IDLE_MS)), ..self }
@@ -275,6 +276,8 @@ impl Merge {
 }
 
 impl Queue {
+    /// Creates an empty queue of one partition's records, to be merged with others in time order.
+    /// `backlog` is the offset range of the existing records to read.
     fn new(partition: TopicPartition, backlog: Range<i64>, is_table: bool) -> Self {
         Self {
             partition,
@@ -330,9 +333,9 @@ impl Queue {
     }
 
     /// Returns the timestamp up to which other partitions' records may be merged while this
-    /// partition has none queued. It is `i64::MIN` if the merge must wait for this partition.
-    /// Otherwise it is this partition's time plus `lead_ms`. There is no limit if `lead_ms` is
-    /// `None` or the partition is idle.
+    /// partition has none queued. Normally that is the latest timestamp that this partition has
+    /// reached, plus `lead_ms`. It is `i64::MIN` if the merge must wait for this partition.
+    /// Otherwise it is `i64::MAX` if `lead_ms` is `None` or the partition is idle.
     fn limit(&mut self, consumer: &Consumer, lead_ms: Option<i64>) -> i64 {
         if self.should_wait(consumer) {
             return i64::MIN;

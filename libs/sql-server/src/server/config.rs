@@ -49,6 +49,7 @@ pub(crate) struct LogConfig {
 }
 
 impl ServerConfig {
+    /// Builds and validates the SQL server's configuration from its settings.
     pub(crate) fn read(settings: &Settings) -> Result<Self, String> {
         let keys = &settings.keys;
         key::TABLE

@@ -48,7 +48,8 @@ pub(crate) struct Asked {
     pub(crate) select: String,
 }
 
-/// One JSON line of the response in which a server sends its part of a table to another server.
+/// One JSON line of the response in which a SQL server sends another server the table rows from its
+/// own state stores.
 #[derive(Debug, Deserialize, Serialize)]
 enum Line {
     Share(Share),
@@ -106,8 +107,8 @@ async fn receive_header(
     Some((share, parts))
 }
 
-/// Returns whether the servers' parts of a table together cover each of its partitions exactly
-/// once.
+/// Returns whether the partitions that the SQL servers report holding in `all` include each of a
+/// table's partitions exactly once.
 fn covers_all_partitions<T>(all: &[(Share, T)]) -> bool {
     let mut partitions: Vec<_> = all.iter().flat_map(|(share, _)| share.partitions.iter().copied()).collect();
     partitions.sort_unstable();

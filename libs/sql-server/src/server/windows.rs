@@ -136,7 +136,8 @@ impl Table {
         Some(())
     }
 
-    /// Returns the records of one key, in the order of their windows.
+    /// Returns the cached records of one key of a windowed table, in the order of their windows.
+    /// `window_bytes` is the length of the window suffix that follows `key` in a record's key.
     fn records(&self, topic: &str, key: &[u8], window_bytes: usize) -> Vec<ConsumerRecord> {
         let following = self.rows.range((Bytes::copy_from_slice(key), 0)..);
         let prefixed = following.take_while(|((whole, _), _)| whole.starts_with(key));

@@ -47,6 +47,8 @@ pub(super) async fn create(
     Ok(json!({"@type": "connector_info", "info": info.ok_or_else(|| connector_not_found(name))?}))
 }
 
+/// Executes `DROP CONNECTOR`, which requires Alter on the cluster. With `if_exists`, a missing
+/// connector gives a warning instead of an error.
 pub(super) async fn drop(context: &Context, name: &str, if_exists: bool) -> Result<Json> {
     context.need_on_cluster(Operation::Alter).await?;
     match call(context, Method::DELETE, &path(name), &Json::Null).await? {

@@ -52,9 +52,10 @@ impl Decoder {
         })
     }
 
-    /// Checks whether the filters reject a record without its value being decoded. If a filter
-    /// fails, returns false so that the record is read normally. The error is cleared from
-    /// `context`, which must therefore be a scratch context.
+    /// Tells whether the filters that do not need the record's value already reject the record, so
+    /// that the value need not be decoded. If evaluating a filter fails, returns false so that the
+    /// record is read normally. That error is cleared from `context`, which must therefore be a
+    /// scratch context.
     pub(super) fn skips(&self, record: &RawRecord<'_>, context: &mut Context) -> bool {
         if self.early_filters.is_empty() {
             return false;
@@ -82,8 +83,9 @@ impl Decoder {
     }
 }
 
-/// Checks whether a filter on `column` can skip a record before its value is decoded. In a table
-/// only key columns qualify, because a filtered-out record must delete its key.
+/// Tells whether a filter on `column` can skip a record before its value is decoded. In a table
+/// only key columns qualify. There, an update that fails a filter on another column must still
+/// remove its key's earlier row.
 fn is_known_early(source: &Source, column: usize, meaning: RecordSemantics) -> bool {
     match source.columns.get(column).map(|column| &column.role) {
         Some(Role::Key) => true,

@@ -31,7 +31,8 @@ pub fn infer_from<'a>(
     observe(TopicInference::new(topic, registry, has_logical_types), records)
 }
 
-/// Adds sample records to `observed`, and returns the source with the inferred columns.
+/// Adds sample records to the schema inference `observed`, and returns the topic's SQL definition
+/// with the inferred columns.
 pub(crate) fn observe<'a>(
     mut observed: TopicInference,
     mut records: impl Iterator<Item = RawRecord<'a>>,

@@ -36,8 +36,9 @@ pub(super) enum RecordSemantics {
 }
 
 impl Input {
-    /// Creates an input for a topic whose columns come from [`infer`](super::infer). They are a
-    /// guess, so a value that does not fit becomes NULL, and its record is still a row.
+    /// Creates a query input for a topic whose columns were inferred by [`infer`](super::infer).
+    /// Since the column types are only a guess, a value that does not fit becomes NULL instead of
+    /// its record being skipped.
     pub fn topic(source: Source, registry: Option<Arc<dyn Registry>>) -> Input {
         Input { origin: Origin::Records(source, registry, RecordSemantics::Record), records: None }
     }
@@ -67,8 +68,9 @@ impl Input {
         Input { records: Some(records), ..self }
     }
 
-    /// Adds the pseudo-columns `ROWVAL`, `ROWBYTES` and `ROWHEADERS` to the input where one
-    /// `SELECT` block needs them. `names` tells whether the block refers to a column.
+    /// Adds each of the pseudo-columns `ROWVAL`, `ROWBYTES` and `ROWHEADERS` to this input if the
+    /// `SELECT` block `query` needs it. `names` tells whether the block refers to the column with a
+    /// given name.
     pub(super) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Input {
         if let Origin::Records(source, ..) = &mut self.origin {
             *source = source.clone().for_block(query, names);

@@ -63,6 +63,8 @@ impl SortKey {
         Self { column, descending: order.descending, nulls_first: order.nulls_first }
     }
 
+    /// Compares two values of this `ORDER BY` key, honouring its direction and its placement of
+    /// NULLs.
     pub(super) fn compare(self, left: &Value, right: &Value) -> Ordering {
         let is_reversed = if left.is_null() || right.is_null() { self.nulls_first } else { self.descending };
         if is_reversed { values::standard_order(right, left) } else { values::standard_order(left, right) }

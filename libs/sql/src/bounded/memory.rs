@@ -85,7 +85,8 @@ impl Memory {
         Err(Error::new(ErrorKind::Limit, message))
     }
 
-    /// Returns the number of bytes that a cache may use.
+    /// Returns the size limit in bytes for a cache within a query, which is 1/64 of the memory
+    /// limit.
     pub(super) fn cache_bytes(&self) -> usize {
         self.bytes_max / 64
     }

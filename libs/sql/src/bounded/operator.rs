@@ -61,7 +61,8 @@ pub(super) trait CloneOperator {
     fn fork(&self) -> Tree;
 }
 
-/// The state that all operators share.
+/// The state that all operators of a running query share: the expression evaluation context, the
+/// input readers and the memory budget.
 pub(super) struct ExecutionContext<'a> {
     pub context: &'a mut Context,
     pub readers: &'a mut [Reader],
@@ -80,9 +81,9 @@ impl ExecutionContext<'_> {
         }
     }
 
-    /// Counts one iteration of a loop that the input's size does not bound, such as a join's
-    /// pairing of rows. Fails past `MAX_PAIRS_PER_ROW`, or if the query has failed or was
-    /// cancelled.
+    /// Counts one pairing of rows in a join, or one iteration of a similar loop that the input's
+    /// size does not limit. Fails if the count exceeds `MAX_PAIRS_PER_ROW`, or if the query has
+    /// failed or was cancelled.
     pub(super) fn count_pair(&mut self) -> Result<()> {
         self.context.pairs += 1;
         let message =
@@ -184,7 +185,8 @@ pub(super) struct Project {
 }
 
 impl Project {
-    /// Creates the projection operator on top of `input`.
+    /// Creates the projection operator, which evaluates the expressions `columns` for each row of
+    /// `input`.
     pub(super) fn tree(input: Tree, columns: Vec<Expression>) -> Tree {
         Box::new(Self { input, columns: columns.into(), row: Vec::new() })
     }

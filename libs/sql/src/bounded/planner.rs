@@ -61,8 +61,8 @@ pub(super) struct Pipeline {
     scans: Vec<Scan>,
 }
 
-/// The operators and result columns of a planned query block, such as one `SELECT`. A correlated
-/// subquery's block scans no input itself, so it can be run repeatedly.
+/// The operators and result columns of a planned query block, such as one `SELECT`. The block of a
+/// correlated subquery can be run repeatedly, because it does not scan any input itself.
 #[derive(Clone)]
 pub(super) struct PlannedBlock {
     pub flow: Pipeline,
@@ -413,8 +413,8 @@ impl UntypedColumns {
         Self(columns.iter().cloned().enumerate().filter(|(_, value)| value.ty().is_none()).collect())
     }
 
-    /// Assigns types to the untyped query parameters that are selected as result columns. `types`
-    /// has the expected type of each result column, if it is known.
+    /// Infers the types of the `$n` parameters that appear untyped in a select list. Each gets the
+    /// expected type of its result column from `types`, if that is known.
     pub(super) fn expect(&self, types: &[Option<Type>]) {
         for (column, value) in &self.0 {
             types[*column].iter().for_each(|ty| value.expect(ty));

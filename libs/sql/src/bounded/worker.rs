@@ -75,9 +75,9 @@ impl Plan {
         })
     }
 
-    /// Feeds the next item of a worker's batch to the current scan, as [`Plan::push`] feeds a
-    /// record. Returns false if the batch is empty. The batches of one partition must arrive in
-    /// order.
+    /// Takes the next row or record from a batch that a worker has prepared, and feeds it to the
+    /// query's current scan, as [`Plan::push`] does with a record. Returns false if the batch is
+    /// empty. The batches of one partition must arrive in order.
     #[doc(hidden)]
     pub fn push_next(&mut self, batch: &mut Batch) -> Result<bool> {
         self.report.records += std::mem::take(&mut batch.records);
@@ -124,22 +124,22 @@ impl Worker {
         batch
     }
 
-    /// Returns how many of the newest rows the query needs, or `None` if it has no such limit. Once
-    /// that many are found at the ends of the partitions, records older than all of them need not
-    /// be read.
+    /// Returns how many of the newest rows the query needs, or `None` if it has no such limit. A
+    /// scan that finds that many rows at the ends of the partitions can skip the records that are
+    /// older than all of those rows.
     pub fn newest(&self) -> Option<Newest> {
         self.newest
     }
 
-    /// Tells whether a record is certain to yield a result row. Only such records count towards the
-    /// number of newest rows that the query needs, which [`Worker::newest`] gives.
+    /// Tells whether a record is certain to yield a result row. When a query needs only the newest
+    /// N rows (see [`Worker::newest`]), only such records count towards N.
     pub fn is_row(&mut self, record: &ConsumerRecord) -> bool {
         matches!(self.decode(&record.into()), Some((_, Some(_))))
     }
 
-    /// Decodes and filters a record, and adds its row to `batch`, or to `keyed` if this worker
-    /// computes grouping keys. Returns `None` for a faulty or doubtful record, which the query plan
-    /// must then decode itself.
+    /// Decodes and filters a record, and adds its row to `batch`. If this worker computes grouping
+    /// keys, the row goes to `keyed` instead. Returns `None` if the record causes an error or may
+    /// not fit the inferred columns; the query plan must then decode it itself.
     fn add(&mut self, record: &RawRecord<'_>, batch: &mut Batch, keyed: &mut KeyedRows) -> Option<()> {
         if self.decoder.skips(record, &mut self.context) {
             return Some(());

@@ -120,9 +120,9 @@ impl PersistentQuery {
         self.sink.kind == SourceKind::Table
     }
 
-    /// Tells whether this persistent query's state stores hold exactly the rows that `query` asks
-    /// for. They may not, since they lack expired windows. With `EMIT FINAL` they also hold windows
-    /// that are still open.
+    /// Tells whether `query` can be answered from this persistent query's state stores. It cannot
+    /// if it may ask for expired windows, which the stores lack. Nor can it if the persistent query
+    /// uses `EMIT FINAL`, since the stores then also hold open windows.
     #[doc(hidden)]
     pub fn has_rows_for(&self, query: &Query, now_ms: i64) -> bool {
         let Some((window, is_final)) = self.window() else { return true };
@@ -131,8 +131,9 @@ impl PersistentQuery {
         !is_final && Lookup::of(&self.sink, query).first_start() > live_from
     }
 
-    /// Returns the source topics whose committed offsets may exist only in the consumer group,
-    /// where they can expire. Each comes with its partition count from when the query was created.
+    /// Returns the source topics for which the query's position may have no copy apart from its
+    /// consumer group's committed offsets, which can expire. Each topic comes with the partition
+    /// count that it had when the query was created.
     #[doc(hidden)]
     pub fn topics_with_unsaved_offsets(&self) -> Vec<(&str, i32)> {
         let is_from_start = self.settings.get("auto.offset.reset") == Some("earliest");

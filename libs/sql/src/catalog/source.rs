@@ -148,9 +148,9 @@ impl Source {
         self.for_block(query, |name| query.names(name))
     }
 
-    /// Prepares this source for one `SELECT` by adding the pseudocolumns `ROWVAL`, `ROWBYTES` and
-    /// `ROWHEADERS`, each only if `names` returns true for it. The caller can thus also request one
-    /// that only a subquery uses.
+    /// Prepares this source for one `SELECT` by adding the pseudocolumns that it needs, out of
+    /// `ROWVAL`, `ROWBYTES` and `ROWHEADERS`. The predicate `names` says which are needed, so that
+    /// the caller can include those that only a subquery uses.
     pub(crate) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Self {
         self.is_starred = query.select.iter().any(|item| matches!(item, SelectItem::All { .. }));
         let header = Type::Struct(vec![("KEY".into(), Type::String), ("VALUE".into(), Type::Bytes)]);
@@ -205,8 +205,9 @@ impl Source {
         self.columns.iter().map(column).collect()
     }
 
-    /// Prepares the inferred source of an undeclared topic for saving with a persistent query.
-    /// Renames it to `name`, and keeps only the result of schema inference, not its state.
+    /// Prepares a stream that was inferred from an undeclared topic to be saved with a persistent
+    /// query. Renames it to `name`. The result of schema inference is kept, but the observations
+    /// behind it are dropped.
     pub(crate) fn into_stored(self, name: &str) -> Self {
         Self {
             name: name.to_owned(),

@@ -111,9 +111,9 @@ impl Catalog {
 }
 
 impl PersistentQuery {
-    /// Tells whether a push query must wait for this persistent query to catch up before joining a
-    /// table that this query feeds. Returns false only if this query is paused and the push query's
-    /// `settings` ask just for the table's current rows.
+    /// Tells whether a push query must wait for this persistent query to catch up. This concerns a
+    /// push query that joins a table fed by this query. It need not wait if this query is paused
+    /// and the push query's `settings` ask only for the table's current rows.
     #[doc(hidden)]
     pub fn is_awaited_with(&self, settings: &Settings) -> bool {
         !(self.is_paused && settings.joins_current_rows())

@@ -175,8 +175,9 @@ impl StatementValidator<'_> {
         })
     }
 
-    /// Sets whether the key and the value are wrapped in a record, given whether each has a single
-    /// column.
+    /// Sets whether the key and the value of the stream or table `source` are each serialised as a
+    /// struct of columns or as a bare value. `one_key` and `one_value` say whether each has only
+    /// one column.
     fn choose_wrapping(
         &self,
         create: &Create,
@@ -479,9 +480,9 @@ impl StatementValidator<'_> {
     }
 }
 
-/// Tells whether the key format `KAFKA` can encode these key columns. A query over an undeclared
-/// topic may get that format although no statement chose it. The query's output topic then uses it
-/// only if this check passes.
+/// Tells whether the key format `KAFKA` can encode these key columns: at most one, of a supported
+/// primitive type. A query over an undeclared topic may get that format implicitly. Its output
+/// topic keeps the format only if this check passes.
 fn fits_kafka_format(keys: &[Column]) -> bool {
     keys.len() <= 1
         && keys.iter().all(|column| {

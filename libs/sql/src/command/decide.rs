@@ -188,6 +188,8 @@ impl StatementValidator<'_> {
         ))
     }
 
+    /// Validates a `CREATE TYPE` statement, and returns the change that it makes to the catalogue.
+    /// An existing type of that name is an error, unless `if_not_exists` is set.
     fn create_type(&self, name: &Name, if_not_exists: bool, definition: &Type) -> Result<Decision> {
         let command_id = format!("type/{}/create", name.text);
         if let Some(known) = self.catalog.types().get(&name.text) {
@@ -223,9 +225,9 @@ impl StatementValidator<'_> {
         }
     }
 
-    /// Validates `PAUSE`, `RESUME` or `TERMINATE`, for an `is_paused` of `Some(true)`,
-    /// `Some(false)` or `None` respectively, and returns its command. Without `name` it applies to
-    /// all queries.
+    /// Validates a statement that changes the state of the persistent query `name`, or of all
+    /// queries if that is `None`, and returns its command. `is_paused` is `Some(true)` for `PAUSE`,
+    /// `Some(false)` for `RESUME` and `None` for `TERMINATE`.
     fn change_query_state(&self, name: Option<&Name>, is_paused: Option<bool>) -> Result<Decision> {
         let is_chosen = |id: &str| name.is_none_or(|name| name.text == id);
         // The query of a source table ends with its table.

@@ -177,7 +177,8 @@ fn source(source: &Json) -> Vec<Block> {
     blocks
 }
 
-/// Lays out the description of a query, with its plan and topology.
+/// Converts a query's JSON description into blocks of text and tables for display, including its
+/// execution plan and topology.
 fn query(query: &Json) -> Vec<Block> {
     let columns = &[
         ("ID", "/id"),

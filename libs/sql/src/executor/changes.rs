@@ -13,9 +13,9 @@ use crate::{Error, Result, entity};
 
 const OFFSET_RESET: &str = "auto.offset.reset";
 
-/// A validated change of the catalogue that is yet to be applied. To apply it, the host creates its
-/// topics, commits the offsets of [`Self::pinned`] and writes the command. Once the queries have
-/// started or stopped accordingly, the host deletes any dropped topics and subjects.
+/// A validated change of the SQL catalogue that is yet to be applied. The server first creates the
+/// new topics, commits the offsets of [`Self::pinned`] and writes the command. Once the queries
+/// have started or stopped accordingly, it deletes any dropped topics and subjects.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub decision: Decision,
@@ -96,7 +96,8 @@ impl<H: Host> Executor<'_, H> {
         })
     }
 
-    /// Declares a stream, table or type without a server. It lasts until the process exits.
+    /// Validates the declaration of a stream, table or type when SQL runs without a server, and
+    /// returns the catalogue change. The declaration lasts until the process exits.
     pub async fn declare(&self, parsed: &Parsed) -> Result<Change, H::Error> {
         match parsed.statement() {
             Some(it @ (Statement::CreateType { .. } | Statement::Create(_))) if query_of(it).is_none() => {}
@@ -150,9 +151,10 @@ impl<H: Host> Executor<'_, H> {
 }
 
 impl Change {
-    /// Returns the new query and the topics of its source streams, if it starts from `latest`. The
-    /// caller must commit these topics' current end offsets for it. It would otherwise miss the
-    /// records that arrive before its group has formed, or before its first commit.
+    /// Returns the persistent query that this change starts and its source streams' topics, if the
+    /// query reads from `latest`. The caller must commit these topics' current end offsets for the
+    /// query's group. Otherwise the query would miss records that arrive before its group has
+    /// formed, or before its first commit.
     pub fn pinned(&self) -> Option<(&PersistentQuery, Vec<String>)> {
         let query =
             self.started.as_ref().filter(|query| query.settings.get(OFFSET_RESET) != Some("earliest"))?;

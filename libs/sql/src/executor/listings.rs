@@ -91,6 +91,8 @@ impl<H: Host> Executor<'_, H> {
         }
     }
 
+    /// Builds the response to `SHOW PROPERTIES`: the effective settings, and the names of those
+    /// that the session overrides.
     fn show_properties(&self) -> Json {
         let full =
             |key: &str| if key.starts_with("ksql.") { key.to_owned() } else { format!("ksql.streams.{key}") };

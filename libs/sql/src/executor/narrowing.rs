@@ -16,9 +16,9 @@ const OPTIONS: Options = Options { memory_bytes_max: 16 << 20, now_ms: 0, seed: 
 /// The references to a table from the system tables that are always empty.
 const EMPTY_REFERENCES: [&str; 4] = ["conrelid", "confrelid", "indrelid", "prrelid"];
 
-/// Filters `tables` for a system view of columns, such as `pg_attribute`, leaving out those that
-/// the query's conditions exclude. The view must be the next relation that `query` resolves. This
-/// saves work, since listing a topic's columns means sampling its records.
+/// Returns the `tables` whose columns a query of a system view, such as `pg_attribute`, may need.
+/// Tables that the query's conditions exclude are left out, since listing a topic's columns means
+/// sampling its records. Call it when that view is the next relation of `query` to be resolved.
 pub(super) fn needed_tables<'a, 't>(query: &Bounded, tables: &'a [Table<'t>]) -> Vec<&'a Table<'t>> {
     let mut needed = Vec::from_iter(tables);
     for block in &query.select.blocks {
@@ -83,8 +83,8 @@ pub(super) fn needed_tables<'a, 't>(query: &Bounded, tables: &'a [Table<'t>]) ->
     needed
 }
 
-/// Returns the expression that `condition` equates with the column `attrelid` of `relation`, or
-/// `None` if it is no such equality.
+/// Returns `x` if `condition` is `relation.attrelid = x`, in either order, and otherwise `None`.
+/// `attrelid` is the column of PostgreSQL's `pg_attribute` that identifies a table.
 fn equated_with_attrelid<'a>(condition: &'a Expr, relation: &Relation) -> Option<&'a Expr> {
     let ExprKind::Compare { operator: Comparison::Equal, left, right } = &condition.kind else { return None };
     [(left, right), (right, left)]
@@ -99,9 +99,10 @@ fn is_column(expr: &Expr, relation: &Relation, name: &str) -> bool {
     expr.is_named(name) && source.as_ref().is_none_or(|qualifier| qualifier == relation.qualifier())
 }
 
-/// Evaluates a query's condition on a system view, first for a row of NULLs and then for each of
-/// `tables`. `names` are the view's columns for a table's id, name and schema. Returns `None` if
-/// the condition cannot be evaluated from these columns alone.
+/// Evaluates a query's `condition` on a system view, to find out which of `tables` can match. The
+/// first result is for a row of NULLs, and one for each table follows. `names` are the view's
+/// columns for a table's id, name and schema. Returns `None` if the condition cannot be evaluated
+/// from these columns alone.
 fn evaluate_on_tables(
     query: &Bounded,
     relation: &Relation,

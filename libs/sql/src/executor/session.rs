@@ -24,7 +24,8 @@ pub struct Session {
     pub facts: SessionFacts,
 }
 
-/// A statement with the text that it was read from, after the variables were replaced.
+/// A parsed SQL statement, with its source text after variable substitution and its line in the
+/// script.
 #[derive(Clone, Debug)]
 pub struct Parsed {
     pub body: Body,

@@ -254,7 +254,7 @@ impl Bounded {
         Query { from: Some(from), filter: Some(filter), ..Query::star(Default::default()) }
     }
 
-    /// Returns the warnings that accompany a run's result.
+    /// Returns the warnings to show with the query's result, once `plan` has been executed.
     pub fn warnings(&self, plan: &Plan) -> Vec<String> {
         self.notices
             .iter()
@@ -264,10 +264,10 @@ impl Bounded {
             .collect()
     }
 
-    /// Fails if values became NULL because they did not fit their columns. This applies only to
-    /// PostgreSQL's dialect, whose drivers show no notices. Setting
-    /// `ksql.fail.on.deserialization.error` to false turns the check off, and true extends it to
-    /// unreadable records.
+    /// Fails the query if values became NULL because they did not fit their columns. Only
+    /// PostgreSQL's dialect has this check, since its drivers would not show a warning. If
+    /// `ksql.fail.on.deserialization.error` is false the check is off; if true, unreadable records
+    /// fail the query too.
     pub fn check(&self, plan: &Plan) -> Result<()> {
         let report = plan.report();
         let has_lost = self

@@ -56,8 +56,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(tables)
     }
 
-    /// Builds the columns and rows of a system view, such as `pg_tables`. The relations of `query`
-    /// are resolved one by one, and `view` must be the next.
+    /// Builds the columns and rows of a system view, such as `pg_tables`. `view` must be the first
+    /// of the relations in `query` that is not resolved yet.
     pub(super) async fn system_table(
         &self,
         view: View,

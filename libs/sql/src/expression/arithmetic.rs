@@ -51,6 +51,9 @@ pub(super) fn compile(operator: Arithmetic, operands: [Node; 2], rules: Rules) -
     Ok(Node::new(Operation::Arithmetic(Box::new(calculation)), ty))
 }
 
+/// Returns the type of an arithmetic operation's result, which is the wider of the operand types. A
+/// decimal's precision and scale depend on the operator. With `is_postgres`, a decimal result is an
+/// unconstrained `NUMERIC`.
 fn result_type(operator: Arithmetic, left: &Type, right: &Type, is_postgres: bool) -> Result<Type> {
     let wider = if left.number_rank() < right.number_rank() { right } else { left };
     let (Type::Decimal { .. }, Some((left_precision, left_scale)), Some((right_precision, right_scale))) =
@@ -74,6 +77,7 @@ fn result_type(operator: Arithmetic, left: &Type, right: &Type, is_postgres: boo
 }
 
 impl Calculation {
+    /// Evaluates both operands for the current row, and applies the arithmetic operator to them.
     pub(super) fn evaluate(&self, frame: &Frame<'_>, context: &mut Context) -> ValueResult {
         let [left, right] = &self.operands;
         let (left, right) = (left.evaluate(frame, context)?, right.evaluate(frame, context)?);

@@ -166,9 +166,10 @@ pub(super) fn parse_literal(text: &str, ty: &Type) -> Result<Node> {
     literal(text, own.as_ref().unwrap_or(ty))
 }
 
-/// Converts the alternative results of a construct such as `CASE` to one type. With `is_standard`
-/// their types are widened, but unlike in [`unify`], a literal is never reinterpreted as another
-/// kind of value. Otherwise ksqlDB's rules apply, which require identical types.
+/// Converts the alternative results of a construct such as `CASE` to one type. `of` names the
+/// construct in errors. With `is_standard` the types are widened, and otherwise they must be
+/// identical, as in ksqlDB. Unlike in [`unify`], a literal is never reinterpreted as another kind
+/// of value.
 pub(super) fn unify_results(
     nodes: Vec<Node>,
     is_standard: bool,

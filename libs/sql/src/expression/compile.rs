@@ -53,8 +53,8 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// Returns `ty` unchanged for a bounded query, and its base type for a streaming query, in
-    /// which times have no zone and JSON is a string.
+    /// Returns the type that this query uses for `ty`. A bounded query uses `ty` unchanged. A
+    /// streaming query uses the base type, in which times have no zone and JSON is a string.
     pub(crate) fn effective_type(&self, ty: &Type) -> Type {
         if self.is_standard() { ty } else { ty.base() }.clone()
     }
@@ -159,9 +159,9 @@ impl<'a> Compiler<'a> {
         Node { operation: Operation::Column(index), ty: Some(ty), times: times.cloned().map(Box::new) }
     }
 
-    /// Builds the expression node for a field or element access. If it reads only a plain value
-    /// from an object column, the scope's count of whole-object uses is lowered. Only such uses
-    /// need the object's original JSON to be kept.
+    /// Builds the expression node that accesses a field or an element. The scope counts the uses of
+    /// whole JSON objects, since only those need the original JSON to be kept. An access that takes
+    /// just a plain value from an object column is subtracted from that count.
     fn access_node(&self, operation: Operation, ty: Type) -> Node {
         let bases = || std::iter::successors(operation.base(), |node| node.operation.base());
         let is_of_column = bases().last().is_some_and(|root| matches!(root.operation, Operation::Column(_)));
@@ -294,6 +294,8 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
+    /// Compiles the concatenation of `parts`, as in `a || b`. Unless standard SQL's rules apply, it
+    /// becomes a call of `CONCAT`.
     fn concat(&mut self, parts: &[Expr]) -> Result<Node> {
         if !self.is_standard() {
             return functions::compile_call(self, &Name::new("CONCAT"), parts, false);
@@ -493,7 +495,8 @@ fn constant(literal: &Literal) -> Result<Node> {
     Ok(Node::new(Operation::Constant(value), ty))
 }
 
-/// Returns the error for an unbound parameter, a lambda or a time unit where a value is needed.
+/// Fails with an error saying that `expr` has no value. It is used when an unbound parameter, a
+/// lambda or a time unit appears where a value is needed.
 fn misplaced_expression_error(expr: &Expr) -> Result<Node> {
     Err(Error::invalid(match expr.kind {
         ExprKind::Parameter(_) => format!("The parameter {expr} has no value."),

@@ -338,8 +338,9 @@ fn subscript<'a>([base, key]: &'a [Node; 2], frame: &Frame<'a>, context: &mut Co
     }))
 }
 
-/// Evaluates a `CASE` by returning the result of the first condition that `subject` passes. An
-/// extra last entry in `results` is the `ELSE` value.
+/// Evaluates a SQL `CASE`. It finds the first of `conditions` that `subject` satisfies, and returns
+/// the value of the corresponding entry of `results`. An extra last entry in `results` is the
+/// `ELSE` value.
 fn case<'a>(
     subject: &Node,
     conditions: &[Test],

@@ -17,8 +17,9 @@ pub(crate) trait Subquery: Debug + Send + Sync + RefUnwindSafe {
     /// the type of its result.
     fn bind(&self, arguments: &mut Vec<Node>) -> Result<Type>;
 
-    /// Returns the date or timestamp type that the result stands for, such as `TIMESTAMP` for a
-    /// string that holds timestamps. Returns `None` if it has no such implied type: see `times.rs`.
+    /// Returns the date or timestamp type implied by the values of the subquery's result. For
+    /// example, it is `TIMESTAMP` for strings that hold timestamps. Returns `None` if there is no
+    /// such type; see `times.rs`.
     fn times(&self) -> Option<&Type>;
 
     /// Runs the subquery and returns its result. `arguments` are the values that it takes from the

@@ -68,7 +68,8 @@ enum ComparisonMethod {
 }
 
 impl Compiler<'_> {
-    /// Wraps a predicate in a boolean node that follows the query's rules for NULL.
+    /// Builds the boolean expression node that evaluates `predicate`. It treats NULL by standard
+    /// SQL's or ksqlDB's rules, whichever the query uses.
     fn predicate(&self, predicate: Predicate) -> Result<Node> {
         Ok(Node::new(Operation::Predicate(Box::new(predicate), self.is_standard()), Type::Boolean))
     }
@@ -130,7 +131,8 @@ impl Compiler<'_> {
         self.predicate(Predicate::Compare(subject, tests))
     }
 
-    /// Compiles one comparison of `subject`, the compiled form of `left`, with `right`.
+    /// Compiles the operator and right operand of the comparison `left operator right`. `subject`
+    /// is `left`, already compiled.
     pub(super) fn test(
         &mut self,
         left: &Expr,
@@ -396,8 +398,9 @@ impl Test {
         Ok(Test { operator, right, order })
     }
 
-    /// Wraps a boolean condition as the comparison `TRUE = condition`. The caller must supply TRUE
-    /// as the left side.
+    /// Builds a test that passes when `condition` is true. A `Test` holds only a comparison's
+    /// operator and right side, here `= condition`, so the caller must supply TRUE as the left
+    /// side.
     pub(super) fn is_true(condition: Node) -> Test {
         Test { operator: Comparison::Equal, right: condition, order: ComparisonMethod::Plain }
     }
@@ -529,7 +532,8 @@ impl Predicate {
     }
 }
 
-/// Applies `tests` to `subject`, combined by OR if `decisive` is true and by AND if it is false.
+/// Evaluates `subject` and applies each comparison in `tests` to it. The results are combined by OR
+/// if `decisive` is true, and by AND otherwise. Returns `None` for SQL's NULL.
 fn passes(
     subject: &Node,
     tests: &[Test],

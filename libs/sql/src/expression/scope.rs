@@ -82,7 +82,8 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Creates the scope, as yet without columns, of the rows that result from grouping `input`.
+    /// Creates the scope for expressions over the result of a `GROUP BY`; `input` is the scope of
+    /// the rows being grouped. The new scope starts without columns.
     pub(crate) fn for_groups(input: &Scope) -> Scope {
         Scope {
             rules: input.rules,
@@ -108,8 +109,8 @@ impl Scope {
         self.times.extend(times.map(|times| (position, times.clone())));
     }
 
-    /// Returns the date or timestamp type that the column at `position` stands for, if any, such as
-    /// `TIMESTAMP` for a string column that holds timestamps.
+    /// Returns the date or timestamp type that the values of the column at `position` are known to
+    /// represent, if any. For example, it is `TIMESTAMP` for a string column that holds timestamps.
     pub(crate) fn times(&self, position: usize) -> Option<&Type> {
         self.times.get(&position)
     }
@@ -154,7 +155,8 @@ impl Scope {
         }
     }
 
-    /// Resolves a qualifier to the name of a relation.
+    /// Resolves a column's qualifier, such as `t` in `t.id`, to the name of a relation in this
+    /// scope. Fails if there is no such relation.
     pub fn source(&self, name: &Name) -> Result<&str> {
         let sources = || self.columns.iter().filter_map(|column| column.source.as_deref());
         let found = self.match_by_name(&name.text, sources(), |source| source).first().copied();

@@ -82,8 +82,8 @@ impl Node {
 }
 
 /// Widens `common`, the date or timestamp type to which two operands are converted, so that neither
-/// loses its time of day or zone. For each operand that is a string holding times, `times` has the
-/// type of those times.
+/// loses its time of day or zone. If an operand is a string known to hold dates or timestamps, its
+/// entry in `times` is that type.
 pub(crate) fn widen_for_times(common: Type, times: [Option<&Type>; 2]) -> Type {
     let has_instants = times.into_iter().flatten().any(|times| times.is(Label::Zoned));
     match common {
@@ -94,9 +94,9 @@ pub(crate) fn widen_for_times(common: Type, times: [Option<&Type>; 2]) -> Type {
 }
 
 impl Compiler<'_> {
-    /// Makes the alternatives of an expression such as `COALESCE` compatible when one is a string
-    /// that holds times. Dates are widened to fit those times, and a literal without a zone is read
-    /// in the session's zone.
+    /// Makes the operands of an expression such as `COALESCE` compatible when one of them is a
+    /// string known to hold dates or timestamps. Date operands are widened to fit those values. A
+    /// literal without a time zone is read in the session's zone.
     pub(crate) fn align_times(&self, nodes: Vec<&mut Node>) -> Result<()> {
         let times = nodes.iter().find_map(|node| node.implied_time_type()).filter(|_| self.is_standard());
         let Some(times) = times.cloned() else { return Ok(()) };

@@ -85,8 +85,9 @@ impl Conversion {
         }
     }
 
-    /// Builds a struct's conversion by matching the wanted fields with the writer's, by name or
-    /// alias.
+    /// Builds the conversion from a record's struct `schema` to the SQL fields in `wanted`,
+    /// matching fields by name or alias. `is_guessed` says that the SQL types were inferred rather
+    /// than declared.
     fn for_struct(schema: &Schema, wanted: &[(String, Type)], is_guessed: bool) -> Self {
         let mut fields: Vec<_> = schema.fields().iter().map(|_| None).collect();
         for (position, (name, ty)) in wanted.iter().enumerate() {
@@ -106,8 +107,8 @@ impl Conversion {
         Self::Struct { fields, width: wanted.len() }
     }
 
-    /// Converts a value. In lenient mode, one that does not fit becomes NULL and is counted in
-    /// `fit`.
+    /// Converts a decoded value to the target SQL type. If `fit` is in lenient mode, a value that
+    /// cannot be converted becomes NULL and is counted in `fit`.
     pub(super) fn apply(&self, value: Value, fit: &mut ConversionState) -> Result<Value, DataError> {
         match self.convert(value, fit) {
             Err(_) if fit.is_lenient => {

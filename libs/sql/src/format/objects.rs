@@ -17,9 +17,9 @@ use crate::{Type, Value};
 pub(crate) struct ObjectColumns(Vec<(usize, String, Type)>);
 
 impl ObjectColumns {
-    /// Finds the value columns that hold plain JSON objects, among those that the query reads
-    /// according to `used`. `columns` lists all columns of the row, with their fields named as in
-    /// the query.
+    /// Selects the columns that hold JSON objects from a plain JSON record value and that the query
+    /// reads. `columns` lists all columns of the row, with their fields named as in the query.
+    /// `used` says which of them the query reads.
     pub(crate) fn new(source: &Source, columns: Vec<(String, Type)>, used: &[bool]) -> Self {
         let is_plain_json = source.observed.as_ref().is_some_and(|observed| observed.value.is_plain_json());
         let has_objects = |(position, (_, ty)): &(usize, (String, Type))| {

@@ -117,8 +117,8 @@ impl TopicInference {
         observed
     }
 
-    /// Returns how the topic's values are to be decoded, as inferred so far: whether with logical
-    /// types, and whether they are wrapped in envelopes.
+    /// Returns the decoding options inferred so far for the topic's values: whether they use
+    /// logical types, and whether they are wrapped in `JsonConverter` envelopes.
     pub(crate) fn guess(&self) -> Guess {
         Guess { has_logical_types: self.value.has_logical_types, has_envelopes: self.value.has_envelopes() }
     }
@@ -148,15 +148,15 @@ impl TopicInference {
         if is_key { &self.key } else { &self.value }.written.as_ref()
     }
 
-    /// Returns a variant of the inferred type of the records' key or value, in which the string
-    /// fields that mostly held dates or timestamps have those types.
+    /// Returns the inferred type of the records' key or value, refined with dates and times. A
+    /// string field that mostly held dates or timestamps is given that type instead.
     pub(super) fn times(&self, is_key: bool) -> Option<&Type> {
         if is_key { &self.key } else { &self.value }.times.as_ref()
     }
 
-    /// Lists the keys seen in a map inside Connect's JSON envelopes, as `(column name, key)` pairs.
-    /// `path` selects the map within `column`. The column name is the key itself, upper-cased like
-    /// an inferred struct's field if `folds` is set.
+    /// Lists the keys that a map had in the sampled records, which are JSON with an embedded
+    /// Connect schema. `path` selects the map within `column`. Each result is `(column name, key)`,
+    /// where the name is the key, upper-cased like an inferred struct's field if `folds` is set.
     pub(crate) fn map_keys(
         &self,
         column: &Column,
@@ -260,8 +260,9 @@ impl PayloadInference {
         self.format.is_none()
     }
 
-    /// Returns a writer's schema adapted to the names and types of the inferred columns. The flag
-    /// is true if schema inference has already seen this schema.
+    /// Adapts the schema with which a record was written to the names and types of the topic's
+    /// inferred columns. Returns the result, and whether schema inference has already seen
+    /// `schema`.
     pub(super) fn aligned_schema(&self, schema: &Schema) -> (Schema, bool) {
         let aligned = self.names.clone().align(schema);
         let is_known = self.versions.iter().any(|(_, known, _)| known == schema);
@@ -340,9 +341,9 @@ impl PayloadInference {
         }
     }
 
-    /// Returns the format and SQL type inferred from the sampled keys or values. It is a structured
-    /// format, or else text, if at least half of them have it. Otherwise they are read as integers
-    /// or raw bytes.
+    /// Returns the format and SQL type inferred from the sampled keys or values. A structured
+    /// format, such as JSON, is chosen if at least half of the samples are structured. Otherwise
+    /// text is chosen if at least half are text, and integers or raw bytes if not.
     fn conclude(&mut self) -> (Format, Type) {
         self.names = Names::default();
         self.versions.iter().for_each(|(_, schema, _)| drop(self.names.align(schema)));
@@ -367,9 +368,9 @@ impl PayloadInference {
         }
     }
 
-    /// Merges the types of all observed schema versions and of the schemaless JSON into one. The
-    /// type of a string field is chosen by `of_schemas` if it comes from a schema, and by `of_json`
-    /// otherwise.
+    /// Returns one SQL type for all sampled keys or values, merged from their schema versions and
+    /// from any schemaless JSON. A callback chooses each string field's type: `of_schemas` for a
+    /// field from a schema, and `of_json` for the others.
     fn ty(&self, of_schemas: fn(&StringStats) -> Type, of_json: fn(&StringStats) -> Type) -> Option<Type> {
         let versions = self
             .versions

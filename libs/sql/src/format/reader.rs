@@ -17,7 +17,7 @@ use crate::catalog::{Column, Role, Source, SourceWindow};
 use crate::syntax::quoted;
 use crate::{Error, Result, Type, Value};
 
-/// A record of a topic.
+/// A borrowed Kafka record whose key and value have not been decoded yet.
 #[derive(Clone, Copy, Debug, Default)]
 #[allow(missing_docs, reason = "named as in Kafka")]
 pub struct RawRecord<'a> {

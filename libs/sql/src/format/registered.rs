@@ -37,7 +37,8 @@ pub(super) struct SchemaWriter {
     own: Schema,
 }
 
-/// How values are serialized: with or without a schema id in front.
+/// The way in which values are serialised: with or without the schema registry's schema id in
+/// front.
 #[derive(Clone, Debug)]
 enum Framing {
     Unframed(Codec),
@@ -57,8 +58,9 @@ impl SchemaReader {
         })
     }
 
-    /// Decodes a key or value with the fixed schema, or with the registry schema that the record
-    /// names. Fails if that schema's format is not the declared one.
+    /// Decodes a key or value with the reader's fixed schema, or with the registry schema that the
+    /// record names. Fails if the registry schema is not in the format declared for the stream or
+    /// table.
     pub(super) fn read<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Result<Decoded<'a>, topic::Error> {
         let (format, reader) = match self {
             Self::Fixed(codec) => return Ok(codec.read(bytes)?),

@@ -40,7 +40,8 @@ pub(super) enum Shape {
     Map,
 }
 
-/// Statistics on the values of one schema field, which may need a wider type than it declares.
+/// Statistics on the values seen in one field of a schema. They show whether the field's SQL column
+/// needs a wider type than the schema declares.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ValueStats {
     digits: Option<NumberStats>,
@@ -138,7 +139,8 @@ impl Shape {
         }
     }
 
-    /// Returns the names of the fields that have values of mixed kinds.
+    /// Returns the names of the fields, including those of nested objects, whose sampled values
+    /// have conflicting JSON types.
     pub(super) fn mixed(&self) -> Vec<&str> {
         let Shape::Object(fields) = self else { return Vec::new() };
         fields

@@ -203,8 +203,9 @@ impl DecodeTarget {
     }
 
     /// Prepares to decode a record's key or value into a struct with one field for each position in
-    /// the row `layout`. `columns` includes the columns that the query does not read. Otherwise the
-    /// value of an unread column `t` could end up in a column `T`.
+    /// the row `layout`. `columns` must also include the columns that the query does not read.
+    /// Otherwise case-insensitive matching could put the value of an unread column `t` into a
+    /// column `T`.
     fn for_row(layout: &Layout, columns: &[(String, Type)]) -> Self {
         // The decoder has to know a column `t` that is not read, or `T` would take its values.
         let is_unread = |column: &&(String, Type)| !layout.iter().flatten().any(|other| other.0 == column.0);
@@ -221,9 +222,9 @@ impl DecodeTarget {
         Self { ty: Type::Struct(fields.collect()), json, conversions: RwLock::default() }
     }
 
-    /// Returns the conversion from a record's writer `schema` to this target's SQL type, building
-    /// and caching it if needed. The flag is `false` if the columns were inferred without having
-    /// seen that schema.
+    /// Returns the conversion from a record's writer `schema` to the SQL type that the record is
+    /// decoded into, building and caching it if needed. The accompanying `bool` is false if the SQL
+    /// columns were inferred without having seen that schema.
     fn conversion(&self, schema: &Schema, schemas: &SchemaLookup) -> Arc<(Conversion, bool)> {
         let known = self.conversions.read().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, conversion)) = known.iter().rfind(|(known_schema, _)| known_schema == schema) {

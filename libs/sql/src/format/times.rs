@@ -20,13 +20,14 @@ pub(super) struct StringStats {
 }
 
 impl StringStats {
-    /// Creates the statistics for inferring a string field's type, starting with a count of
-    /// `others` strings that were not dates or times.
+    /// Creates the statistics from which a string field's type is inferred. `others` is the initial
+    /// count of strings that were neither dates nor times.
     pub(super) fn with_non_times(others: usize) -> Self {
         Self { others, ..Self::default() }
     }
 
-    /// Counts a string as a time or as other text, and notes a time's zone and precision.
+    /// Adds a sampled string to the statistics, counting it either as a date or timestamp or as
+    /// other text. For a timestamp, also notes whether it has a zone and how precise it is.
     pub(super) fn add(&mut self, text: &str) {
         let Some(ns) = parse_instant(text) else {
             self.others += 1;
@@ -38,7 +39,8 @@ impl StringStats {
         self.needs_text |= ns % 1_000_000 != 0 || ottla_schema::topic::instant(text).is_none();
     }
 
-    /// Returns the time type of the strings if most of them are times, and otherwise STRING.
+    /// Infers the SQL type of the sampled strings. If most of them parse as dates or timestamps, it
+    /// is `DATE`, `TIMESTAMP` or a timestamp with time zone. Otherwise it is `STRING`.
     pub(super) fn time_type(&self) -> Type {
         match self {
             _ if self.times <= self.others => Type::String,
@@ -120,8 +122,9 @@ fn field<'a>(parent: &'a Type, name: &str) -> Option<&'a Type> {
     fields.iter().find(|(own, _)| own == name).or_else(in_any_case).map(|(_, ty)| ty)
 }
 
-/// Replaces each scalar type nested in `ty` with the type at the same path in `seen`, if
-/// `is_refined` returns true for that pair.
+/// Returns `ty` with some of its nested scalar types replaced by those observed in the data. `seen`
+/// is the observed type. Each scalar is paired with the one at the same path in `seen`, and is
+/// replaced if `is_refined` accepts the pair.
 fn refine_type(ty: &Type, seen: Option<&Type>, is_refined: fn(&Type, &Type) -> bool) -> Type {
     match (ty, seen) {
         (Type::Array(own), Some(Type::Array(seen))) => Type::array(refine_type(own, Some(seen), is_refined)),

@@ -44,13 +44,15 @@ impl SchemaReader {
     }
 }
 
-/// Creates a reader of keys or values that uses no schema registry, since this build has none.
+/// Creates a reader of record keys or values, ignoring the arguments. This is the stub for builds
+/// without schema registry support.
 pub(super) fn reader(_: &str, _: bool, _: &Encoding, _: Option<Arc<dyn Registry>>) -> topic::Reader {
     topic::Reader::default()
 }
 
 impl SchemaWriter {
-    /// Fails, since this build has no formats with schemas.
+    /// Fails with an unsupported format error, since this build lacks the formats that need a
+    /// schema registry.
     pub(super) fn new(encoding: &Encoding, _: &[(String, Type)]) -> Result<Self> {
         Err(unsupported_format_error(encoding.format))
     }
@@ -79,8 +81,8 @@ pub(crate) fn columns(
     Err(unsupported_format_error(source.part(is_key).0.format))
 }
 
-/// Fails if the key's or value's format needs a schema, which this build does not support.
-/// Otherwise returns `None`, as there is nothing to register.
+/// Stands in for schema registration in a build without schema support. Fails if the key's or
+/// value's format needs a schema, and otherwise returns `None`, as there is nothing to register.
 pub(crate) fn prepare(
     source: &mut Source,
     is_key: bool,

@@ -108,9 +108,9 @@ pub struct Aggregate {
     pub(crate) order: Vec<Order>,
 }
 
-/// The name, arguments and types of an aggregate call after overload resolution, which are passed
-/// to the function's aggregator factory. The factory removes the constant arguments, and may adjust
-/// the other fields.
+/// An aggregate call after overload resolution, with its name, arguments and types. It is passed to
+/// the function that creates the aggregator. That function removes the constant arguments, and may
+/// adjust the other fields.
 pub(super) struct Binding<'a> {
     name: &'static str,
     arguments: &'a mut Vec<Node>,
@@ -337,7 +337,8 @@ fn items(value: &Value) -> &[Value] {
     if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
 }
 
-/// Returns the elements of an array state. A corrupt state from a store is reset to an empty array.
+/// Returns the elements of an aggregate's state, which must be an array. Any other value, as from a
+/// corrupt state store, is first reset to an empty array.
 fn items_mut(state: &mut Value) -> &mut Vec<Value> {
     match state {
         Value::Array(items) => items,

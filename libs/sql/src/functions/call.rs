@@ -28,6 +28,8 @@ pub(crate) struct BoundCall {
     prepared: Vec<ArgumentCache>,
 }
 
+/// Compiles a call of the scalar function `name`. Fails for an aggregate or table function, and for
+/// `DISTINCT`.
 pub(crate) fn compile_call(
     compiler: &mut Compiler<'_>,
     name: &Name,
@@ -96,9 +98,9 @@ fn node(
 }
 
 impl BoundCall {
-    /// Returns the date or timestamp type that the call's result stands for, if any, which may
-    /// differ from its declared type `ty`. For example, `COALESCE` of strings that hold timestamps
-    /// is declared a string but stands for a timestamp. See `expression/times.rs`.
+    /// Returns the date or timestamp type that the call's result is known to hold, if any. This may
+    /// differ from the result's declared type `ty`: `COALESCE` of strings that hold timestamps is
+    /// declared a string, but holds a timestamp. See `expression/times.rs`.
     pub(crate) fn times(&self, ty: &Type) -> Option<&Type> {
         match self.name {
             "COALESCE" | "IFNULL" | "NULLIF" | "GREATEST" | "LEAST" | "AS_VALUE" => {
@@ -206,7 +208,8 @@ impl<'a> Call<'a> {
         if self.bound.is_standard { values::standard_order } else { values::order }
     }
 
-    /// Returns whether two values are equal by the rules of this call: the standard's or ksqlDB's.
+    /// Returns whether two values are equal. Depending on how the call was compiled, either
+    /// standard SQL's rules or ksqlDB's apply.
     pub(super) fn are_equal(&self, left: &Value, right: &Value) -> bool {
         (if self.bound.is_standard { values::are_alike_by_standard } else { values::are_not_distinct })(
             left, right,

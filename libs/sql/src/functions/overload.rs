@@ -158,7 +158,8 @@ fn lambda_result(body: Node, pattern: &Pattern, letters: &mut TypeBindings) -> R
     }
 }
 
-/// Converts an argument to the type that its parameter's pattern requires.
+/// Converts a SQL function's argument to the type that its parameter, described by `pattern`,
+/// requires. `letters` holds the types bound to the signature's type variables.
 fn convert(node: Node, pattern: &Pattern, letters: &TypeBindings) -> Result<Node> {
     let ty = match (pattern, &node.ty) {
         (Pattern::Exact(Type::Integer), Some(Type::BigInt))

@@ -56,8 +56,8 @@ pub(super) enum Coercion {
 }
 
 impl Overload {
-    /// Expands a declared signature into one overload for each substituted type and each number of
-    /// optional parameters.
+    /// Expands a SQL function's declared signature into its overloads. There is one for each type
+    /// that may replace the placeholder `#`, and for each number of optional arguments.
     pub(super) fn expand(form: &'static Form) -> Vec<Overload> {
         let mut overloads = Vec::new();
         for ty in form.each {
@@ -174,7 +174,8 @@ impl Pattern {
         }
     }
 
-    /// Returns the pattern's concrete type, or `None` if a type variable is unbound or the pattern
+    /// Converts this type pattern from a function signature to a concrete SQL type, with the type
+    /// variables bound in `letters`. Returns `None` if a variable is unbound, or the pattern
     /// matches many types.
     pub(super) fn resolve(&self, letters: &TypeBindings) -> Option<Type> {
         Some(match self {

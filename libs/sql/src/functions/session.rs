@@ -148,7 +148,8 @@ fn split_qualified_name(name: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Converts a catalog object's name to its OID, or its OID to its name.
+/// Converts a PostgreSQL catalogue object's name to its OID, or its OID to its name. `label` says
+/// whether the object is a table, type, function or schema.
 fn convert_oid(call: &Call<'_>, label: Label) -> ValueResult {
     let types = TYPES.iter().map(|entry| entry.2).chain(["array"]).filter(|_| label == Label::Procedure);
     let functions: Vec<_> = types.map(postgres::receive_function).collect();

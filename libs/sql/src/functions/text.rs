@@ -104,8 +104,8 @@ impl<'a> Units<'a> {
         self.starts().count()
     }
 
-    /// Returns the bytes of the range `start..end`, which counts characters in a `STRING` and is
-    /// clamped to the length.
+    /// Returns the bytes of a SQL string or binary value in the range `start..end`. The positions
+    /// count characters for `STRING` and bytes for `BYTES`, and are clamped to the value's length.
     fn slice(self, start: usize, end: usize) -> &'a [u8] {
         let position = |unit| self.starts().nth(unit).unwrap_or(self.bytes.len());
         &self.bytes[position(start)..position(end)]

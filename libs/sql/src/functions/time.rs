@@ -98,6 +98,7 @@ fn format_date(call: &mut Call<'_>) -> ValueResult {
     Ok(pattern(call)?.format_date(call.integer(0).try_into()?)?.into())
 }
 
+/// Implements `FORMAT_TIMESTAMP`, which formats a timestamp by a pattern, in an optional time zone.
 fn format_timestamp(call: &mut Call<'_>) -> ValueResult {
     Ok(pattern(call)?.format(call.integer(0), &*zone(call, 2)?)?.into())
 }

@@ -100,8 +100,8 @@ impl Clauses {
         self.outputs(values).flat_map(Expr::walk).filter(is_call)
     }
 
-    /// Returns the aggregate calls and the `GROUP BY` expressions. Their columns may be written to
-    /// a state store or an internal topic.
+    /// Returns the aggregate calls and the `GROUP BY` expressions. These are the expressions whose
+    /// input columns the query may write to a state store or an internal topic.
     pub(super) fn stored_expressions<'a>(
         &'a self,
         values: &'a [(String, Expr)],

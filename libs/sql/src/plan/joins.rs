@@ -70,8 +70,9 @@ struct PlannedJoin {
     partitioning: Partitioning,
 }
 
-/// The way in which one side of a join is partitioned: by its keys in a source's format, by its
-/// keys in the state stores' format, or unknown. It decides whether two sides are co-partitioned.
+/// The way in which one side of a join is partitioned, which decides whether two sides are
+/// co-partitioned. Its keys were hashed as serialised by the source, as serialised for the state
+/// stores, or in an unknown way.
 #[derive(Clone, Copy, PartialEq)]
 enum Partitioning {
     /// The bytes of a relation's key format. The fields are its index and its partition count.

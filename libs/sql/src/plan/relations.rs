@@ -88,7 +88,7 @@ impl Relations {
         Ok(keys)
     }
 
-    /// Returns the key columns of one relation.
+    /// Returns qualified references to the key columns of the query's stream or table at `index`.
     pub(super) fn keys_of(&self, index: usize) -> Vec<Expr> {
         let (qualifier, source) = &self.all[index];
         source.keys().map(|key| Expr::column(Some(qualifier), &key.name)).collect()
@@ -274,8 +274,9 @@ fn is_unknown_call(expr: &Expr) -> bool {
 }
 
 /// Removes the source qualifier from `WINDOWSTART` and `WINDOWEND` in `expr`, since an
-/// aggregation's window belongs to no source. Pass `first` after a join, where ksqlDB demands a
-/// qualifier. A missing qualifier is then an error, which suggests `first` as the source.
+/// aggregation's window belongs to no source. After a join, ksqlDB requires a qualifier, and the
+/// caller passes the first source's name as `first`. A missing qualifier is then an error that
+/// suggests that name.
 fn detach_window_bounds(expr: &mut Expr, first: Option<&str>) -> Result<()> {
     match &mut expr.kind {
         ExprKind::Column { source, name } if WINDOW_BOUNDS.contains(&&*name.text) => {

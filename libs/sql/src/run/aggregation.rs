@@ -61,8 +61,8 @@ struct AggregationInner {
 
 type UpdateFn = fn(&Aggregate, &mut Value, &[Value], &mut Context) -> Result<(), String>;
 
-/// Adds the plan's aggregation to the topology, and returns its result rows, checked for failed
-/// aggregates.
+/// Adds the query's aggregation to the topology, and returns the stream of its result rows. A row
+/// in which an aggregate function has failed causes a processing error.
 pub(super) fn aggregate(
     assembly: &TopologyAssembler<'_>,
     finisher: SharedAggregation,
@@ -111,7 +111,8 @@ fn unchecked_results(
         .emit_windows(&windows.materialized(store).aggregate(initial, add), Suppressed::until_window_closes())
 }
 
-/// Returns the error message that a failed aggregate has appended after a row's `width` values.
+/// Returns the error message of a row whose aggregation has failed, or `None` for any other row.
+/// The message is stored as an extra value after the row's `width` regular values.
 fn failure_message(row: &Row, width: usize) -> Option<&str> {
     row.0.as_ref()?.get(width)?.as_str()
 }
@@ -135,6 +136,7 @@ fn size_ms(window: Window) -> i64 {
     size_ms
 }
 
+/// Converts milliseconds to a `Duration`, treating a negative number as zero.
 pub(super) fn duration(ms: i64) -> Duration {
     Duration::from_millis(ms.try_into().unwrap_or(0))
 }
@@ -176,8 +178,9 @@ impl SharedAggregation {
         Key::default()
     }
 
-    /// Clears the columns of a row that the aggregation no longer needs once its group key is
-    /// computed: trailing ones are dropped, and others become NULL.
+    /// Clears the columns of a row that the aggregation no longer needs once the group key is
+    /// computed. Unneeded columns at the end of the row are removed, and the other unneeded ones
+    /// become NULL.
     fn kept(&self, mut row: Vec<Value>) -> Vec<Value> {
         let kept = &self.0.aggregation.kept;
         row.truncate(kept.len());
@@ -247,8 +250,9 @@ impl SharedAggregation {
         Row(holds.then(|| evaluator.all(values, &row)))
     }
 
-    /// Returns a result row unchanged, or fails if it carries the error of a failed aggregate. That
-    /// group's results would otherwise be wrong from then on.
+    /// Fails if a result row carries the error of a failed aggregate function, and otherwise
+    /// returns the row unchanged. Continuing after such an error would make all later results for
+    /// the row's group wrong.
     pub(super) fn check_failure(&self, row: Row) -> ottla_streams::Result<Row> {
         match failure_message(&row, self.0.values.len()) {
             Some(reason) => Err(ottla_streams::Error::processing(reason)),

@@ -106,9 +106,10 @@ impl Encoder<Key, Row> for RowWriter {
     }
 }
 
-/// A check that fails an `INSERT INTO` when rounding gives a decimal more digits than the target
-/// stream's declared column allows. Readers of that stream would skip the record. A stream created
-/// by a query needs no check, since its readers accept such a value.
+/// A check for decimals that gain a digit through rounding, as when 9.99 becomes 10.0, and so
+/// overflow the target stream's declared column. It fails the `INSERT INTO`, since the stream's
+/// readers would skip the record. A stream created by a query needs no check, since its readers
+/// accept such a value.
 #[derive(Clone)]
 pub(super) struct CarryCheck {
     stream: String,

@@ -128,8 +128,8 @@ fn join_tables(
     }
 }
 
-/// Returns a join's windows. Without `GRACE PERIOD`, records are kept for a day, and an unmatched
-/// one is emitted at once.
+/// Converts a stream-stream join's `WITHIN` clause to its join windows. Without `GRACE PERIOD`,
+/// records are kept for a day, and an outer join emits an unmatched record at once.
 fn windows(within: Within) -> JoinWindows {
     let windows = JoinWindows::of_time_difference(Duration::ZERO)
         .before(duration(within.before_ms))

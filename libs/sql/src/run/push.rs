@@ -69,7 +69,7 @@ pub struct Change {
 }
 
 impl PushQuery {
-    /// Plans the query.
+    /// Plans a push query against `catalog`, and creates the local Streams task that will run it.
     pub fn new(
         catalog: &Catalog,
         query: &Query,
@@ -132,9 +132,9 @@ impl PushQuery {
         self.is_table
     }
 
-    /// Processes a record; an error ends the query. Records of different partitions must be fed in
-    /// timestamp order. If another query writes a joined table, events do not wait for it, and a
-    /// warning about that is logged once.
+    /// Processes one input record; an error ends the query. Records of different partitions must be
+    /// fed in timestamp order. If another query writes a joined table, stream records do not wait
+    /// for that table to catch up, and a warning about this is logged once.
     pub fn feed(&mut self, record: ConsumerRecord) -> Result<()> {
         if let Some(table) = self.derived_table.take() {
             let message = format!(
@@ -148,8 +148,8 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Processes a record with event time `time`, ordering it among other records as if its time
-    /// were `place`. `place` comes from [`Clock::lookahead`]. It is earlier than `time` if the
+    /// Processes a record whose event time is `time`. Its order among other records is decided by a
+    /// second timestamp, `place`, from [`Clock::lookahead`]. That is earlier than `time` if the
     /// record's timestamp is too far ahead of the records that follow it.
     #[doc(hidden)]
     pub fn feed_placed(&mut self, record: ConsumerRecord, time: i64, place: i64) -> Result<()> {
@@ -161,9 +161,9 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Advances stream time to the highest timestamp that was not yet counted because it lay far
-    /// ahead of the other records. Windows that become due are closed. Call it when all inputs are
-    /// read to their ends.
+    /// Tells the query that all its inputs have been read to their ends. Timestamps far ahead of
+    /// the other records were ignored until now; stream time advances to the highest of them.
+    /// Windows that become due are closed.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result<()> {
         let outcome = self.task.end_backlog();
@@ -324,8 +324,9 @@ impl Clock {
         if may_pass && is_ahead(time, (self.environment.now_ms)()) { -1 } else { time }
     }
 
-    /// Creates a detector for backlog records that are timestamped later than the records after
-    /// them. Returns `None` if the push query has neither windows nor tables.
+    /// Creates a detector of records whose timestamps run ahead of the following records', for use
+    /// while the push query reads its backlog. Returns `None` if the query has neither windows nor
+    /// tables.
     pub fn lookahead(&self) -> Option<Lookahead> {
         let has_table = self.inlets.iter().any(|(_, is_table, _)| *is_table);
         Some(Lookahead::new(self.grace_ms.or(has_table.then_some(0))?, has_table))
@@ -342,7 +343,7 @@ impl Clock {
         self.inlets.iter().any(|(inlet_topic, is_table, _)| *is_table && inlet_topic == topic)
     }
 
-    /// Returns the shortest grace of the query's windows, if it has any.
+    /// Returns the shortest grace period of the query's windows, or `None` if it has no windows.
     pub fn grace_ms(&self) -> Option<i64> {
         self.grace_ms
     }

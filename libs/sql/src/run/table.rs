@@ -147,8 +147,9 @@ impl Materialization {
         })
     }
 
-    /// Serialises a store entry as a record of the table, or returns `None` if the entry gives no
-    /// result row.
+    /// Serialises a key and row from a materialised table's state store as a Kafka record. An
+    /// aggregate's state is first turned into its result row, and `None` is returned if that gives
+    /// no row.
     fn record(&self, key: &Key, row: Row, timestamp: i64) -> ottla_streams::Result<Option<ConsumerRecord>> {
         let row = match &self.rows {
             StoreContents::Stored { width } => Some(row.padded(*width)),
@@ -225,7 +226,8 @@ impl Lookup {
     }
 }
 
-/// Converts the store key of each entry to a `Key`.
+/// Converts the grouping key of each state store entry to a SQL row key, keeping the entry's row
+/// and timestamp.
 fn convert_keys(entries: Vec<(impl GroupKey, Row, i64)>) -> Entries {
     entries.into_iter().map(|(group, row, timestamp)| (group.into_key(), row, timestamp)).collect()
 }
@@ -284,8 +286,9 @@ fn is_column(expr: &Expr, column: &Column) -> bool {
     matches!(&expr.kind, ExprKind::Column { name, .. } if name.text == column.name)
 }
 
-/// Evaluates an expression without columns or calls as a value of the column's type, for a lookup
-/// by key. Returns `None` if an equal key could have other bytes, as with a double.
+/// Evaluates an expression without columns or calls to a value of the key column's type, so that a
+/// row can be looked up by its serialised key. Returns `None` if such a lookup could miss the row
+/// because equal values may serialise differently, as doubles do.
 fn constant(expr: &Expr, column: &Column) -> Option<Value> {
     let compiled = Scope::default().compile(expr).ok()?;
     let is_exact = match (compiled.ty()?, &column.ty) {

@@ -55,7 +55,7 @@ pub(super) enum Flow {
     Table(KTable<Key, Row>),
 }
 
-/// Adds a plan's steps to a topology.
+/// A builder that turns a SQL query's plan into a Streams topology.
 pub(super) struct TopologyAssembler<'a> {
     pub builder: StreamsBuilder,
     pub plan: &'a Plan,
@@ -285,7 +285,8 @@ fn changes(table: &KTable<Key, Row>) -> KStream<Key, Row> {
 
 impl Evaluator {
     /// Evaluates the expressions for a row. A value that would make the row too large (see
-    /// [`ROW_BYTES_MAX`]) becomes NULL and is logged as an error. That also ends a push query.
+    /// [`ROW_BYTES_MAX`]) becomes NULL and is logged as an error. In a push query, such a value
+    /// also ends the query.
     pub(super) fn all(&self, expressions: &[Expression], row: &[Value]) -> Vec<Value> {
         let count =
             |bytes| self.made_bytes.as_ref().map_or(0, |made| made.fetch_add(bytes, Ordering::Relaxed));

@@ -138,8 +138,9 @@ impl ActualRecord {
         })
     }
 
-    /// Compares this record with the expected one. Unless the test `has_inputs`, an expected
-    /// timestamp of 0 matches any, since rows are then stamped with their time of insertion.
+    /// Tells whether this output record matches the test's expected one. If the test has no input
+    /// records (`has_inputs` is false), an expected timestamp of 0 matches any, since rows are then
+    /// stamped with their time of insertion.
     pub(super) fn matches(&self, expected: &Json, has_inputs: bool) -> bool {
         let timestamp = expected["timestamp"].as_i64().filter(|timestamp| has_inputs || *timestamp != 0);
         matches(&self.key, &expected["key"])
@@ -205,7 +206,8 @@ fn matches(actual: &Value, expected: &Json) -> bool {
     }
 }
 
-/// Converts JSON to a value, with objects as maps. Numbers can become decimals only if `is_exact`.
+/// Converts JSON to a value, with objects as maps. A number that is no 64-bit integer becomes a
+/// double, or may become a decimal if `is_exact` is set.
 fn from_json(json: &Json, is_exact: bool) -> Value {
     match json {
         Json::Number(number) => {

@@ -40,6 +40,7 @@ impl<'a> Schemas<'a> {
         add_all(&registry, numbered).map(|()| Self { registry, unregistered })
     }
 
+    /// Returns the schema registry that the SQL test uses. In this build it is always present.
     pub(super) fn registry(&self) -> Option<Arc<dyn Registry>> {
         Some(self.registry.clone())
     }

@@ -19,7 +19,8 @@ impl Name {
     }
 }
 
-/// An expression, at most [`MAX_DEPTH`](super::MAX_DEPTH) deep. Parentheses leave no node.
+/// A SQL expression's syntax tree, at most [`MAX_DEPTH`](super::MAX_DEPTH) levels deep. Parentheses
+/// have no node of their own.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Expr {
     pub kind: ExprKind,
@@ -109,6 +110,7 @@ pub enum ExprKind {
     Unit(TimeUnit),
 }
 
+/// A constant written in SQL text: NULL, a boolean, a number or a string.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Literal {
     Null,
@@ -132,6 +134,7 @@ pub enum Arithmetic {
     Modulus,
 }
 
+/// A SQL comparison operator, such as `=`, `<` or `IS DISTINCT FROM`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
     Equal,

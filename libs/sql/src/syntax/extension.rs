@@ -190,9 +190,9 @@ impl FilteredCall {
         Expr { span: name.span, kind: ExprKind::Call { name, arguments, distinct } }
     }
 
-    /// Encodes the function call's name, `DISTINCT`, `ORDER BY`, `FILTER` and arguments as a list
-    /// of expressions. An ordinary call node is not used, because `SUM(x) OVER ()` must not count
-    /// as an aggregate of its query.
+    /// Flattens the call's name, `DISTINCT`, `ORDER BY`, `FILTER` and arguments into a list of
+    /// expressions, for storing in the syntax tree. Stored as an ordinary call node, `SUM(x) OVER
+    /// ()` would wrongly count as an aggregate of its query.
     fn write(self) -> impl Iterator<Item = Expr> {
         let head = [
             write_name(&self.name),
@@ -203,8 +203,9 @@ impl FilteredCall {
         head.into_iter().chain(self.arguments)
     }
 
-    /// Rebuilds a function call with its `DISTINCT`, `ORDER BY` and `FILTER` clauses from the
-    /// operands that store it in the syntax tree. Returns `None` if `parts` has another shape.
+    /// Decodes a function call with its `DISTINCT`, `ORDER BY` and `FILTER` clauses, which the
+    /// syntax tree stores as the flat list of expressions `parts`. Returns `None` if `parts` has
+    /// another shape.
     fn read(parts: &[Expr]) -> Option<Self> {
         let [name, distinct, order, filter, arguments @ ..] = parts else { return None };
         let (order, filter) = (read_order(order), items(filter).first().cloned());
@@ -288,15 +289,16 @@ fn write_name(name: &Name) -> Expr {
     Expr { span: name.span, ..Expr::text(&name.text) }
 }
 
-/// Decodes a name from the string literal that encodes it, or returns `None` for any other
-/// expression.
+/// Converts a string literal expression to an identifier with the same text and span. Returns
+/// `None` for any other expression.
 fn read_name(expr: &Expr) -> Option<Name> {
     let ExprKind::Literal(Literal::String(text)) = &expr.kind else { return None };
     Some(Name { text: text.clone(), span: expr.span })
 }
 
-/// Encodes sort keys as one array, with each key's expression followed by its descending and
-/// nulls-first flags.
+/// Encodes `ORDER BY` keys as one array expression, so that they can be stored in the syntax tree.
+/// Each key takes three elements: its expression, whether it is descending, and whether nulls come
+/// first.
 fn write_order(keys: Vec<Order>) -> Expr {
     list(
         keys.into_iter()

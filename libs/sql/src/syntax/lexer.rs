@@ -64,6 +64,7 @@ pub(super) enum Kind {
     End,
 }
 
+/// A token of SQL text: its kind and its location in the text.
 #[derive(Clone, Debug)]
 pub(super) struct Token {
     pub kind: Kind,

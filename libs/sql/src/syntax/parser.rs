@@ -93,6 +93,7 @@ pub(super) fn too_deep(span: Span) -> Error {
     Error::new(ErrorKind::Limit, message).at(span)
 }
 
+/// A recursive-descent parser of one SQL statement's tokens.
 struct Parser<'a> {
     text: &'a str,
     types: &'a CustomTypes,

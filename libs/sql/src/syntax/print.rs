@@ -159,7 +159,8 @@ impl Expr {
         fmt::from_fn(move |f| if self.precedence() < lowest { write!(f, "({self})") } else { self.fmt(f) })
     }
 
-    /// Displays the expression, in parentheses if it binds less tightly than `||`.
+    /// Formats the expression as an SQL operand. It gets parentheses if its operator has a lower
+    /// precedence than the concatenation operator `||`.
     fn value(&self) -> impl Display {
         self.within(Precedence::Concat)
     }

@@ -62,6 +62,8 @@ impl Relation {
     }
 }
 
+/// A parsed `JOIN` clause: its kind, the joined relation, any `WITHIN` window and the `ON`
+/// condition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Join {
     pub kind: JoinKind,
@@ -71,6 +73,7 @@ pub struct Join {
     pub span: Span,
 }
 
+/// The type of a SQL join: inner, left, right or full outer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinKind {
     Inner,
@@ -189,7 +192,8 @@ impl Query {
             .chain(&mut self.offset)
     }
 
-    /// Puts `values[0]` in the place of `$1`, and so on. A value is a literal, or a cast of one.
+    /// Replaces the query's parameters with `values`: `$1` with the first, and so on. Each value is
+    /// a literal, or a cast of one.
     pub fn bind(&mut self, values: &[Expr]) {
         let mut pending: Vec<&mut Expr> = self.expressions_mut().collect();
         while let Some(expr) = pending.pop() {

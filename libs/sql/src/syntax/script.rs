@@ -93,7 +93,8 @@ pub fn substitute<'a>(text: &'a str, variables: &BTreeMap<String, String>) -> Re
     Ok(Cow::Owned(replaced + &text[copied..]))
 }
 
-/// Fails unless a variable's value is a single name, number or quoted string.
+/// Checks that the SQL variable `name` has a `value` that is a single name, number or quoted
+/// string, and returns that value.
 fn require_single_token(name: &str, value: &str) -> Result<String> {
     let unsigned = value.strip_prefix('-').unwrap_or(value);
     let whole =

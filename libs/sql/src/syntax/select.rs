@@ -41,6 +41,7 @@ pub(crate) enum Block {
     Set { operator: SetOperator, is_all: bool, sides: [usize; 2], span: crate::Span },
 }
 
+/// The operator that combines two queries' results: `UNION`, `INTERSECT` or `EXCEPT`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum SetOperator {
     Union,

@@ -4,6 +4,7 @@
 use super::{Expr, Literal, Name, Query};
 use crate::{Span, Type};
 
+/// A parsed SQL statement in ksqlDB's grammar.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Statement {
     Query(Box<Query>),
@@ -179,7 +180,8 @@ pub enum Constraint {
     Header(String),
 }
 
-/// An entry of `WITH (…)`. A key in single quotes keeps its case, as a quoted name does.
+/// One `key = value` entry of a statement's `WITH (…)` clause. A key in single quotes keeps its
+/// case, as a quoted identifier does.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Property {
     pub key: Name,

@@ -113,7 +113,9 @@ impl Type {
         self.with_leaves(&|ty| ty.label().map_or(ty, |label| &LABELS[label as usize].2).clone())
     }
 
-    /// Gives each `NUMERIC` a precision, which ksqlDB's clients expect. Values keep their digits.
+    /// Returns this type with each unconstrained `NUMERIC` in it replaced by a `DECIMAL` of fixed
+    /// precision and scale, as ksqlDB's clients expect. Only the reported type changes; values keep
+    /// their digits.
     pub(crate) fn with_precisions(&self) -> Type {
         self.with_leaves(&|ty| {
             if *ty == Type::NUMERIC {

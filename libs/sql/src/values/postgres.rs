@@ -71,7 +71,8 @@ pub fn name(declared: &str) -> String {
     if declared.contains(char::is_lowercase) { declared.to_owned() } else { declared.to_lowercase() }
 }
 
-/// Returns the name of a type's binary input function, by which ADBC identifies the type.
+/// Returns the name of PostgreSQL's binary input function for the type `name`, such as `int4recv`
+/// or `date_recv`. Arrow's ADBC driver identifies types by this name.
 pub(crate) fn receive_function(name: &str) -> String {
     let is_plain = !["json", "date", "time", "interval", "numeric", "uuid", "array"]
         .iter()
@@ -162,8 +163,8 @@ fn format_element(value: &Value, ty: &Type, zone: &SessionZone) -> String {
     }
 }
 
-/// Returns the original JSON text of a struct that was decoded from a topic, if `format/objects.rs`
-/// has kept it after the struct's fields.
+/// Returns the JSON text from which a struct was decoded, if the decoder has kept it.
+/// `format/objects.rs` stores that text as an extra value after the struct's fields.
 pub(crate) fn original_json<'a>(value: &'a Value, ty: &Type) -> Option<&'a str> {
     let Value::Struct(values) = value else { return None };
     values.get(ty.fields()?.len())?.as_str()

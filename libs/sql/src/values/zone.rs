@@ -57,7 +57,8 @@ impl SessionZone {
         self.0.as_ref().and_then(|zone| zone.offset_ms(instant_ms).ok()).unwrap_or(0)
     }
 
-    /// Converts an instant to wall-clock time in this zone.
+    /// Converts epoch milliseconds to local wall-clock milliseconds, by adding this zone's UTC
+    /// offset.
     pub(crate) fn clock(&self, instant_ms: i64) -> i64 {
         instant_ms.saturating_add(self.offset_ms(instant_ms))
     }

@@ -170,8 +170,8 @@ fn receiver<F: Serde>(store: StoreId) -> NodeKind {
     })
 }
 
-/// Creates the node of a foreign key join that responds to each new subscription with the right
-/// table's current row.
+/// Creates the node of a foreign-key join that answers subscriptions. A subscription is a left
+/// row's request for the right table's current row with a given key.
 fn responder<F: Serde, V2: Serde>(right: View<F, V2>) -> NodeKind {
     NodeKind::step(move |cx, record: Record<Option<F>, Subscription>| {
         let (row, its_time) = record.key.as_ref().map_or(Ok((None, -1)), |key| right.get(cx.task, key))?;

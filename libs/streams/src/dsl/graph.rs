@@ -24,8 +24,8 @@ struct Graph {
     join_prefixes: BTreeMap<NodeId, String>,
 }
 
-/// The way in which a table without its own store obtains a row's old value when it emits a change.
-/// It either gets a store on demand, or relies on its parent tables.
+/// The source from which a table without a state store gets a row's old value when it emits a
+/// change: a store created on demand, or its parent tables.
 #[derive(Clone)]
 pub(super) enum OldValues {
     /// A store that exists only on demand.
@@ -101,8 +101,8 @@ impl GraphPosition {
         self.suffixed(suffix).unwrap_or(self.numbered(prefix))
     }
 
-    /// Appends `suffix` to the name that the user gave the next operation, or returns `None` if
-    /// there is none.
+    /// Returns the user's name for the next DSL operation, with `suffix` appended. Returns `None`
+    /// if the user has not named the operation.
     pub fn suffixed(&self, suffix: &str) -> Option<String> {
         self.name.as_ref().map(|name| format!("{name}{suffix}"))
     }
@@ -120,8 +120,8 @@ impl GraphPosition {
         self.topology().add(name, kind, parents)
     }
 
-    /// Returns a copy positioned at `node`, without the name and store chosen for the next
-    /// operation.
+    /// Returns a copy of this position in the topology, moved to `node`. Any name or state store
+    /// that the user had chosen for the next operation is cleared.
     pub fn at(&self, node: NodeId) -> Self {
         Self { node, name: None, materialized: None, ..self.clone() }
     }
@@ -137,8 +137,9 @@ impl GraphPosition {
         self.at(self.add(name, kind, &[self.node]))
     }
 
-    /// Adds a stateless operation as a child of the current node, named by the user or from
-    /// `prefix`. The topology becomes invalid if `materialized` was called for it.
+    /// Adds a stateless operation as a child of the current node. Its name is generated from
+    /// `prefix` unless the user gave one. If the user asked for a state store with `materialized`,
+    /// the topology becomes invalid.
     pub fn stateless(&self, prefix: &str, kind: NodeKind) -> Self {
         let name = self.name(prefix);
         self.refuse_store(&name);
@@ -289,8 +290,8 @@ impl GraphPosition {
         self.at_source(source)
     }
 
-    /// Returns a position in the topology whose records are partitioned by key. That is this
-    /// position, unless a repartition has to be added after it.
+    /// Ensures that the stream's records are partitioned by key, by adding a repartition to the
+    /// topology if needed. Returns the position at which to attach the next operation.
     pub fn by_key<K: Serde, V: Serde>(&self, prefix: &str) -> Self {
         if self.needs_repartition { self.repartition::<K, V>(prefix, None) } else { self.at(self.node) }
     }

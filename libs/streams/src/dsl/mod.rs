@@ -127,8 +127,8 @@ impl StreamsBuilder {
     }
 }
 
-/// The name and settings of a table's state store, which interactive queries find by that name. A
-/// store name can be converted into one.
+/// The name and settings of a table's state store. Interactive queries find the store by that name.
+/// A plain store name converts into a `Materialized`.
 #[derive(Clone)]
 pub struct Materialized {
     store: StoreBuilder,

@@ -29,7 +29,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         Self::at(self.place.named(name))
     }
 
-    /// Chooses the store of the next operation: [`Self::to_table`], or a join of streams.
+    /// Configures the state store that the next operation on this stream creates. That operation is
+    /// [`Self::to_table`] or a stream-stream join.
     #[must_use]
     pub fn materialized(&self, store: impl Into<Materialized>) -> Self {
         Self::at(self.place.materialized(store.into()))

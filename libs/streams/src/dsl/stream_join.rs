@@ -99,8 +99,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
     }
 }
 
-/// Declares a join's stores. Returns each side's node name and store, and the store of the records
-/// without a partner, if one is needed.
+/// Declares the state stores of a stream-stream join. Returns each side's node name and window
+/// store. A left or outer join may also get a store for the records that have no match yet.
 fn declare_stores(
     naming: &GraphPosition,
     windows: JoinWindows,

@@ -192,8 +192,8 @@ impl<K: Serde> Buffer<K> {
         Ok(())
     }
 
-    /// Removes the earliest change from the buffer and forwards it, unless it deletes a window that
-    /// was never forwarded.
+    /// Removes the earliest change from the suppression buffer and forwards it. The deletion of a
+    /// window is dropped instead, since that window was never forwarded.
     fn release_first<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
         let Some((_, key)) = self.by_time.pop_first() else { return Ok(()) };
         let Some((held, _)) = cx.task.reader(self.store).get::<Held>(&key)? else { return Ok(()) };

@@ -120,7 +120,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         table
     }
 
-    /// Keeps the rows for which `drops` is false. A row that comes to match is deleted.
+    /// Returns a table of the rows for which `drops` is false. If an update makes `drops` true for
+    /// a row, that row is deleted from the result.
     pub fn filter_not(&self, drops: impl Fn(&K, &V) -> bool + Shared) -> Self {
         self.filter(move |key, value| !drops(key, value))
     }
@@ -131,7 +132,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         self.derive("KTABLE-MAPVALUES", false, Arc::new(move |key, value| Some(mapper(key, value))))
     }
 
-    /// Declares the store that the user has chosen for the next operation, if any.
+    /// Adds to the topology the state store that the user has chosen for materialising the result
+    /// of this table's next operation. Returns `None` if none was chosen.
     pub(super) fn declare_materialized_store(&self) -> Option<StoreId> {
         let chosen = self.place.materialized.clone()?.store;
         Some(
@@ -141,9 +143,10 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         )
     }
 
-    /// Marks the topology as needing transactions if one of this table's stores can hold replayed
-    /// changes back until the replay is over. Call it when adding an operation that does not
-    /// forward the deletion of a row that is already absent.
+    /// Marks the topology as needing transactions if this table passes through an
+    /// `until_time_limit` suppression, which may hold a deletion back until after input has been
+    /// replayed. Call it when adding an operation that does not forward deletions of rows that are
+    /// already absent.
     pub(super) fn note_omitted_deletions(&self) {
         let mut topology = self.place.topology();
         let is_delayed = self.view.stores.iter().any(|store| topology.delaying_stores.contains(store));

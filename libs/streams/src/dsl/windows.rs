@@ -111,8 +111,9 @@ impl JoinWindows {
         Self { grace_ms: millis(grace), ..self }
     }
 
-    /// Makes a left or outer join emit a record without a partner at once, and again if a partner
-    /// follows, as Java's deprecated `JoinWindows.of` does.
+    /// Makes a left or outer join emit an unmatched record at once, without waiting for its window
+    /// to close. If a match arrives later, the joined result is emitted too. Java's deprecated
+    /// `JoinWindows.of` behaves this way.
     #[must_use]
     pub fn eager(self) -> Self {
         Self { is_eager: true, ..self }

@@ -146,8 +146,8 @@ impl KafkaStreams {
         self.workers.iter().flat_map(|worker| worker.lock().metrics()).collect()
     }
 
-    /// Returns this instance's partitions of the stores, for queries. A processor must use its
-    /// context instead.
+    /// Returns access to the state store partitions that this instance holds, for interactive
+    /// queries. Inside a processor, get stores from the processor's context instead.
     pub fn stores(&self) -> Stores<'_> {
         Stores::new(&self.plan, self)
     }

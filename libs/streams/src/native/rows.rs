@@ -62,8 +62,8 @@ impl RowCache {
         self.budget.bytes / self.budget.stores.load(Relaxed)
     }
 
-    /// Applies a write to the cache. A store that was never read caches nothing, and a deletion
-    /// adds no key.
+    /// Applies a state store write to the cache; a `value` of `None` is a deletion. Does nothing if
+    /// the store has never been read, or if the deleted key is not cached.
     pub fn update(&mut self, key: &[u8], value: Option<&[u8]>) {
         if self.uses > 0 && (value.is_some() || self.values.find(key).is_some()) {
             self.insert(key, value);

@@ -48,8 +48,9 @@ impl Admin {
         }
     }
 
-    /// Requests metadata for the plan's topics and for the inputs of the upstream subtopologies in
-    /// `stages`. Also tracks the coordinators of the groups in which those commit their offsets.
+    /// Requests metadata for the plan's topics and for the input topics of the upstream
+    /// subtopologies in `stages`. Also tracks the group coordinators to which those subtopologies
+    /// commit their offsets.
     pub fn watch(&mut self, plan: &Plan, stages: &[Stage]) {
         let mut topics: BTreeSet<_> = plan.globals.iter().map(|global| &global.topic).collect();
         for it in plan.subtopologies.values() {
@@ -64,6 +65,8 @@ impl Admin {
         }
     }
 
+    /// Returns the client session that holds the broker connections and the cached cluster
+    /// metadata.
     pub fn session(&self) -> &Session {
         self.requests.session()
     }
@@ -162,8 +165,8 @@ impl Admin {
         response(self.requests.poll(self.now, call, to.as_ref(), versions, request))
     }
 
-    /// Sends the request to the group's coordinator if it is due. Returns its response, or `None`
-    /// while there is none.
+    /// Polls `call`, a request to the streams group's coordinator. When it is due, it is built by
+    /// `request` and sent. Returns the response, or `None` until one arrives.
     pub fn poll_group<R: Request + crate::Shared>(
         &mut self,
         call: &mut Call,
@@ -208,8 +211,8 @@ fn coordinator_error(group: &Str, error: ErrorCode) -> crate::Error {
     refused_request_error(format_args!("group {group}"), error)
 }
 
-/// Returns the response, or `None` if it is pending or lost. Fails if the broker does not support
-/// the API.
+/// Extracts the response from an admin request's `progress`, or returns `None` if the request is
+/// pending or was lost. Fails if the broker does not support the API.
 fn response<T>(progress: Progress<T>) -> Result<Option<T>> {
     match progress {
         Progress::Answered(response) => Ok(Some(response)),

@@ -395,7 +395,8 @@ pub(super) fn reset_offset(plan: &Plan, (topic, partition): &(Str, i32)) -> Resu
     }
 }
 
-/// Opens a store. Returns `None` while another thread still has it open.
+/// Opens the state store `declared`, whose name in `storage` is prefixed with `owner`. Returns
+/// `None` while another thread still has the store open.
 pub(super) fn open(declared: &StoreBuilder, storage: &dyn Storage, owner: &str) -> Result<Option<Store>> {
     let backend = match declared.is_persistent {
         true => storage.open(&format!("{owner}.{}", declared.name))?,

@@ -84,9 +84,10 @@ impl DeletionCheck {
         Ok(())
     }
 
-    /// Tells whether the input may be fetched from `offset` now, which is false while the check is
-    /// pending. If compaction may have removed unread tombstones, a table's input fails, since it
-    /// would keep the deleted rows for ever. A stream's input only adds an event.
+    /// Tells whether an input partition may be fetched from `offset` now. Returns false while still
+    /// checking whether compaction may have removed unread tombstones. If it may have, this fails
+    /// for a table, which would keep the deleted rows for ever; for a stream it only adds a warning
+    /// to `events`.
     pub fn allows(
         &mut self,
         admin: &mut Admin,
@@ -134,9 +135,9 @@ impl DeletionCheck {
 }
 
 impl GapSearch {
-    /// Fetches the next batches and checks them for missing offsets: `Stale` at a gap, `Fresh` at
-    /// the end, and `Unknown` until then. A consumer would not do, since it also skips markers and
-    /// aborted records.
+    /// Fetches the partition's next batches and checks them for missing offsets. Returns `Stale` at
+    /// a gap, `Fresh` on reaching the end without one, and `Unknown` until then. It sends raw Fetch
+    /// requests, since the markers and aborted records that a consumer skips would look like gaps.
     fn poll(&mut self, admin: &mut Admin, partition: &Partition) -> Result<Verdict> {
         let from = self.next;
         let leader = admin.leader(partition);

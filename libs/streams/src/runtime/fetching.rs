@@ -145,8 +145,8 @@ impl AssignedTask {
     }
 }
 
-/// Reports the consumer's position to an input partition's queue. If the queue needs records from
-/// another offset, seeks the consumer there. Does nothing unless the queue buffers each upstream
+/// Tells an input partition's queue the consumer's position, and seeks the consumer if the queue
+/// needs records from another offset. This applies only to a queue that buffers each upstream
 /// task's records separately.
 pub(super) fn sync_consumer_position(consumer: &mut Consumer, queue: &mut Queue) {
     let wanted =

@@ -20,8 +20,8 @@ const DELETE_RETENTION_MS_DEFAULT: u64 = 86_400_000;
 /// No reader could keep up with a shorter retention.
 const DELETE_RETENTION_MS_MIN: u64 = 1_000;
 
-/// A check that a reader of a compacted topic has reached its end recently enough to see all
-/// tombstones.
+/// A check that the reader of a compacted topic cannot have missed any tombstone. The reader must
+/// have been at the topic's end within the last `delete.retention.ms`.
 #[derive(Clone, Default)]
 pub(super) struct FreshnessCheck {
     retention: TombstoneRetention,
@@ -33,7 +33,8 @@ pub(super) struct FreshnessCheck {
     is_from_start: bool,
 }
 
-/// The time for which a topic keeps tombstones, and the request that asks for it.
+/// A topic's `delete.retention.ms`, the time for which it keeps tombstones, with the state of the
+/// DescribeConfigs request that looks it up.
 #[derive(Clone, Default)]
 pub(super) struct TombstoneRetention {
     describe: Call,

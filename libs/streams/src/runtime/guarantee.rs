@@ -10,10 +10,9 @@ use super::{Event, StreamThread, ThreadError};
 use crate::ErrorKind;
 
 impl StreamThread {
-    /// Falls back to running without transactions if the cluster refuses the thread's first
-    /// transactional producer, or does not serve it within `max.block.ms`. The configuration must
-    /// allow the fallback. Falling back returns a recoverable error, so that the resulting rollback
-    /// replaces the producer and the tasks.
+    /// Falls back to running without transactions, if the configuration allows it and the thread's
+    /// first transactional producer is refused or not ready within `max.block.ms`. It then returns
+    /// a recoverable error, which makes the thread roll back and recreate its producer and tasks.
     pub(super) fn maybe_give_up_transactions(&mut self) -> Result<(), ThreadError> {
         let Some(since) = self.transactions_awaited_since else { return Ok(()) };
         let Some(plan) = self.plan.without_transactions.clone() else { return Ok(()) };

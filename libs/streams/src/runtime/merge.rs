@@ -46,8 +46,8 @@ pub(super) struct Merge {
     reported: Option<Instant>,
 }
 
-/// A progress tracker for inputs whose timestamps are out of order. It holds the event time before
-/// which all their records have been processed.
+/// A tracker of the event time before which all input records have been processed, for inputs whose
+/// timestamps are out of order.
 #[derive(Clone, Copy, Default)]
 struct ProcessedTimeTracker {
     time: i64,
@@ -56,8 +56,9 @@ struct ProcessedTimeTracker {
 
 impl ProcessedTimeTracker {
     /// Returns the event time before which all records have been processed, advancing it if
-    /// possible. A newer time, `latest`, is not accepted at once. `progress` must first show that
-    /// all input written until `idle_ms` after that observation has been processed.
+    /// possible. A newly observed time, `latest`, is first kept as a candidate. It is adopted once
+    /// `progress` shows that the task has processed all input written up to `idle_ms` after the
+    /// observation.
     fn advance(&mut self, latest: ObservedTime, progress: Progress, idle_ms: i64) -> i64 {
         if let Some(settled) =
             self.candidate.take_if(|candidate| progress.has_waited(candidate.since, idle_ms))
@@ -227,10 +228,10 @@ fn inputs(task: &Task) -> impl Iterator<Item = (usize, &Lanes)> {
     task.inputs.queues.iter().filter_map(|queue| queue.lanes.as_ref()).enumerate()
 }
 
-/// Returns the input that may still deliver records older than `head`, the next record of input
-/// `index`, or `None` if `head` may be processed now. If `head` proceeds while upstream tasks lag,
-/// stream time is capped at the slowest one's time. If it proceeds and none lags, the idle upstream
-/// tasks are marked as skipped.
+/// Decides whether the next record of input `index`, whose time is `head`, has to wait. Returns the
+/// input that may still deliver older records, or `None` if the record may be processed now. If the
+/// record goes ahead while upstream tasks lag, stream time is capped at the slowest task's time. If
+/// no task lags, the idle ones are marked as skipped.
 fn await_or_pass(task: &mut Task, index: usize, head: ObservedTime) -> Option<usize> {
     let (queue, idle_ms) = (&task.inputs.queues[index], task.plan.settings.watermark_idle_ms);
     let timing = queue.lanes.as_ref()?.timing;

@@ -319,6 +319,7 @@ impl StreamThread {
         }
     }
 
+    /// Returns when the stream thread next needs a tick, or `None` once it has closed.
     pub fn deadline(&self) -> Option<Instant> {
         let now = self.now.monotonic;
         let punctuations =

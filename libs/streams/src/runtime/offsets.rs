@@ -133,16 +133,16 @@ impl Committed {
         committed
     }
 
-    /// Returns the oldest timestamp that the committing task may still emit from its stores, or
-    /// `None` if that task uses no watermarks. Older releases commit no such time, which gives
-    /// `i64::MAX` so that nothing waits for them.
+    /// Returns the oldest timestamp that the task which made this commit may still emit from its
+    /// state stores. Returns `None` if that task uses no watermarks. Commits by older releases lack
+    /// this timestamp, and give `i64::MAX` so that no downstream task waits for them.
     pub fn output_time(&self) -> Option<i64> {
         self.topic_id.map(|_| self.marks.get(OUTPUT_TIME).unwrap_or(i64::MAX))
     }
 
-    /// Returns the wall-clock time up to which the input's records were processed, or `None` if the
-    /// offset was reset. For a commit by an older release it returns the stream time, which is
-    /// usually the last record's timestamp.
+    /// Returns the wall-clock time up to which the input partition had been processed at this
+    /// commit, or `None` if the offset was reset. Older releases did not store that time. For their
+    /// commits it returns the stream time, which is usually the last record's timestamp.
     fn read_at(&self) -> Option<i64> {
         self.marks.get(READ_TIME).or(Some(self.stream_time).filter(|time| *time >= 0))
     }
@@ -253,8 +253,9 @@ pub(super) fn poll_task_offsets(
     poll_group_offsets(admin, &admin.group_id.clone(), ask, &partitions, require_stable)
 }
 
-/// Restores the stream times of a task, its nodes and its stores from the commit metadata in `all`.
-/// Returns that metadata's named values, each at its maximum over the inputs.
+/// Restores the stream times of a task, its nodes and its stores from the metadata of `all`, the
+/// committed offsets of its input partitions. Returns the named numbers in that metadata. If
+/// several partitions have the same name, the largest number is kept.
 pub(super) fn load_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) -> MetadataValues {
     let mut marks = MetadataValues::default();
     for it in all.values() {

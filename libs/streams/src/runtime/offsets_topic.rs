@@ -47,7 +47,8 @@ pub(super) struct OffsetsTopic {
 }
 
 impl OffsetsTopic {
-    /// Copies this state, or returns `None` if its store cannot be copied.
+    /// Returns an independent copy of this handle on the offsets topic, including the state store
+    /// that holds the contents read so far. Returns `None` if that store cannot be copied.
     pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
         let contents = match &self.contents {
             Some(store) => Some(store.fork(forks)?),
@@ -56,7 +57,8 @@ impl OffsetsTopic {
         Some(Self { name: self.name.clone(), contents, ..*self })
     }
 
-    /// Returns whether an offsets topic is configured.
+    /// Returns whether `ottla.offsets.topic` is set. That topic keeps a copy of the group's
+    /// committed offsets which does not expire.
     pub fn is_used(&self) -> bool {
         self.name.is_some()
     }

@@ -28,8 +28,8 @@ pub(super) struct ProcessingLimit {
 }
 
 impl ProcessingLimit {
-    /// Adjusts how many records a task may process per turn: doubles it after a quick busy tick,
-    /// and halves it after a slow one.
+    /// Adjusts how many records a task may process in one turn, after a tick in which the thread
+    /// was busy. The limit doubles if that tick took less than `TICK_MS_MAX`, and otherwise halves.
     pub fn adapt(&mut self, last_tick_ms: i64) {
         let turn = match std::mem::take(&mut self.is_busy) {
             true if last_tick_ms < TICK_MS_MAX => self.turn * 2,
@@ -131,9 +131,10 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Returns the event time that the slowest task with a backlog can reach with the records that
-    /// it has fetched. Faster tasks wait at that time, so that their output is not fetched twice
-    /// downstream. Only tasks whose output is merged by timestamp downstream count.
+    /// Returns the event time at which faster tasks wait for the slowest one, so that their output
+    /// is not fetched twice downstream. It is the time that the slowest task can reach with the
+    /// records it has fetched. A task counts only if it has a backlog and its output is merged by
+    /// timestamp downstream.
     fn slowest_time(&self) -> i64 {
         let times = self.running_tasks().filter_map(|task| {
             let queue = aligned_input(task)?;
@@ -162,9 +163,10 @@ impl AssignedTask {
     }
 }
 
-/// Returns the task's input queue if the task must keep pace with other tasks in event time. That
-/// is needed when their output is merged by timestamp downstream. Returns `None` if the task has
-/// several inputs, or its input is itself such a merge.
+/// Returns the task's only input queue if the task must keep pace with other tasks in event time,
+/// because their output is merged by timestamp downstream. Returns `None` otherwise. Also returns
+/// `None` if the task has several inputs, or if its input itself merges the output of upstream
+/// tasks.
 fn aligned_input(task: &Task) -> Option<&Queue> {
     let [queue] = &task.inputs.queues[..] else { return None };
     (task.plan.order.is_feeding[queue.source] && queue.lanes.is_none()).then_some(queue)

@@ -11,8 +11,8 @@ use super::{Event, Role, StreamThread};
 use crate::task::{Run, Task};
 use crate::{ErrorKind, Result};
 
-/// The progress of a check on a task that starts with transactions, but may have run without them
-/// before. The check makes sure that no input of the earlier run is processed again.
+/// The progress of a check that a stream task will not process any input twice. It applies to a
+/// task that now uses transactions, but may have run without them before.
 #[derive(Clone)]
 pub(super) struct ReplayCheck {
     /// The inputs that are left to check, each with its committed offset.
@@ -35,10 +35,10 @@ impl ReplayCheck {
         Self { inputs, ask: Call::default() }
     }
 
-    /// Checks whether the task could process records twice after a run without transactions.
-    /// Returns false while the check is pending, and true once the task may start. Input records
-    /// beyond the committed offset are an error, or only add an event if `at_least_once` was set
-    /// explicitly.
+    /// Checks that a task which last ran without transactions has no input beyond its committed
+    /// offsets, since that input might be processed twice. Returns false while the check is
+    /// pending, and true once the task may start. Such input is an error, but is only reported in
+    /// `events` if `at_least_once` was set explicitly.
     pub fn allows(&mut self, admin: &mut Admin, task: &Task, events: &mut Vec<Event>) -> Result<bool> {
         while let Some((partition, from)) = self.inputs.last().cloned() {
             let Some(((topic, index), end)) = admin.high_watermarks(&mut self.ask, &[partition])?.pop()
@@ -69,8 +69,8 @@ impl ReplayCheck {
 }
 
 impl StreamThread {
-    /// Updates whether each running task is starting, replaying input after a crash, running
-    /// normally or stopping. Requests the commits that record these changes. Call it before revoked
+    /// Updates each running task's phase: starting, replaying input after a crash, running normally
+    /// or stopped. A change of phase requests a commit, which records it. Call this before revoked
     /// tasks are closed.
     pub(super) fn follow_runs(&mut self) {
         if !self.commit.is_idle() {
@@ -103,8 +103,9 @@ pub(super) fn has_position(task: &Task, consumer: &Consumer) -> bool {
     task.inputs.queues.iter().any(|queue| consumer.position(&queue.partition).is_some())
 }
 
-/// Returns whether a task has replayed all its input partitions. Each partition's replay ends at
-/// its end offset as first seen by this function.
+/// Returns whether a task that is replaying its input has caught up in every partition. A
+/// partition's target is the end offset that this function first saw for it, so later records do
+/// not extend the replay.
 fn follow_replay(task: &mut Task, consumer: &Consumer) -> bool {
     let mut is_replayed = true;
     for queue in &mut task.inputs.queues {

@@ -83,7 +83,8 @@ impl Restorer {
         Ok(self.progress() != before)
     }
 
-    /// Returns each changelog's position, its lag, and whether its offset is out of range.
+    /// Returns one entry for each changelog partition being restored: the restore consumer's
+    /// position, its lag, and whether that position is out of range.
     fn progress(&self) -> Vec<(Option<i64>, Option<i64>, bool)> {
         let of = |(at, changelog): (_, &Changelog)| {
             (self.consumer.position(at), self.consumer.lag(at), changelog.is_out_of_range)

@@ -56,7 +56,8 @@ pub(super) struct Watermarks {
     first_wall: Option<i64>,
 }
 
-/// One poll of the groups' committed offsets, followed by the end offsets of the topics.
+/// One round of the requests from which watermarks are computed. It fetches the upstream groups'
+/// committed offsets, and then the topics' end offsets.
 #[derive(Clone, Default)]
 struct Round {
     began_at: Instant,
@@ -86,8 +87,8 @@ struct Upstream {
 }
 
 impl StreamThread {
-    /// Replaces the subtopologies of other applications that write this one's inputs, whose
-    /// progress its watermarks follow: see
+    /// Sets which subtopologies of other applications write this application's input topics. This
+    /// thread's watermarks follow their progress: see
     /// [`Topology::set_upstream`](crate::Topology::set_upstream).
     #[doc(hidden)]
     pub fn set_upstream(&mut self, stages: &[Stage]) {
@@ -378,7 +379,8 @@ fn shared_sources<'a>(plan: &'a Plan, stage: &Stage) -> Option<&'a [NodeId]> {
 }
 
 impl Round {
-    /// Polls for the committed offsets of the groups that have not responded yet.
+    /// Polls for the offsets that the consumer groups of `stages` have committed on their input
+    /// topics. Groups whose offsets have already arrived are skipped.
     fn poll_groups(&mut self, stages: &[Stage], admin: &mut Admin) -> Result {
         for (group, mut ask) in std::mem::take(&mut self.groups) {
             let own = stages.iter().filter(|stage| stage.group == group);
@@ -391,9 +393,9 @@ impl Round {
         Ok(())
     }
 
-    /// Polls the partition leaders for high watermarks, and returns true once every leader has
-    /// responded or failed. If a partition's offset is missing, only the tasks downstream of it
-    /// have to wait for the next round of polling.
+    /// Advances the requests for the partitions' high watermarks, and returns true once every
+    /// leader has responded or failed. A failure does not hold up the rest: only the tasks
+    /// downstream of that partition wait for the next round of requests.
     fn poll_ends(&mut self, admin: &mut Admin) -> Result<bool> {
         let Some(asks) = &mut self.asks else { return Ok(false) };
         for (mut ask, partitions) in std::mem::take(asks) {
@@ -409,9 +411,9 @@ impl Round {
         self.committed.get(&stage.group)?.get(partition)
     }
 
-    /// Returns the highest stream time of the source nodes `sources` that is stored in the offset
-    /// commits of `inputs`, or −1 if there is none. Times too far ahead of the wall-clock time
-    /// `wall` are ignored. Older releases commit such times.
+    /// Returns the highest stream time that the offset commits of the partitions `inputs` record
+    /// for the source nodes `sources`, or −1 if there is none. Ignores times too far ahead of the
+    /// wall-clock time `wall`, which older releases may have committed.
     fn committed_stream_time(
         &self,
         plan: &Plan,
@@ -426,9 +428,9 @@ impl Round {
         times.filter(|time| !crate::task::is_ahead(*time, wall)).fold(-1, i64::max)
     }
 
-    /// Returns the oldest timestamp that the upstream task reading `inputs` may still emit, as of
-    /// its last commit. Returns `i64::MAX` if `stage`, the part of the pipeline that the task runs,
-    /// never holds records back.
+    /// Returns the oldest timestamp that an upstream task may still emit, as of its last commit.
+    /// The task reads `inputs` and runs the part of the pipeline given by `stage`. Returns
+    /// `i64::MAX` if that part never holds records back.
     fn output_time(&self, stage: &Stage, inputs: &[Partition]) -> i64 {
         let times = inputs.iter().filter_map(|partition| self.committed(stage, partition)?.output_time());
         if stage.holds_records { times.fold(-1, i64::max) } else { i64::MAX }
@@ -436,10 +438,10 @@ impl Round {
 }
 
 impl Upstream {
-    /// Advances an upstream task's progress to `of_inputs` once the task has committed all its
-    /// input. `spans` holds each input's committed offset and end offset. A busy task never catches
-    /// up, so the arguments of an earlier call are kept, and applied when the task reaches their
-    /// end offsets.
+    /// Advances an upstream task's watermark to `of_inputs`, the watermark of its inputs, once the
+    /// task has committed up to their end offsets. `spans` holds each input's committed offset and
+    /// end offset. A busy task never reaches the latest end offsets, so a pending update is kept
+    /// until the task reaches that update's own end offsets.
     fn update(&mut self, of_inputs: Progress, spans: &[(i64, i64)], output_time: i64) {
         let newest = (of_inputs, spans.iter().map(|(_, end)| *end).collect());
         for goal in self.goal.take().into_iter().chain([newest]) {

@@ -25,8 +25,9 @@ const RECORD_BYTES: usize = 64;
 /// A little less than the default of `message.timestamp.after.max.ms`.
 const FUTURE_MS_MAX: i64 = 55 * 60_000;
 
-/// The record timestamps that a topic is assumed to accept: up to a limit in the future, none in
-/// the future, or only the current time. Each refusal by a broker narrows them.
+/// The range of record timestamps that a topic is assumed to accept: up to a limit in the future,
+/// none in the future, or only the current time. The writer moves to a narrower range each time
+/// that a broker rejects a timestamp.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum AcceptedTimestamps {
     #[default]
@@ -214,9 +215,9 @@ impl Writer {
         Ok(())
     }
 
-    /// Passes a record to the producer. If an internal, dead letter or table topic would refuse its
-    /// timestamp, the current time is used so that the record is not lost. In an internal topic, a
-    /// header then carries the true timestamp.
+    /// Passes a record to the producer. For an internal topic, a dead letter topic or a table's
+    /// topic, a timestamp that the broker would refuse is replaced by the current time, so that the
+    /// record is not lost. In an internal topic, a header then carries the original timestamp.
     fn hand_over_one(&mut self, now: Now, record: BorrowedRecord<'_>) {
         let timestamp = record.timestamp.unwrap_or(now.wall);
         let is_refused = match self.strict_topics.get(record.topic).copied().unwrap_or_default() {

@@ -139,8 +139,8 @@ impl<'a> ReadOnly<'a> {
         Ok(found)
     }
 
-    /// Returns the entries that `select` finds in all local partitions, ordered by time and then by
-    /// key.
+    /// Runs the query `select` on each local partition of the state store. Returns the entries
+    /// found as key, value and time, ordered by time and then by key.
     pub(crate) fn entries<K: Serde, V: Serde>(
         self,
         select: impl Fn(&Store, ReadDepth) -> Result<Vec<(bytes::Bytes, TimestampedValue)>>,
@@ -150,7 +150,8 @@ impl<'a> ReadOnly<'a> {
         self.deserialize_sorted(entries)
     }
 
-    /// Returns the next `count` windows or sessions of all keys, and advances the cursor `after`.
+    /// Returns up to `count` windows or sessions, of any key, in the time range `times`. Starts
+    /// after the store key in `after`, and sets `after` to the last key returned.
     pub(crate) fn scan<W: Serde, V: Serde>(
         self,
         times: (i64, i64),
@@ -208,6 +209,8 @@ impl<'a> Writable<'a> {
         Ok(Self(task, store))
     }
 
+    /// Writes a key's value to the state store. Fails if the store is global or holds a table,
+    /// since processors may only read those.
     pub(super) fn put(&mut self, key: &impl Serde, value: &impl Serde) -> Result {
         let declared = self.reader().declaration();
         if declared.is_global || declared.table.is_some() {

@@ -48,7 +48,8 @@ pub trait Backend: Send + Sync {
         Ok(())
     }
 
-    /// Returns the checkpoint of the last write, if there was one.
+    /// Returns the encoded changelog position that was stored with the last batch of writes, or
+    /// `None` if nothing has been written.
     fn checkpoint(&self) -> Result<Option<Bytes>>;
 
     /// Forgets all entries and the checkpoint.
@@ -60,8 +61,8 @@ pub trait Backend: Send + Sync {
     }
 }
 
-/// An in-memory storage for state stores. It keeps each store's backend until the storage itself is
-/// dropped.
+/// A provider of in-memory backends for state stores. Each store's contents are kept, by name,
+/// until this provider is dropped.
 #[derive(Default)]
 pub struct InMemory(Mutex<BTreeMap<String, Arc<dyn Backend>>>);
 
@@ -92,6 +93,7 @@ struct Contents {
 }
 
 impl MemoryBackend {
+    /// Locks and returns the data of this in-memory state store.
     fn contents(&self) -> MutexGuard<'_, Arc<Contents>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -91,6 +91,8 @@ impl<Note> ByteMap<Note> {
         self.used_bytes + self.len * entry_bytes
     }
 
+    /// Returns the position of the entry for `key` in the map's storage, or `None` if there is no
+    /// such entry.
     pub fn find(&self, key: &[u8]) -> Option<Slot> {
         if self.is_empty() {
             return None;
@@ -290,7 +292,8 @@ impl<Note> Entry<Note> {
         self.key_len as usize + self.value_len as usize
     }
 
-    /// Overwrites the value. A longer value moves the entry to the end of the buffer.
+    /// Overwrites the entry's value in `bytes`, the buffer that holds all of the map's entries. If
+    /// the new value is longer than the old one, the entry moves to the end of that buffer.
     fn set_value(&mut self, value: Option<&[u8]>, bytes: &mut Vec<u8>) {
         let new = value.unwrap_or_default();
         if new.len() <= self.value_len as usize {
@@ -310,6 +313,7 @@ impl<Note> Entry<Note> {
 }
 
 impl Hash {
+    /// Computes the key's 32-bit hash with the map's `seed`.
     fn of(key: &[u8], seed: &Seed) -> Self {
         let mut hasher = seed.build_hasher();
         hasher.write(key);

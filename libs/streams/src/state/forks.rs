@@ -6,8 +6,9 @@ use std::sync::Arc;
 use super::{Backend, Store};
 use crate::topology::StoreId;
 
-/// The copies made of store backends while an instance is cloned. Each backend is copied once, so
-/// the holders of a shared one, such as a global store, share its copy.
+/// The state store backends copied so far while a Streams instance is cloned, each paired with its
+/// copy. A shared backend, such as a global store's, is copied only once, so that it is also shared
+/// in the clone.
 #[derive(Default)]
 pub struct Forks(Vec<[Arc<dyn Backend>; 2]>);
 
@@ -23,7 +24,8 @@ impl Forks {
         Some(copy)
     }
 
-    /// Copies all the stores, or returns `None` if one cannot be copied.
+    /// Makes independent copies of the state stores in `stores`, or returns `None` if one cannot be
+    /// copied.
     pub(crate) fn fork_stores(
         &mut self,
         stores: &BTreeMap<StoreId, Store>,

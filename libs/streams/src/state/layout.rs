@@ -53,8 +53,8 @@ impl Layout {
         }
     }
 
-    /// Returns the window's start or the session's end in a changelog or backend key; `None` for
-    /// other layouts.
+    /// Extracts the timestamp from a serialised changelog or store key: the start of a window, or
+    /// the end of a session. Returns `None` for a store that has neither windows nor sessions.
     pub fn time(self, key: &[u8]) -> Option<i64> {
         let suffix = &key[key.len().checked_sub(self.suffix_bytes())?..];
         suffix.first_chunk().copied().map(i64::from_be_bytes)
@@ -88,8 +88,9 @@ impl Layout {
         self.complete_key(local).map(|()| true)
     }
 
-    /// Returns the size of the prefix that the backend's keys have: a time segment and the key's
-    /// length. It is 0 for a store whose keys hold no time.
+    /// Returns the size in bytes of the prefix that a state store adds to its keys in the storage
+    /// backend. The prefix holds the time segment that the entry falls in and the key's length. The
+    /// size is 0 for a store whose keys hold no timestamp.
     fn prefix_bytes(self) -> usize {
         if self.suffix_bytes() == 0 { 0 } else { PREFIX_BYTES }
     }
@@ -101,8 +102,9 @@ impl Layout {
         local.resize(self.prefix_bytes(), 0);
     }
 
-    /// Fills in the prefix of `local`, a window or session key as the store's backend holds it. The
-    /// prefix is the key's time segment and the length of the record key.
+    /// Fills in the prefix reserved at the start of `local`, a window or session key encoded for
+    /// the storage backend. The prefix holds the number of the time segment that the window falls
+    /// in, and the length of the record's key.
     fn complete_key(self, local: &mut [u8]) -> Result {
         if self.prefix_bytes() > 0 {
             let (prefix, logged) = local.split_at_mut(PREFIX_BYTES);

@@ -61,7 +61,8 @@ impl StoreBuilder {
         Self { window_size_ms: millis(size), ..Self::new(name, layout) }
     }
 
-    /// Declares a session store. A session expires once another one ends `retention` after it.
+    /// Declares a session store. A session expires once the store holds another session whose end
+    /// time is `retention` later.
     pub fn session(name: &str, retention: Duration) -> Self {
         Self::new(name, Layout::Session { retention_ms: millis(retention) })
     }
@@ -81,6 +82,7 @@ impl StoreBuilder {
         }
     }
 
+    /// Keeps the store's contents in memory instead of on disk.
     #[must_use]
     pub fn in_memory(self) -> Self {
         Self { is_persistent: false, ..self }

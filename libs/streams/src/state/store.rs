@@ -213,8 +213,8 @@ impl Store {
         Box::new(entries.map(|entry| entry.map(|(key, value)| (key, TimestampedValue(value)))))
     }
 
-    /// Returns the live windows that start, or sessions that end, in `from..=to`, of one key or of
-    /// all.
+    /// Returns the unexpired windows that start in `from..=to` or, in a session store, the sessions
+    /// that end in it. If `key` is given, only that key's entries are returned.
     pub fn windows(
         &self,
         key: Option<&[u8]>,
@@ -239,8 +239,9 @@ impl Store {
         entries.filter(|entry| !entry.as_ref().is_ok_and(|(key, _)| is_outside(key))).collect()
     }
 
-    /// Returns the numbers of the non-empty time segments from `first` to `last`. It seeks past
-    /// empty ones, since a window far in the future can leave millions of them.
+    /// Returns the numbers of the store's non-empty segments from `first` to `last` inclusive. A
+    /// segment holds the entries of one fixed span of time. Empty segments are skipped by seeking,
+    /// since a window far in the future can leave millions of them.
     fn segments(&self, mut first: i64, last: i64, depth: ReadDepth) -> Result<Vec<i64>> {
         let mut found = Vec::new();
         loop {
@@ -252,8 +253,9 @@ impl Store {
         }
     }
 
-    /// Returns the live windows or sessions of all keys in a time range, in the order of the
-    /// backend's keys and after the key `after`.
+    /// Returns the unexpired windows or sessions of all keys whose time is between `from` and `to`
+    /// inclusive, in the storage backend's key order. If `after` is given, the scan resumes after
+    /// that stored key.
     pub fn windows_after(
         &self,
         after: Option<&Bytes>,
@@ -268,7 +270,8 @@ impl Store {
         Box::new(entries.filter(move |entry| !entry.as_ref().is_ok_and(|(key, _)| is_outside(key))))
     }
 
-    /// Returns the earliest window time that has not expired.
+    /// Returns the earliest window timestamp that is still within the store's retention period, or
+    /// 0 if the store has no such period.
     fn live_from(&self) -> i64 {
         let time = self.checkpoint.observed_time.min(self.stream_time);
         self.layout.retention_ms().map_or(0, |ms| time.saturating_sub(ms).saturating_add(1).max(0))
@@ -299,7 +302,8 @@ impl Store {
         }
     }
 
-    /// Returns the cached keys, in the order of their last writes.
+    /// Returns handles to the entries in the store's write cache, in the order in which they were
+    /// last written.
     pub fn cached_slots(&self) -> Vec<Slot> {
         self.cache.slots()
     }
@@ -318,16 +322,17 @@ impl Store {
         Some((key, value.map(TimestampedValue), context))
     }
 
-    /// Adds a pending write, whose record is on its way to the changelog.
+    /// Buffers an uncommitted write of `key`, or a deletion if `value` is `None`. The matching
+    /// changelog record is sent separately.
     pub fn put(&mut self, key: &[u8], value: Option<TimestampedValue<&[u8]>>) {
         if self.observe(key, value.is_some()) {
             self.pending.insert(key, value.map(|value| value.0));
         }
     }
 
-    /// Records in the store's checkpoint the window time and any sequence number of a key that is
-    /// being written. Returns false if the write must be dropped. That is so for an expired window,
-    /// and for a deletion in a store that retains duplicates.
+    /// Updates the store's checkpoint with the window time and any sequence number encoded in
+    /// `key`, which is being written. Returns false if the write must be dropped. That applies to
+    /// an expired window, and to a deletion in a store that retains duplicates.
     fn observe(&mut self, key: &[u8], has_value: bool) -> bool {
         if let (Layout::Window { has_duplicates: true, .. }, Some(sequence)) = (self.layout, key.last_chunk())
         {

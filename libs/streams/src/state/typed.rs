@@ -140,6 +140,8 @@ impl<K: Serde, V: Serde> WindowStore<K, V, Writable<'_>> {
 pub struct SessionStore<K, V, A>(A, PhantomData<fn(K) -> V>);
 
 impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
+    /// Creates a typed view of the state store behind `access`. Fails if that is not a session
+    /// store.
     pub(crate) fn new(access: A) -> Result<Self> {
         Ok(Self(
             require_kind(access, "session", |layout| matches!(layout, Layout::Session { .. }))?,

@@ -9,14 +9,14 @@ const VERSION: u8 = 1;
 
 type Header = (Bytes, Option<Bytes>);
 
-/// Builds the header that carries a record's true timestamp through an internal topic that would
-/// refuse it.
+/// Builds the header that carries a record's true timestamp through an internal topic. It is used
+/// when the broker would refuse a record with that timestamp.
 pub(crate) fn header(timestamp: i64) -> Header {
     (NAME.into(), Some([&[VERSION][..], &timestamp.to_be_bytes()].concat().into()))
 }
 
-/// Returns the original timestamp stored in a record's last header, if that is `__time`. This
-/// header carries a timestamp through an internal topic that would refuse it.
+/// Returns the original timestamp stored in a record's last header, if that is `__time`. The header
+/// is used when an internal topic would reject that timestamp as the record's own.
 pub(crate) fn read(headers: &[Header]) -> Option<i64> {
     let (_, value) = headers.last().filter(|(name, _)| name == NAME)?;
     value.as_deref()?.strip_prefix(&[VERSION])?.try_into().ok().map(i64::from_be_bytes)

@@ -23,8 +23,8 @@ impl Task {
         }
     }
 
-    /// Reports the current record as late, and counts it once for each of its `windows` that has
-    /// closed.
+    /// Reports the current record as late. Adds `windows`, the number of its windows that have
+    /// already closed, to the count of late records.
     pub fn report_late(&mut self, windows: u64) {
         self.counts.late_records += windows;
         self.has_new_marks = true;

@@ -95,10 +95,10 @@ impl Task {
         self.sweep_history(id, from)
     }
 
-    /// Tells whether `key` is known to have had no row in the table store `id` just before its
-    /// insertion at `time`. Returns `false` for a key's first row in a table that another query
-    /// derives, since that row may combine earlier updates. In that case older stream records are
-    /// joined with this first row, and the join is reported.
+    /// Tells whether `key` is known to have had no row in the table store `id` just before a row
+    /// was inserted at `time`. This is not known for a key's first row in a table that another
+    /// query computes, since that row may combine earlier updates. Older stream records are then
+    /// joined with that first row, and the join is reported.
     fn was_absent(&self, id: StoreId, key: &[u8], time: i64) -> bool {
         let topology = &self.plan.topology;
         let is_derived =
@@ -117,9 +117,9 @@ impl Task {
         from.filter(|_| !self.plan.settings.joins_current_rows)
     }
 
-    /// Returns the oldest event time for which replaced table rows are kept for out-of-order
-    /// events. Returns `None` unless watermarks are on and joins must strictly use the row as of
-    /// the event's time.
+    /// Returns the oldest event time for which old versions of table rows are kept, for joins with
+    /// out-of-order events. They are kept only if watermarks are on and joins must use the row as
+    /// of the event's time. Otherwise returns `None`.
     fn out_of_order_cutoff(&self) -> Option<i64> {
         let settings = &self.plan.settings;
         (settings.is_strictly_as_of_event && settings.has_watermarks)
@@ -143,9 +143,9 @@ impl Task {
         }
     }
 
-    /// Tells whether a stream-table join needs the table's row as of the current event's time, but
-    /// that old version may no longer be stored. `since` is the timestamp of the key's current row,
-    /// if it has one.
+    /// Tells whether the table store `id` may no longer hold the old row version that a
+    /// stream-table join needs, namely the one valid at the current record's timestamp. `since` is
+    /// the timestamp of the key's current row, if it has one.
     pub fn may_lack_row(&self, id: StoreId, since: Option<i64>) -> bool {
         let Some(join) = self.plan.topology.stores[id].history_reader else { return false };
         let settings = &self.plan.settings;

@@ -128,7 +128,8 @@ impl Inputs {
         (0..self.queues.len()).for_each(|queue| self.push_to_heap(queue));
     }
 
-    /// Adds a queue to the heap by its first record's timestamp, unless it is empty.
+    /// Adds the input queue with this index to the heap that orders the queues by their first
+    /// record's timestamp. Does nothing if the queue is empty.
     fn push_to_heap(&mut self, queue: usize) {
         let Some(first) = self.queues[queue].records.front() else { return };
         let mut at = self.heap.len();

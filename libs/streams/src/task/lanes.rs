@@ -118,8 +118,8 @@ impl Progress {
         Self { complete_at: self.complete_at.min(other.complete_at), time: self.time.min(other.time) }
     }
 
-    /// Tells whether the upstream task has forwarded all input that was written up to the instant
-    /// `since` plus `ms`.
+    /// Tells whether the upstream task has caught up to at least `ms` milliseconds after `since`.
+    /// That means that it has forwarded all input written up to that time.
     pub fn has_waited(self, since: Instant, ms: i64) -> bool {
         self.complete_at > since && self.complete_at.ms_since(since) >= ms
     }
@@ -241,9 +241,9 @@ impl Lanes {
         self.ends.push_back((end, now));
     }
 
-    /// Adds a record to the queue of the upstream task that wrote it. A record without a `time` is
-    /// merged without waiting for other queues. Only a known time that is not in the future
-    /// advances the queue's time.
+    /// Adds a record to the queue of the upstream task that wrote it; the queues are merged in
+    /// event time order. A record without a `time` does not wait for the other queues. The queue's
+    /// event time advances only if `time` is given and `is_future` is false.
     pub fn push(&mut self, mut record: ConsumerRecord, time: Option<i64>, is_future: bool) {
         let tag = record.headers.pop_if(|(name, _)| self.is_shared && *name == TAG);
         let index = match tag.and_then(|(_, value)| value).as_deref() {
@@ -308,9 +308,9 @@ impl Lanes {
         lane.records.push_back((moment, record));
     }
 
-    /// Orders the future-dated records at the end of one queue as if their timestamp were `time`.
-    /// There is a queue for each upstream task that writes to this partition, and `index` selects
-    /// it.
+    /// Makes one upstream task's future-dated records merge with other tasks' records as if their
+    /// timestamp were `time`. Each upstream task that writes to this partition has its own queue,
+    /// and `index` selects one. Only the future-dated records at that queue's end are affected.
     fn place_future_records(&mut self, index: usize, time: i64) {
         let lane = &mut self.lanes[index];
         if lane.future_count == 0 {
@@ -345,9 +345,10 @@ impl Lanes {
         }
     }
 
-    /// Returns the time by which the next record in queue `index` is ordered against the other
-    /// queues. Each queue holds one upstream task's records. Returns `None` if no record waits, or
-    /// if the record's timestamp may yet prove to come from a clock that runs ahead.
+    /// Returns the timestamp by which the next record in queue `index` is merged with the other
+    /// queues, each of which holds one upstream task's records. Returns `None` if no record waits.
+    /// Also returns `None` while later records are needed to tell whether this one's timestamp is
+    /// wrongly far in the future.
     fn next_merge_time(&self, index: usize) -> Option<i64> {
         let lane = &self.lanes[index];
         let first = lane.unplaced.front()?;
@@ -362,8 +363,8 @@ impl Lanes {
         })
     }
 
-    /// Tells whether the next record from some upstream task is held back until more records follow
-    /// it. They will show whether its timestamp comes from a clock that runs ahead.
+    /// Tells whether a record from an upstream task is held back until later records arrive. Their
+    /// timestamps will show whether the held record was stamped by a clock that runs fast.
     pub fn awaits_followers(&self) -> bool {
         self.empty.iter().any(|index| !self.lanes[*index].unplaced.is_empty())
     }
@@ -389,8 +390,8 @@ impl Lanes {
         Some(to)
     }
 
-    /// Resets the read offsets and watermarks kept for each upstream task that writes to the
-    /// partition. This is for when those offsets no longer belong to the partition's log.
+    /// Resets the read offset and the watermark that are tracked for each upstream task writing to
+    /// this partition. Call it when the tracked offsets are no longer valid in the partition's log.
     pub fn restart(&mut self) {
         (self.read, self.ends, self.stretch) = Default::default();
         self.lanes.iter_mut().for_each(|lane| {
@@ -406,8 +407,8 @@ impl Lanes {
         }
     }
 
-    /// Returns the minimum progress of the upstream tasks. A task's progress counts only once the
-    /// records that it had written by then have been processed here.
+    /// Returns the progress of the slowest upstream task that writes to this partition. Reported
+    /// progress counts only once this task has processed the records written before the report.
     pub fn processed(&mut self) -> Option<Progress> {
         self.lanes.iter_mut().for_each(Lane::update_processed);
         self.lanes.iter().map(|lane| lane.processed).reduce(Progress::min)
@@ -419,9 +420,9 @@ impl Lanes {
         self.lanes.iter().map(|lane| lane.reached.time).fold(-1, i64::max)
     }
 
-    /// Sets the pending watermark of the upstream task `writer`, which takes effect once the
-    /// partition is read to its end offset. If a watermark with a lower end offset is still
-    /// pending, the new one is dropped. Otherwise a lagging reader would never reach any.
+    /// Sets the pending watermark of the upstream task `writer`. It takes effect once the partition
+    /// is read up to the watermark's end offset. An earlier watermark that is still pending is kept
+    /// instead, or a lagging reader would never reach one.
     pub fn offer(&mut self, writer: usize, watermark: Watermark) {
         if let Some(lane) = self.lanes.get_mut(writer) {
             lane.watermark = lane.watermark.filter(|current| current.end < watermark.end).or(Some(watermark));
@@ -435,9 +436,9 @@ impl Lanes {
         self.lanes.iter().map(|lane| lane.first_offset().unwrap_or(lane.next(self.read)))
     }
 
-    /// Returns the record queues of the upstream tasks that have no record ready. Such a task may
-    /// still send a record older than those already queued. Queues blocked by future-dated records
-    /// are left out.
+    /// Returns the input queues, one per upstream task, that have no record ready. Their tasks may
+    /// still send records older than those in the other queues. Queues that are held up by records
+    /// with future timestamps are left out.
     pub fn silent(&self) -> impl Iterator<Item = &Lane> {
         self.empty.iter().map(|index| &self.lanes[*index]).filter(|lane| !lane.is_blocked())
     }
@@ -468,9 +469,10 @@ impl Lanes {
         !self.empty.is_empty()
     }
 
-    /// Tells whether an undiscovered upstream task may have written records older than `head`, the
-    /// time of a waiting record. A new upstream partition adds such a task, so this holds until the
-    /// partitions are counted again after `head` was observed.
+    /// Tells whether an upstream task that is not known yet may have written records older than
+    /// `head`, the time of a waiting record. Such a task appears when an upstream topic gains a
+    /// partition. It is ruled out once the upstream partitions have been counted again since `head`
+    /// was observed.
     pub fn may_lack_writer(&self, head: ObservedTime) -> bool {
         self.is_shared && self.counted_at < head.since
     }
@@ -505,8 +507,8 @@ impl Lanes {
         Some((index, record))
     }
 
-    /// Undoes the last [`Self::pop`], by returning `record` to the front of the queue `index` that
-    /// it came from.
+    /// Undoes the last [`Self::pop`], by returning `record` to the front of the queue of upstream
+    /// task `index`. `moment` is the event time by which the record is ordered.
     pub fn put_back(&mut self, index: usize, moment: ObservedTime, record: ConsumerRecord) {
         let lane = &mut self.lanes[index];
         if lane.future_count == lane.records.len() && moment.time > lane.reached.time {
@@ -544,8 +546,8 @@ impl Lane {
         }
     }
 
-    /// Returns the next offset to read for this queue, which holds one upstream task's records.
-    /// `read` is the offset up to which their partition has been read.
+    /// Returns the offset from which the partition must be read to get more of this upstream task's
+    /// records. `read` is the offset up to which the whole partition has been read.
     fn next(&self, read: i64) -> i64 {
         if self.is_following { self.next.max(read) } else { self.next }
     }
@@ -558,16 +560,16 @@ impl Lane {
         }
     }
 
-    /// Tells whether this queue of one upstream task's records is blocked by records with future
-    /// timestamps. Those must then be processed before it can receive any on-time record.
+    /// Tells whether this queue, which buffers one upstream task's records, is held up by records
+    /// with future timestamps. The queue can receive no on-time record until those are processed.
     fn is_blocked(&self) -> bool {
         self.future_count >= FUTURE_RECORDS_MAX || self.future_count > 0 && !self.is_following
     }
 
-    /// Tells whether the record timestamp `time` is near enough to the wall clock to be trusted: at
-    /// or after `trusted_from`. Returns false until the reader has caught up, since an old record
-    /// from a fast clock can look current in a backlog. Always returns true if `trusted_from` is
-    /// `i64::MIN`.
+    /// Tells whether the record timestamp `time` is current enough to be trusted, which means at or
+    /// after `trusted_from`. Returns false until reading has caught up with the upstream task,
+    /// since in a backlog an old record stamped by a fast clock can look current. Always returns
+    /// true if `trusted_from` is `i64::MIN`.
     fn trusts(&self, time: i64, trusted_from: i64) -> bool {
         let has_caught_up = self.fetched.complete_at > Instant(0) && self.doubted.is_none();
         trusted_from == i64::MIN || has_caught_up && time >= trusted_from
@@ -614,8 +616,8 @@ impl Lane {
         }
     }
 
-    /// Marks the upstream task's pending watermark as processed, once all records that precede it
-    /// have left the queue.
+    /// Marks the watermark that is waiting in this queue of one upstream task's records as
+    /// processed. Does nothing while any record from before that watermark is still queued.
     fn update_processed(&mut self) {
         let next = self.first_offset().unwrap_or(i64::MAX);
         if let Some((_, progress)) = self.queued.take_if(|(end, _)| *end <= next) {

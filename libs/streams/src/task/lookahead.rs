@@ -93,15 +93,15 @@ pub(super) struct SteadyTime {
 }
 
 impl SteadyTime {
-    /// Creates a tracker of the lowest timestamp in the latest full block of `FOLLOWERS_MAX` input
-    /// records. It reports `time` until the first block is full.
+    /// Creates a tracker that counts input records in blocks of `FOLLOWERS_MAX`, and reports the
+    /// lowest timestamp of the latest full block. Until the first block is full, it reports `time`.
     pub fn at(time: i64) -> Self {
         Self { time, lowest: i64::MAX, count: 0 }
     }
 
-    /// Tracks the lowest timestamp of an input's recent records, which one producer with a fast
-    /// clock cannot raise. After every `FOLLOWERS_MAX` records, `self.time` is set to the lowest of
-    /// their timestamps.
+    /// Notes the timestamp of an input's record. After every `FOLLOWERS_MAX` records, sets
+    /// `self.time` to the lowest of their timestamps. Using the lowest keeps one producer with a
+    /// fast clock from advancing that time.
     pub fn observe(&mut self, timestamp: i64) {
         self.lowest = self.lowest.min(timestamp);
         self.count += 1;

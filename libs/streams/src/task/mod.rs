@@ -41,6 +41,7 @@ use crate::state::{ReadDepth, Store};
 use crate::topology::{NodeId, NodeKind, Plan, StoreId, Subtopology};
 use crate::{Error, ErrorKind, RecordMetadata, Result};
 
+/// The identifier of a Streams task: the numbers of its subtopology and of its input partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TaskId {
     pub subtopology: u32,

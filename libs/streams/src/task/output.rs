@@ -83,8 +83,8 @@ impl Output {
         part.0.clone().map(|range| &self.bytes[range])
     }
 
-    /// Buffers an outgoing record. If it has `is_tagged` set and already has headers, appends the
-    /// header that identifies this task to downstream tasks.
+    /// Buffers an outgoing record. If `record.is_tagged` is set and the record already has headers,
+    /// one more header is added. It tells downstream tasks which task wrote the record.
     pub fn push(&mut self, mut record: OutgoingRecord) {
         if record.is_tagged && !record.headers.is_empty() {
             record.headers.extend(self.tag.clone());

@@ -23,9 +23,9 @@ pub(crate) enum Run {
 }
 
 impl Run {
-    /// Returns a task's initial replay state. `is_marked` says that its last commit was flagged as
-    /// made while the task was running. The task may then repeat input whose output was already
-    /// written.
+    /// Returns a starting task's state with regard to replay after a crash. `is_marked` means that
+    /// its last commit says that it was still running, so it did not stop cleanly. The task may
+    /// then process input again whose output was already written.
     pub fn first(task: &Task, is_marked: bool) -> Self {
         let plan = &task.plan;
         // Unless the application has asked for transactions, its readers may see aborted output.
@@ -39,14 +39,15 @@ impl Run {
         }
     }
 
-    /// Tells whether the task's commits must carry a flag saying that it is still running. If a
-    /// restart finds that flag, output may have been written beyond the last commit.
+    /// Tells whether the task's offset commits must carry a flag saying that the task is still
+    /// running. Finding that flag after a restart means that output may have been written beyond
+    /// the last commit.
     pub fn is_marked(self) -> bool {
         !matches!(self, Self::Untracked | Self::Stopped)
     }
 
-    /// Tells whether the task may process records in this state. It may not while it is stopped, or
-    /// is still committing the marker that says it has started.
+    /// Tells whether a stream task in this state may process records. Returns false while the task
+    /// is stopped, or is still committing the marker that records its start.
     pub fn may_process(self) -> bool {
         !matches!(self, Self::Stopped | Self::Starting)
     }

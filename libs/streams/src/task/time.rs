@@ -15,7 +15,8 @@ use crate::topology::{DelayingNode, NodeId, Plan, StoreId, Subtopology};
 /// The usual difference between clocks. A timestamp further ahead is in the future.
 const SKEW_MS: i64 = 1_000;
 
-/// The state that limits how far a task with watermarks may advance its stream times.
+/// The limits on how far a task that uses watermarks may advance stream time. They follow from the
+/// records that its inputs and upstream tasks may still deliver.
 #[derive(Clone)]
 pub(crate) struct StreamTimeBounds {
     /// The time before which the task's inputs have nothing more to deliver.
@@ -72,10 +73,10 @@ impl StreamTimeBounds {
 }
 
 impl Task {
-    /// Caps stream time at the time `place` until `Self::leave_place` is called. The next record
-    /// was ordered among the inputs by `place`, which may be before its own `timestamp`, as when
-    /// its producer's clock is fast. The cap also applies to any earlier record that is joined with
-    /// it.
+    /// Caps stream time at `place` while the next record is processed, until `Self::leave_place` is
+    /// called. `place` is the event time by which that record was ordered among the inputs. It may
+    /// be before the record's own `timestamp`, as when the producer's clock is fast. The cap also
+    /// applies to any earlier record that is joined with this one.
     pub fn enter_place(&mut self, place: i64, timestamp: i64) {
         if (0..timestamp).contains(&place) && !self.is_future(timestamp) {
             self.bounds.early_time = self.bounds.early_time.max(timestamp);
@@ -83,21 +84,24 @@ impl Task {
         self.bounds.place = (0..self.bounds.early_time).contains(&place).then_some(place);
     }
 
-    /// Lifts the cap on the task's stream time that applies while one record is processed. The cap
-    /// is the time by which that record was ordered when the inputs were merged.
+    /// Removes the temporary cap on the task's stream time after a record has been processed.
+    /// During processing, stream time may not pass the time by which that record was sorted among
+    /// the task's inputs.
     pub fn leave_place(&mut self) {
         self.bounds.place = None;
     }
 
-    /// Returns the highest timestamp among the records that were processed ahead of their turn in
-    /// timestamp order, such as those from a fast clock. Returns −1 if there were none.
+    /// Returns the highest timestamp among the records that were processed earlier than timestamp
+    /// order would require, such as those from a producer whose clock runs fast. Returns −1 if
+    /// there were none.
     pub fn early_time(&self) -> i64 {
         self.bounds.early_time
     }
 
-    /// Returns a cautious estimate of the event time that the task's inputs have reached, which one
-    /// producer's fast clock cannot inflate. Downstream watermarks use it. Returns `None` if no
-    /// input feeds such watermarks, or if those inputs are already checked for fast clocks.
+    /// Returns a cautious estimate of the event time that the task's inputs have reached, for the
+    /// watermarks of downstream tasks. One producer whose clock runs ahead cannot inflate the
+    /// estimate. Returns `None` if no input affects such a watermark, or if those that do are
+    /// already checked for clocks that run ahead.
     pub fn steady_time(&self) -> Option<i64> {
         let mut queues = self.inputs.queues.iter();
         let is_needed = queues.any(|queue| queue.lanes.is_none() && self.plan.order.is_feeding[queue.source]);
@@ -147,17 +151,17 @@ impl Task {
         is_ahead(timestamp, self.wall_clock) && self.plan.settings.has_watermarks
     }
 
-    /// Returns how far a record with this timestamp may advance stream time. A timestamp in the
-    /// future is not trusted. Nor does the result exceed the time by which the current record was
-    /// ordered among the task's inputs.
+    /// Returns the time up to which a record with this timestamp may advance stream time. A
+    /// timestamp in the future is not trusted. If the record is being processed at an earlier time
+    /// than its timestamp says, the result is capped at that time.
     pub(super) fn trusted_time(&self, timestamp: i64) -> i64 {
         let time = if self.is_future(timestamp) { self.overtaken_time().unwrap_or(-1) } else { timestamp };
         time.min(self.bounds.place.unwrap_or(i64::MAX))
     }
 
-    /// Returns the time up to which the task's latest run of future-dated records is no longer in
-    /// the future. That is their highest timestamp or the wall clock, whichever is earlier. Returns
-    /// `None` if there are no such records, or all are still in the future.
+    /// Returns how far the wall clock has caught up with the task's latest series of future-dated
+    /// records. That is their highest timestamp or the wall-clock time, whichever is earlier.
+    /// Returns `None` if there are no such records, or all are still in the future.
     pub fn overtaken_time(&self) -> Option<i64> {
         let ahead = self.bounds.ahead.filter(|ahead| ahead.earliest <= self.wall_clock)?;
         Some(ahead.latest.min(self.wall_clock))
@@ -206,8 +210,9 @@ impl Task {
         holders.map(|holder| self.output_time_of(holder)).chain(self.bounds.held_time).min()
     }
 
-    /// Returns the stream time by which a store's windows close: the highest among the processor
-    /// nodes that track time for it. Returns `None` if none does.
+    /// Returns the stream time that decides when the store's windows close. It is the highest
+    /// stream time among the windowed processor nodes that use the store, or `None` if none of them
+    /// has one.
     pub fn store_time(&self, store: StoreId) -> Option<i64> {
         self.plan.store_clocks[store].iter().filter_map(|node| self.node_times.get(node).copied()).max()
     }
@@ -251,14 +256,14 @@ impl Task {
     }
 
     /// Keeps windows from closing during a cache flush, until [`Self::close_postponed`] is called.
-    /// It has an effect only with watermarks. There the cached entries are not flushed in the order
-    /// in which their windows close.
+    /// This is needed because cached entries are not flushed in the order in which their windows
+    /// close. Does nothing unless the application uses watermarks.
     pub(super) fn postpone_closing(&mut self) {
         self.bounds.postponed = self.plan.settings.has_watermarks.then(BTreeMap::new);
     }
 
-    /// Tells whether the closing of windows is postponed because a cache is being flushed. If so,
-    /// it notes the timestamp, so that the node's windows can be closed afterwards.
+    /// Tells whether `node` must wait with closing its windows, because a record cache is being
+    /// flushed. If so, remembers `timestamp`, so that the windows can be closed after the flush.
     pub fn postpones(&mut self, node: NodeId, timestamp: i64) -> bool {
         let time = self.trusted_time(timestamp);
         let Some(postponed) = &mut self.bounds.postponed else { return false };

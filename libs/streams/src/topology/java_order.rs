@@ -15,9 +15,9 @@ pub fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32
     elements
 }
 
-/// A red-black tree that imitates Java's `TreeSet`, for describing a topology as Java does. Java
-/// sorts a node's neighbours by sizes that change between insertions. Their order therefore depends
-/// on the shape of the tree.
+/// A red-black tree that imitates Java's `TreeSet`, so that a topology's description lists nodes in
+/// the same order as in Java. There, the sizes by which a node's neighbours are sorted change
+/// between insertions, so the order depends on the shape of the tree.
 #[derive(Clone, Default)]
 pub struct TreeSet(Option<Box<Branch>>);
 
@@ -30,6 +30,7 @@ struct Branch {
 }
 
 impl TreeSet {
+    /// Inserts `element` into this imitation of Java's `TreeSet`, comparing elements by `order`.
     pub fn insert(&mut self, element: usize, order: &impl Fn(usize, usize) -> Ordering) {
         self.insert_into_subtree(element, order);
         self.paint(false);

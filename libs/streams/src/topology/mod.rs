@@ -83,6 +83,7 @@ impl Topology {
         Self::default()
     }
 
+    /// Adds a source node called `name`, which reads the topics that `from` specifies.
     pub fn add_source<K: Serde, V: Serde>(
         &mut self,
         name: &str,
@@ -134,9 +135,9 @@ impl Topology {
         }
     }
 
-    /// Declares that a sink's topic holds a table. If the topic would refuse a row's timestamp, the
-    /// row is written with the wall clock's time instead. Otherwise its key would keep an outdated
-    /// row.
+    /// Declares that a sink's topic holds a table. A row whose timestamp the topic would refuse is
+    /// then written with the wall-clock time instead. Skipping the row would leave an outdated
+    /// value for its key.
     #[doc(hidden)]
     pub fn declare_table_topic(&mut self, topic: &str) {
         self.table_topics.push(topic.to_owned());
@@ -245,6 +246,7 @@ impl NodeSpec {
         self.source().map_or(&[], |source| &source.topics)
     }
 
+    /// Returns the node's source definition, or `None` if it is not a source node.
     pub fn source(&self) -> Option<&Source> {
         if let NodeKind::Source(source) = &self.kind { Some(source) } else { None }
     }

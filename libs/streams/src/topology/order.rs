@@ -42,8 +42,8 @@ pub(crate) struct Timing {
     pub clock: Option<NodeId>,
 }
 
-/// A processor node that holds records back until their windows close. Its output may lag stream
-/// time by `delay_ms`. The field `clock` identifies the node whose stream time is meant.
+/// A processor node that holds records back until their windows close. Its output may be `delay_ms`
+/// behind the stream time of the node in the field `clock`.
 #[derive(Clone, Copy)]
 pub(crate) struct DelayingNode {
     pub clock: NodeId,
@@ -82,9 +82,9 @@ pub(crate) struct Writer {
 }
 
 impl Timing {
-    /// Tells whether a source's records must be processed in time order. They must if they are
-    /// joined with tables, are windowed, or are set to keep their order. It is false for the source
-    /// of a table that only serves lookups.
+    /// Tells whether a source's records must be processed in timestamp order. This is true if they
+    /// are joined with tables, are windowed, or are set to keep their order. It is false for a
+    /// table that is only looked up by joins.
     pub fn is_of_events(self) -> bool {
         self.looks_up || self.keeps_order || self.grace_ms.is_some()
     }
@@ -104,8 +104,8 @@ impl Timing {
         Lookahead::new(grace_ms, self.looks_up || !self.is_of_events())
     }
 
-    /// Describes how long the processor `node` holds records back, and which node's stream time
-    /// measures that delay. If this timing names no such node, `node`'s own stream time is used.
+    /// Describes `node` as a processor that holds records back by this timing's delay. The delay is
+    /// measured in the stream time of the node `self.clock`, or of `node` itself if that is unset.
     pub fn holder(self, node: NodeId) -> DelayingNode {
         DelayingNode { clock: self.clock.unwrap_or(node), delay_ms: self.delay_ms }
     }
@@ -163,8 +163,9 @@ impl TimeOrdering {
     }
 }
 
-/// Tells whether a subtopology needs watermarks even if it reads no repartition topic. It does if
-/// it has windows, a derived table, or a look-up that must wait for the table's rows.
+/// Tells whether a subtopology needs event time watermarks even if it reads no repartition topic.
+/// That is so if it has a windowed operation, a derived table, or a stream-table join that must
+/// wait for the table to catch up.
 fn needs_own_watermarks(plan: &Plan, subtopology: &Subtopology) -> bool {
     let mut written = plan.topology.upstream.iter().flat_map(|stage| &stage.outputs);
     let waits_for_rows =
@@ -234,9 +235,9 @@ fn downstream_timing(plan: &Plan, source: NodeId) -> Timing {
     }
 }
 
-/// Finds, for each node that uses windows or table lookups, the upstream nodes that hold records
-/// back until a window closes. The search crosses repartition topics. A `suppress` node gets all
-/// windowed nodes upstream, so that its stream time stays behind theirs.
+/// Maps each node that uses windows or table lookups to the upstream nodes that hold records back
+/// until a window closes. The search crosses repartition topics. For a `suppress` node, every
+/// windowed node upstream is listed, so that the `suppress` node's stream time stays behind theirs.
 fn delaying_nodes(plan: &Plan) -> BTreeMap<NodeId, Vec<DelayingNode>> {
     let (nodes, mut all) = (&plan.topology.nodes, BTreeMap::<_, Vec<_>>::new());
     let parents = |node: NodeId| {

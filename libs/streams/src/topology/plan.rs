@@ -37,7 +37,8 @@ pub(crate) struct Plan {
     pub without_transactions: Option<Arc<Self>>,
 }
 
-/// The nodes that one task runs.
+/// A connected part of a Streams topology, with its nodes, state stores and source topics. Each
+/// task runs one instance of it.
 #[derive(Default)]
 pub(crate) struct Subtopology {
     pub nodes: Vec<NodeId>,
@@ -68,8 +69,8 @@ impl Plan {
     }
 
     /// Validates a topology and builds its plan, with the subtopologies and the names of the
-    /// internal topics. Transactions may have been turned on only because the topology needs them.
-    /// In that case, `without_transactions` is the plan for the user's original settings.
+    /// internal topics. `without_transactions` is a fallback plan with the user's original
+    /// settings. It is given if transactions were turned on only because the topology needs them.
     fn build(
         mut topology: Topology,
         settings: Settings,
@@ -137,8 +138,9 @@ impl Plan {
     }
 
     /// Tells whether a subtopology builds session windows from several inputs and emits them before
-    /// they close. Reprocessing may interleave the inputs differently. A session that was already
-    /// emitted may then be neither rebuilt nor deleted.
+    /// they close. Reprocessing may interleave those inputs differently, and so form different
+    /// sessions. A session emitted earlier may then remain in the output, without being updated or
+    /// deleted.
     fn merges_sessions(&self, subtopology: &Subtopology) -> bool {
         let mut stores = subtopology.stores.iter().map(|id| &self.topology.stores[*id]);
         let has_lanes = |topic: &Str| self.order.writers.contains_key(topic);
@@ -171,8 +173,8 @@ impl Plan {
         nodes.filter(|(_, timing)| timing.emits_on_close).map(|(id, timing)| timing.holder(id))
     }
 
-    /// Returns the topology for the group's coordinator. A Java member sends the same one, so both
-    /// can be in one group.
+    /// Builds the topology description that is sent to the group coordinator. It equals that of
+    /// Java's Kafka Streams, so Rust and Java members can share a group.
     pub fn for_coordinator(&self) -> wire::Topology {
         let groups = self.copartition_groups();
         let mut subtopologies: Vec<_> = self

@@ -47,6 +47,8 @@ impl<K: Serde, V: Serde> Produced<K, V> {
         Self::new(Topic::Chosen(Box::new(topic)))
     }
 
+    /// Creates the options of a sink that writes to `topic`, with the default partitioning and
+    /// serialisation.
     fn new(topic: Topic<K, V>) -> Self {
         Self {
             topic,

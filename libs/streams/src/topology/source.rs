@@ -22,7 +22,7 @@ pub struct Consumed<K, V> {
     pub(crate) window_size_ms: i64,
 }
 
-/// Reads records by a schema that is known only at run time.
+/// A decoder of a source topic's records, for a schema that is known only at run time.
 #[doc(hidden)]
 pub trait Decoder<K, V>: Shared {
     /// Tells whether timestamps come from the records' contents, through [`Self::timestamp`].

@@ -25,8 +25,8 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Creates a placeholder for the upstream subtopology that wrote `topic`, for use once the
-    /// applications that wrote it have ended. The topic's records may be in any time order.
+    /// Creates a placeholder upstream subtopology for a `topic` whose producing applications have
+    /// all ended. The topic's records are not assumed to be in timestamp order.
     pub fn ended(topic: &str) -> Self {
         Self {
             group: Str::default(),
@@ -41,10 +41,10 @@ impl Stage {
 }
 
 impl Topology {
-    /// Describes the subtopologies, upstream ones first, so that applications that read their
-    /// output can follow their progress. With a cycle, as in a foreign key join, the whole list is
-    /// given twice. `ordered_tasks_max` is the largest task count at which the output topics are
-    /// written in time order, or `None` if they never are.
+    /// Describes the subtopologies, upstream ones first, so that downstream applications can follow
+    /// this one's progress. If records pass through a cycle, as in a foreign key join, the list is
+    /// repeated for their second pass. The output topics are in time order only with at most
+    /// `ordered_tasks_max` tasks; `None` means never.
     #[doc(hidden)]
     pub fn stages(self, config: &StreamsConfig, ordered_tasks_max: Option<usize>) -> Result<Vec<Stage>> {
         let plan = Plan::new(self, config)?;
@@ -62,8 +62,8 @@ impl Topology {
     }
 
     /// Declares the subtopologies of other applications that feed this topology's inputs, directly
-    /// or indirectly. List each after those upstream of it. With watermarks, an input does not
-    /// count as idle while they have unread records.
+    /// or indirectly. `stages` must be ordered from upstream to downstream. With watermarks, an
+    /// input does not count as idle while those subtopologies have unread records.
     #[doc(hidden)]
     pub fn set_upstream(&mut self, stages: Vec<Stage>) {
         self.upstream = stages;

@@ -25,7 +25,8 @@ const PATIENCE: Duration = Duration::from_millis(10);
 /// step would wake two threads.
 const TICKING_MS: i64 = 5;
 
-/// The work that an alarm starts when it fires.
+/// The work to run when one of the driver's timers fires, such as ticking a client connection's or
+/// a storage state machine.
 #[derive(Debug)]
 pub(super) enum Target<S: Durable> {
     Client(Weak<Client<S>>),
@@ -78,8 +79,8 @@ impl<S: Durable> Driver<S> {
         self.set_alarm_at(self.clock.instant(at), target);
     }
 
-    /// Sets an alarm that starts the work `target`, such as ticking a state machine, at an instant
-    /// of the system's clock.
+    /// Schedules work, such as a state machine's tick, for the real time `at`. `target` says which
+    /// work to run.
     fn set_alarm_at(&self, at: Instant, target: Target<S>) {
         self.dispatcher.run_at(at, Arc::new(Alarm { driver: Weak::clone(&self.this), target }));
     }
@@ -106,9 +107,9 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Sets the timer for a state machine's next tick, after the machine has handled its events. A
-    /// tick that is already due runs at once instead, as long as the deadline `ready.ticks_until`
-    /// has not passed.
+    /// Sets the timer for the next tick of the state machine `storage`, after that machine has
+    /// handled its events. If the tick is already due and the deadline `ready.ticks_until` has not
+    /// passed, ticks the machine at once instead.
     pub(super) fn schedule_tick(&self, storage: MachineId, ready: &mut ReadyQueue<S>) {
         let Some(timer) = self.timer(storage) else { return };
         let is_due_again = ready.ticks_until.is_some_and(|until| {
@@ -172,8 +173,8 @@ impl<S: Durable> Driver<S> {
         self.busy.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Wakes other threads to run the waiting state machines and batch validations. It wakes at
-    /// most one for each idle core and each waiting piece of work.
+    /// Wakes other threads to run the state machines and batch validations that are waiting. It
+    /// wakes no more threads than there are idle cores, and no more than there are waiting jobs.
     pub(super) fn wake_helpers(&self) {
         for _ in 0..self.leftovers.len().max(self.validations.waiting().saturating_sub(1)) {
             if self
@@ -189,7 +190,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Wakes a helper to take over running the state machine `storage` on another thread.
+    /// Wakes a helper thread to run the state machine whose id is `storage`, in place of the
+    /// current thread.
     pub(super) fn hand_over(&self, storage: MachineId) {
         self.busy.fetch_add(1, Ordering::Relaxed);
         self.wake_helper(Some(storage));
@@ -209,8 +211,9 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Tells whether some state machine has waited too long for a thread. Schedules the next check,
-    /// unless no machine has waited since the last one.
+    /// Tells whether one of the node's state machines has work but has waited at least `PATIENCE`
+    /// for a thread to run it. Schedules the next check, unless no state machine has waited since
+    /// the last check.
     fn are_leftovers_stuck(&self) -> bool {
         let (left, oldest) = self.leftovers.look();
         if left {

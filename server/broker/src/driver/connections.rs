@@ -91,6 +91,7 @@ impl<S: Durable> Connections<S> {
         self.table().clients.get(&id).cloned()
     }
 
+    /// Returns all clients that are currently connected to the node.
     pub(super) fn all(&self) -> Vec<Arc<Client<S>>> {
         self.table().clients.values().cloned().collect()
     }
@@ -128,8 +129,9 @@ impl<S: Durable> Client<S> {
         self.wants_more.store(wants_more, Ordering::SeqCst);
     }
 
-    /// Tells whether the transport may read more requests from this client. If not, the client is
-    /// marked as paused, so that the transport is woken after its state machine has run.
+    /// Tells whether more requests may be read from this client's connection. If not, marks the
+    /// client as paused, so that the reader is woken after the connection's state machine has next
+    /// run.
     pub(super) fn wants_more(&self) -> bool {
         let wants_more =
             || self.wants_more.load(Ordering::SeqCst) && self.slot.mailbox.waiting() < WAITING_MAX;
@@ -141,7 +143,8 @@ impl<S: Durable> Client<S> {
         wants_more()
     }
 
-    /// Clears the paused flag. Returns `true` if it was set, so the transport has to be woken.
+    /// Unpauses the client's connection. Returns whether it was paused, in which case the caller
+    /// must wake the transport.
     pub(super) fn is_paused_no_more(&self) -> bool {
         self.is_paused.load(Ordering::SeqCst) && self.is_paused.swap(false, Ordering::SeqCst)
     }

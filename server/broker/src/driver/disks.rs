@@ -6,7 +6,8 @@ use super::Driver;
 use super::ready::{MachineId, ReadyQueue};
 use crate::store::Durable;
 
-/// Returns the directories that may stall separately: the log directories, then the metadata's.
+/// Lists the directories whose disk I/O may stall independently: the log directories, then the
+/// metadata log's directory if it is not one of them.
 pub(crate) fn paths(config: &BrokerConfig) -> Vec<String> {
     let metadata = Some(&config.metadata_log_dir).filter(|path| !config.log_dirs.contains(path));
     config.log_dirs.iter().chain(metadata).cloned().collect()

@@ -35,12 +35,12 @@ impl Default for Events {
 }
 
 impl Events {
-    /// Tells whether there is at least one watcher.
+    /// Tells whether any client is subscribed to the node's event feed.
     pub fn are_watched(&self) -> bool {
         self.watchers.load(Ordering::Relaxed) > 0
     }
 
-    /// Broadcasts an event to all watchers.
+    /// Sends a trace event to all clients that are subscribed to the node's event feed.
     pub fn happened(&self, at_ms: Timestamp, event: TraceEvent) {
         // The last watcher may have left.
         let _ = self.sender.send(Arc::new(Feed::Happened { at_ms, event }));
@@ -51,7 +51,8 @@ impl Events {
 pub(crate) struct WatcherGuard<'a>(&'a Events);
 
 impl<'a> WatcherGuard<'a> {
-    /// Subscribes to the events, and counts as a watcher until the returned guard is dropped.
+    /// Subscribes to the node's event feed, and returns a guard and the receiver. The count of
+    /// subscribers stays raised until the guard is dropped.
     pub fn begin(events: &'a Events) -> (Self, Receiver<Arc<Feed>>) {
         let receiver = events.sender.subscribe();
         events.watchers.fetch_add(1, Ordering::Relaxed);

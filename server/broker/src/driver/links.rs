@@ -138,7 +138,8 @@ impl Links {
     }
 }
 
-/// Delivers a link event to the machine that owns the link, if the driver still exists.
+/// Delivers an event of an outgoing connection to the node's state machine that owns the
+/// connection, if the driver still exists.
 fn deliver_event<S: Durable>(driver: &Weak<Driver<S>>, owner: LinkOwner, event: LinkEvent) {
     if let Some(driver) = driver.upgrade() {
         if let (LinkOwner::Controller, LinkEvent::Received(_, frame)) = (owner, &event) {

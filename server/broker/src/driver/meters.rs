@@ -92,8 +92,8 @@ impl Meters {
         all
     }
 
-    /// Adds a shard's measurement to the oldest scrape that lacks it, and completes that scrape if
-    /// all shards have responded.
+    /// Adds a shard's metrics to the oldest pending metrics request that still waits for that
+    /// shard. Completes the request once all shards have reported.
     pub(super) fn add_measurement(&self, measured: Measured) {
         let mut asked = self.pending_scrapes();
         asked.retain(|one| !one.to.is_closed());

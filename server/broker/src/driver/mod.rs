@@ -129,7 +129,8 @@ pub struct Driver<S: Durable> {
     published: Notify,
 }
 
-/// The resources that a driver needs besides the node's configuration.
+/// The resources with which the server runs a node's state machines, such as the file store, the
+/// clocks and the timer thread.
 pub struct Surroundings<S> {
     /// The store that holds the node's files.
     pub store: S,
@@ -372,8 +373,9 @@ impl<S: Durable> Driver<S> {
         more == Some(true)
     }
 
-    /// Lets one of the node's state machines, such as a shard or the controller, handle queued
-    /// events. Client connections are run elsewhere. Returns `true` if more events are queued.
+    /// Runs the state machine that `storage` identifies, such as a shard or the controller, on its
+    /// queued events. Returns `true` if more events are queued. Client connections are run
+    /// elsewhere.
     fn turn_machine(&self, storage: MachineId, ready: &mut ReadyQueue<S>) -> bool {
         let more = match storage {
             MachineId::Shard(shard) => match self.shards.get(shard) {
@@ -597,6 +599,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
+    /// Queues `event` for a shard, and adds the shard to `ready` if it now has to be run. If the
+    /// shard's disk is stalled, a request that can be refused is refused instead.
     fn post_to_shard(&self, shard: usize, event: ShardEvent, ready: &mut ReadyQueue<S>) {
         if let Some(disk) = self.watchdog.stalled_disk_of(shard).filter(|_| stall::is_refusable(&event)) {
             return self.refuse(disk, shard, event, ready);

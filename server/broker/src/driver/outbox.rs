@@ -43,7 +43,7 @@ pub trait Outbox: Send + Sync + Debug {
     fn close(&self, reason: &str);
 }
 
-/// A queue in front of a TCP socket.
+/// The queue of response data that waits to be written to a client's TCP socket.
 #[derive(Debug)]
 pub struct TcpOutbox {
     writer: Writer,
@@ -115,7 +115,8 @@ impl TcpOutbox {
         self.is_stuck.swap(false, Ordering::SeqCst)
     }
 
-    /// Asks the connection's task to drain the queue, and wakes it if necessary.
+    /// Asks the connection's task to write the queued frames to the socket, and wakes that task if
+    /// necessary.
     fn request_drain(&self) {
         self.is_stuck.store(true, Ordering::SeqCst);
         if !self.is_attended.load(Ordering::SeqCst) && self.is_stuck.swap(false, Ordering::SeqCst) {
@@ -196,8 +197,9 @@ impl TcpOutbox {
         })
     }
 
-    /// Sends the queued chunks while holding the guard that `lock` returns. If `lock` returns
-    /// `None`, another thread is sending and will send them too. The result is then `Flushed::All`.
+    /// Writes the queued response data to the socket, calling `lock` to take the sending lock. If
+    /// `lock` returns `None`, another thread holds that lock and will send the data, so this
+    /// returns `Flushed::All` at once.
     fn flush_with_lock<'a>(
         &self,
         lock: impl Fn() -> Option<MutexGuard<'a, VecDeque<Chunk<Slice>>>>,
@@ -219,8 +221,9 @@ impl TcpOutbox {
         self.send_all(&mut self.sending(), true)
     }
 
-    /// Sends chunks until none is left, the socket is full or broken, or a file slice is not in the
-    /// page cache. `warmed` skips that check for the first slice.
+    /// Writes the queued response data to the socket. Stops early if the socket is full or broken,
+    /// or at file data that is not in the page cache. With `warmed`, the first file range is
+    /// assumed to be cached.
     fn send_all(&self, sending: &mut VecDeque<Chunk<Slice>>, mut warmed: bool) -> Flushed {
         loop {
             if sending.is_empty() {

@@ -139,8 +139,9 @@ impl Backlog {
         self.len.load(Ordering::SeqCst)
     }
 
-    /// Returns whether any state machine is waiting for a thread, or has been queued since the last
-    /// call. Also returns when the oldest waiting one was queued.
+    /// Returns a flag and a time that describe the queue of state machines waiting for a thread.
+    /// The flag is set if one is waiting now or has been queued since the last call. The time is
+    /// when the oldest waiting one was queued.
     pub(super) fn look(&self) -> (bool, Option<Instant>) {
         let mut left = self.lock();
         let oldest = left.queue.front().map(|(since, _)| *since);

@@ -46,9 +46,9 @@ impl<S: LogStore + Clone, M: Machine<S>> Slot<S, M> {
     }
 }
 
-/// Returns how many queued events a state machine handles in its next batch: one long-running
-/// event, or the short ones before the next long one. Other long events must stay in the mailbox,
-/// since only there can new events overtake them.
+/// Returns how many queued events a state machine takes for its next batch. That is either one
+/// long-running event, or the short ones before the next long one. Other long events are left in
+/// the queue, because new events can overtake them only while they are queued.
 pub(super) fn turn_len<E>(events: &VecDeque<E>, is_long: fn(&E) -> bool) -> usize {
     events.iter().take(EVENTS_MAX).take_while(|event| !is_long(event)).count().max(1)
 }
@@ -85,8 +85,9 @@ impl Timer {
         (deadline < self.armed.fetch_min(deadline, Ordering::SeqCst)).then_some(Instant(deadline))
     }
 
-    /// Notes that an alarm fired. Returns `true` if the deadline has passed; otherwise the caller
-    /// must call [`to_arm`](Self::to_arm) again.
+    /// Records that the wake-up scheduled for this timer has fired. Returns `true` if the state
+    /// machine's deadline has passed. Otherwise the caller must call [`to_arm`](Self::to_arm) to
+    /// schedule another wake-up.
     pub(super) fn on_alarm(&self, now: Instant) -> bool {
         self.armed.store(NEVER, Ordering::SeqCst);
         let deadline = self.deadline.load(Ordering::SeqCst);

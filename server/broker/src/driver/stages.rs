@@ -177,9 +177,10 @@ impl QueuedEvent {
         }
     }
 
-    /// Returns the index in `waiting` at which to insert this event. A small event goes ahead of
-    /// all large ones that it may overtake. A large one overtakes only those whose sender has more
-    /// bytes queued, so that a lagging producer can catch up while another floods the shard.
+    /// Returns the index at which to insert this event into a shard's queue `waiting`. An event
+    /// with little data goes ahead of the large events, as far as `may_overtake` allows. A large
+    /// event overtakes only those whose sender has more bytes queued than its own. That lets a
+    /// lagging producer catch up while another floods the shard.
     fn place_in(&self, waiting: &VecDeque<Self>) -> usize {
         let before = |end: usize| waiting.range(..end).rev().take(SEARCHED_EVENTS_MAX);
         let queued_bytes = |event: &Self, at: usize| {
@@ -201,8 +202,8 @@ impl QueuedEvent {
             && self.source().zip(other.source()).is_some_and(|(own, other)| own != other)
     }
 
-    /// Tells whether the event's size is at least `LONG_BYTES`. For several Produce requests, their
-    /// average size is compared.
+    /// Tells whether the event carries at least `LONG_BYTES` bytes. If it holds several Produce
+    /// requests, they must have that size on average.
     pub(super) fn is_long(&self) -> bool {
         self.bytes >= LONG_BYTES * self.produces.len().max(1)
     }

@@ -36,7 +36,8 @@ impl<S: Durable> Syncer<S> {
         started.map(|_| Self { group, queue }).map_err(|error| format!("no threads: {error}"))
     }
 
-    /// Queues a sync; its completion goes to `driver`.
+    /// Queues `targets` to be synced to disk by the sync thread. Afterwards the completion `then`
+    /// is delivered to `driver`.
     pub(super) fn add(&self, targets: Vec<SyncTarget<S>>, then: SyncCompletion, driver: Arc<Driver<S>>) {
         // The thread exits early only by a panic, which stops the node.
         let _ = self.queue.send(((targets, then), driver));

@@ -33,8 +33,8 @@ pub(super) struct Job {
 }
 
 impl ValidationQueue {
-    /// Queues a batch for validation. Returns `None` if it is short, uncompressed or has no
-    /// readable header.
+    /// Queues a record batch for validation, and returns the job. Returns `None`, without queuing,
+    /// if the batch is smaller than `BYTES_MIN`, is uncompressed or has no readable header.
     pub(super) fn try_enqueue(&self, records: &Bytes) -> Option<Arc<Job>> {
         if records.len() < BYTES_MIN
             || BatchHeader::read(records).ok()?.compression()? == CompressionType::None
@@ -72,9 +72,9 @@ impl ValidationQueue {
         job.map(|job| self.validate_once(&job, compressors)).is_some()
     }
 
-    /// Returns the result of validating `job`'s produced records, and validates them now if no
-    /// thread has. If another thread is already doing so, this one runs the oldest queued job
-    /// before it waits.
+    /// Returns the result of validating the produced records in `job`, and validates them now if no
+    /// thread has. If another thread is validating them, the calling thread first runs the oldest
+    /// queued job and then waits.
     pub(super) fn finish(&self, job: &Job, compressors: &Compressors) -> Option<Walk> {
         if !job.take() && job.walk.get().is_none() {
             self.try_run_oldest(usize::MAX, compressors);

@@ -67,8 +67,8 @@ enum Report {
 impl Progress {
     /// Records one watchdog check of a disk, and returns how long its current file operation has
     /// taken, in ms. `ended` counts the finished operations, and `is_waiting` tells whether one is
-    /// in progress. With `sums_slow_operations`, the time spent in successive slow operations is
-    /// also added up.
+    /// in progress. With `sums_slow_operations`, it also keeps a running total of the time spent in
+    /// slow operations, which is not part of the result.
     fn advance(&mut self, ended: u64, is_waiting: bool, sums_slow_operations: bool) -> i64 {
         let waited_ms = self.waited_ms.filter(|_| ended == self.ended).map_or(0, |ms| ms + CHECK_MS);
         let is_slow = waited_ms >= SLOW_MS && sums_slow_operations;
@@ -78,10 +78,10 @@ impl Progress {
         waited_ms
     }
 
-    /// Returns the report of a disk stall, if one is due. `Report::Began` causes requests to be
-    /// refused, so a series of slow operations gives it only once. One refusal is enough to send
-    /// clients to the new leaders, and a partition's last replica can then go on acknowledging
-    /// writes.
+    /// Returns a report that a disk stall has begun or still lasts, if one is due. A series of slow
+    /// operations reports `Report::Began` only once, because that report makes the broker refuse
+    /// requests. One refusal is enough to send clients to the new leaders. A partition's last
+    /// replica can then go on acknowledging writes.
     fn report(&mut self, timeout_ms: i64) -> Option<Report> {
         let overdue_ms = self.waited_ms? - timeout_ms;
         let is_overdue = overdue_ms >= 0 && overdue_ms % REPEAT_MS < CHECK_MS;
@@ -96,6 +96,8 @@ impl Progress {
 }
 
 impl<S: Durable> Watchdog<S> {
+    /// Creates the watchdog for `disks` disks and spawns its thread, which waits to be started.
+    /// Fails if the thread cannot be spawned.
     pub(super) fn new(disks: usize) -> Result<Self, String> {
         let (start, started) = channel();
         let spawned =
@@ -134,8 +136,9 @@ impl<S: Durable> Watchdog<S> {
         self.is_controller_stuck.load(SeqCst)
     }
 
-    /// Checks all unfinished file operations once, and reports stalls to the driver. Returns
-    /// whether any disk was used.
+    /// Checks each disk's unfinished file operations once, and reports stalls to the driver. `seen`
+    /// keeps the progress found by the previous check. Returns whether any disk has been in use
+    /// since then.
     fn check(&self, driver: &Arc<Driver<S>>, seen: &mut Vec<Progress>) -> bool {
         seen.resize(self.callers.len() * self.disks, Progress::default());
         let all = self.callers.iter().flat_map(|caller| (0..self.disks).map(move |disk| (caller, disk)));

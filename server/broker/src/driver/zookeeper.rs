@@ -25,7 +25,8 @@ use crate::store::{Durable, Slice};
 /// The number of a client's requests in flight at which its socket is no longer read.
 const IN_FLIGHT_MAX: usize = 1_000;
 
-/// A client of ZooKeeper.
+/// The server's end of one ZooKeeper client's connection, with its outgoing queue and its number of
+/// requests in flight.
 #[derive(Debug)]
 struct ZooKeeperClient {
     id: ConnectionId,
@@ -69,10 +70,12 @@ impl ZooKeeperClients {
         }
     }
 
+    /// Queues a frame to be sent to the ZooKeeper client on connection `to`.
     pub(super) fn send(&self, to: ConnectionId, frame: Frame<Slice>) {
         self.with_client(to, |client| client.outbox.push(frame));
     }
 
+    /// Closes the connection of one ZooKeeper client, if it is still connected.
     pub(super) fn close(&self, id: ConnectionId, reason: &str) {
         self.with_client(id, |client| client.outbox.close(reason));
     }

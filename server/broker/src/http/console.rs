@@ -132,6 +132,7 @@ impl Console {
     }
 }
 
+/// Builds an HTTP response with this status and `value` as its JSON body.
 pub(super) fn json(status: StatusCode, value: &impl Serialize) -> Response<Body> {
     let body = serde_json::to_vec(value).expect("an answer has only texts as keys");
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()

@@ -73,7 +73,8 @@ pub(super) async fn respond(
 }
 
 impl Demo {
-    /// Starts the demo, or continues where an earlier attempt has failed.
+    /// Creates the console's demo pipeline of connectors, SQL queries and a lake table. If an
+    /// earlier attempt has failed part-way, creates what is still missing.
     async fn start(&self, found: &DemoResources) -> Result<(), Error> {
         if let Some(name) = self.conflicting_resource(found).await? {
             return Err(conflict(format!(
@@ -209,7 +210,8 @@ impl Demo {
         .await
     }
 
-    /// Returns whether `SHOW {kind}` lists `name`, ignoring case.
+    /// Returns whether the SQL server lists `name`, ignoring case, in response to `SHOW {kind}`,
+    /// such as `SHOW STREAMS`.
     async fn is_listed(&self, kind: &str, name: &str) -> Result<bool, Error> {
         let answer = self.sql(&format!("SHOW {kind};")).await?;
         let mut listed = answer[0][kind.to_lowercase()].as_array().into_iter().flatten();
@@ -288,7 +290,8 @@ fn conflict(message: String) -> Error {
     Error::new(StatusCode::CONFLICT, "demo_failed", message)
 }
 
-/// Returns the source connector's configuration: about five orders a second, for five hours.
+/// Returns the configuration of the demo's Datagen connector, which generates about five sample
+/// orders a second for five hours.
 fn source_config() -> Value {
     let field =
         |name, kind, drawn| json!({ "name": name, "type": { "type": kind, "arg.properties": drawn } });

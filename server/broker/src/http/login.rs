@@ -59,8 +59,9 @@ fn parse_credentials(headers: &HeaderMap) -> Option<UnverifiedCredentials> {
     }
 }
 
-/// Runs `serving`, a WebSocket's handler, and cancels it once the login of the client `pass` ends
-/// or the check `holds` fails. Without a `pass`, it runs to completion.
+/// Runs `serving`, a WebSocket's handler, for as long as its client stays authorised. `pass` is the
+/// logged-in client; the handler is cancelled once its login ends or `holds` returns false for it.
+/// Without a `pass`, the handler runs to completion.
 pub(super) async fn as_long_as(
     pass: Option<AdmittedClient>,
     holds: fn(&AdmittedClient) -> bool,

@@ -89,8 +89,9 @@ impl Rights {
         })
     }
 
-    /// Reduces a report to the groups and topics that the user may describe. With `only_group`,
-    /// other groups may be left out.
+    /// Filters a consumer lag report to the groups and topics that the user has Describe permission
+    /// on. If `only_group` is given, the caller needs only that group, so the others may be left
+    /// out.
     pub(super) async fn filter(
         &self,
         report: Arc<Report>,

@@ -55,7 +55,8 @@ pub async fn serve(
     serve_with(socket, service, (peer, Proof::None), dispatcher, memory).await;
 }
 
-/// Serves Kafka's protocol on a WebSocket, for a client with the identity in `proof`.
+/// Serves Kafka's protocol on a WebSocket until it closes, with one frame in each binary message.
+/// `proof` holds the client's identity.
 pub async fn serve_with(
     mut socket: WebSocket,
     service: Arc<dyn Service>,

@@ -63,7 +63,8 @@ enum Event {
 struct ChannelOutbox(LinkId, Sender<Event>);
 
 impl Connection {
-    /// Creates the connection of a program that runs outside the cluster's nodes.
+    /// Creates the cluster connection for a lag monitor that runs as a separate program rather than
+    /// inside a node.
     pub fn new(bootstrap: Vec<Target>, dialer: Dialer) -> Self {
         Self { bootstrap, dialer: Box::new(move || dialer.clone()), own: None }
     }

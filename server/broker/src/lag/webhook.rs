@@ -40,8 +40,8 @@ struct Payload<'a> {
 }
 
 impl Webhook {
-    /// Starts the task that posts notices to `endpoint`. An incident opens when a group's status
-    /// reaches `threshold`.
+    /// Starts the task that posts consumer lag alerts to `endpoint`. An alert is raised when a
+    /// group's status reaches `threshold`.
     pub(super) fn start(endpoint: Endpoint, threshold: Status, node: Option<i32>) -> Self {
         let (queue, mut queued) = mpsc::channel(NOTICES_MAX);
         tokio::spawn(async move {
@@ -72,7 +72,8 @@ impl Webhook {
     }
 }
 
-/// Posts a notice, retrying with backoff after network errors and 5xx or 429 responses.
+/// Posts a consumer lag notification to the webhook, retrying with backoff after network errors and
+/// 5xx or 429 responses.
 async fn deliver(client: &Client, endpoint: &Endpoint, body: &Bytes) -> io::Result<()> {
     let mut pauses = (0..RETRIES).map(|failures| BACKOFF.pause(failures));
     loop {

@@ -145,8 +145,8 @@ impl State {
                 .any(|other| other.name != listener && !config.is_controller_listener(&other.name))
     }
 
-    /// Evicts the least recently used connections of unprotected listeners to get back within
-    /// `max.connections`.
+    /// Evicts the least recently used connections to get back within `max.connections`. The
+    /// inter-broker listener may be exempt: see `is_protected`.
     fn evict_excess(&mut self) {
         let excess = self.open.len().saturating_sub(self.total_max());
         if excess == 0 {

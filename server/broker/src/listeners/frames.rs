@@ -88,8 +88,8 @@ impl FrameReader {
         if is_wanted(frame) { self.next_frame().ok()? } else { None }
     }
 
-    /// Tells whether memory must be charged before the next read: a long frame has begun to arrive,
-    /// and has no charge yet.
+    /// Tells whether the caller must reserve memory from the broker's budget before the next read.
+    /// That is so if a large frame has partly arrived and no memory is reserved for it yet.
     pub fn wants_memory(&self) -> bool {
         self.charge.is_none()
             && self.buffer.len() >= COUNTED_MIN
@@ -108,7 +108,8 @@ impl FrameReader {
         self.buffer.is_empty()
     }
 
-    /// Reads once, and returns the number of bytes: 0 at the end of the stream. It is cancel safe.
+    /// Reads once from `from` into the buffer, and returns the number of bytes read, or 0 at the
+    /// end of the stream. It is cancel safe.
     pub async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
         let buffered = self.buffer.len();
         if self.wants_memory()

@@ -399,8 +399,9 @@ struct GracefulClose<'a> {
 }
 
 impl GracefulClose<'_> {
-    /// Waits until it is time to check again whether to close the connection. That is when the node
-    /// begins to stop, and then after each `QUIET_CHECK`.
+    /// Waits until it is time to check whether to close the connection for a shutdown. While the
+    /// node is running, waits until it begins to stop. After that, waits for the interval
+    /// `QUIET_CHECK`.
     async fn next(&mut self) {
         match self.until {
             None => stopped(self.stop).await,
@@ -419,8 +420,8 @@ impl GracefulClose<'_> {
     }
 }
 
-/// Waits until other clients need the memory that a partly read frame has held from the time
-/// `since`. Never completes if `since` is `None`.
+/// Waits until other clients need the memory that is reserved for a partly read request. `since` is
+/// the time at which that memory was reserved. Never completes if `since` is `None`.
 async fn frames_wanted_back(since: Option<Instant>, memory: &Memory) {
     match since {
         Some(since) => memory.wanted_back(since).await,
@@ -673,6 +674,8 @@ async fn bind_first(host: &str, port: u16, config: &BrokerConfig) -> io::Result<
     Err(refused)
 }
 
+/// Opens a listening TCP socket at `address`, with the broker's socket buffer sizes and listen
+/// backlog.
 fn bind(address: SocketAddr, config: &BrokerConfig) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;

@@ -48,8 +48,9 @@ impl Settings {
     }
 }
 
-/// Returns the lag monitor's connection, to the inter-broker listener. The error says why this node
-/// runs no monitor.
+/// Returns the settings with which the lag monitor connects to this node's inter-broker listener.
+/// Fails with a reason if the node runs no monitor, because it is disabled or the node is only a
+/// controller.
 fn connection(config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Result<Connection, &'static str> {
     if config.settings.effective("ottla.lag.enable") == Value::Boolean(false) {
         return Err("this node watches no lag: ottla.lag.enable is false");

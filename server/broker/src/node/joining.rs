@@ -204,7 +204,8 @@ fn endpoints(registered: &str) -> Vec<(String, u16)> {
     entries.filter_map(address).collect()
 }
 
-/// Tells whether an address accepts connections, which that of an exited broker does not.
+/// Tells whether a TCP connection to `host` and `port` succeeds. It distinguishes a running broker
+/// from one that has exited.
 pub(super) fn is_listened_at(host: &str, port: u16) -> bool {
     use std::net::{TcpStream, ToSocketAddrs as _};
     let addresses = (host, port).to_socket_addrs().into_iter().flatten();
@@ -212,8 +213,8 @@ pub(super) fn is_listened_at(host: &str, port: u16) -> bool {
     connected.any(|connection| connection.is_ok())
 }
 
-/// Formats a new node that has a ZooKeeper-era configuration, and so needs no `--cluster-id`. Does
-/// nothing for any other node.
+/// Formats the storage of a new node that is configured as for ZooKeeper-based Kafka, so that the
+/// operator needs no `--cluster-id`. Does nothing for any other node.
 pub fn prepare(config: &BrokerConfig) -> Result<(), String> {
     let is_new =
         !log_dirs(config).iter().any(|directory| Path::new(directory).join(META_PROPERTIES).exists());
@@ -312,7 +313,8 @@ pub fn check_standalone(config: &BrokerConfig) -> Result<(), String> {
     })
 }
 
-/// Returns the cluster id and the address of another configured controller that has a leader.
+/// Asks the other configured controllers whether their quorum has a leader. Returns the cluster id
+/// and `host:port` of the first controller that says so.
 pub(super) fn running_cluster(config: &BrokerConfig) -> Option<(String, String)> {
     let mut listening =
         other_controllers(config).into_iter().filter(|(host, port)| is_listened_at(host, *port));

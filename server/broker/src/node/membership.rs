@@ -21,9 +21,9 @@ const CONFIRMATION: Duration = Duration::from_secs(3);
 #[doc(hidden)]
 pub const REMOVED_FILE: &str = "ottla-removed-v1";
 
-/// Returns a default listener for a controller that has none configured. It is derived from the
-/// inter-broker listener in `among`. The default is plaintext, so the result is `None` if that
-/// listener has TLS or SASL.
+/// Returns a default controller listener for a controller that has none configured. It has the host
+/// of the inter-broker listener in `among`, and another port. The default is plaintext, so the
+/// result is `None` if the inter-broker listener has TLS or SASL.
 #[doc(hidden)]
 pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Listener> {
     let (name, beside) = (
@@ -49,8 +49,8 @@ pub(super) fn advertise_implied_listener(config: &mut BrokerConfig) -> Option<Li
     Some(implied)
 }
 
-/// Binds the default controller listener once another node joins, so that a lone node opens no
-/// further port. Retries until the port is free.
+/// Waits until another node joins the cluster, and then binds the default controller listener. A
+/// single-node cluster therefore never opens that port. Retries until the port is free.
 pub(super) async fn bind_when_joined(driver: &Driver<FileStore>, listener: &Listener) -> KafkaListener {
     // Only a sole voter has its metadata from the start.
     driver

@@ -39,7 +39,8 @@ impl Session {
         Self::secured(servers, &Dialer::default())
     }
 
-    /// Opens a session with the first server that responds, using the TLS and password of `dialer`.
+    /// Opens a ZooKeeper session with the first of `servers` that responds, using the TLS settings
+    /// and password of `dialer`.
     pub fn secured(servers: &[(String, u16)], dialer: &Dialer) -> io::Result<Self> {
         let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
         for (host, port) in servers {
@@ -164,6 +165,7 @@ impl Session {
         Ok((error, answer))
     }
 
+    /// Sends a frame with its length prefix, and blocks until it is written or the write times out.
     fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         let length = u32::try_from(frame.len()).unwrap_or(u32::MAX).to_be_bytes();
         block_with_timeout(self.0.send(&[&length[..], frame].concat()[..]))

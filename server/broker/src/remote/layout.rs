@@ -224,7 +224,8 @@ fn segment_metadata(manifest: &Value) -> Option<RemoteLogSegmentMetadataRecord> 
     Some(record)
 }
 
-/// Returns an error if the manifest declares compression or encryption, which are not supported.
+/// Returns an error if a remote segment's manifest says that the tiered storage plugin has
+/// compressed or encrypted the segment. Neither is supported.
 fn transformation_error(name: &str, manifest: &Value) -> Option<StoreFailure> {
     let kind = ["compression", "encryption"]
         .into_iter()
@@ -234,7 +235,8 @@ fn transformation_error(name: &str, manifest: &Value) -> Option<StoreFailure> {
     )))
 }
 
-/// Returns a string from Aiven's custom metadata, which is a section of tagged fields.
+/// Returns the string with the tag `wanted` from a remote segment's custom metadata. Aiven's tiered
+/// storage plugin encodes that metadata as Kafka tagged fields.
 fn custom_field(segment: &RemoteSegment, wanted: u32) -> Option<Str> {
     let mut fields = Decoder::new(segment.custom_metadata.clone()?);
     for _ in 0..fields.varint().ok()? {

@@ -34,8 +34,9 @@ pub(crate) trait Cluster: Send + Sync {
     /// Returns the latest cluster metadata, or `None` while the broker is fenced, since its
     /// metadata may be old.
     fn metadata(&self) -> Option<Arc<Published>>;
-    /// Sends the controller a request that commits a new ownership token to the metadata, without
-    /// waiting for the response.
+    /// Asks the controller to commit a new token for the ownership of the remote store to the
+    /// metadata. The token travels in the AlterPartitionReassignments `request`. Does not wait for
+    /// the response.
     fn ask_controller(&self, request: AlterPartitionReassignmentsRequest);
     /// Reports the current problem with the remote store, or `None` if there is none.
     fn report(&self, problem: Option<String>);
@@ -50,7 +51,8 @@ enum OwnerStatus {
     Barred(String),
 }
 
-/// A guard that lets this broker change remote objects only while its cluster owns the store.
+/// A guard that lets this broker change objects in tiered storage only while the object store
+/// belongs to this broker's Kafka cluster.
 pub(super) struct Ownership {
     cluster: Weak<dyn Cluster>,
     standing: Mutex<OwnerStatus>,
@@ -58,8 +60,8 @@ pub(super) struct Ownership {
 }
 
 /// A background task that checks that this cluster, and not a copy of it, owns the remote store.
-/// The store's marker object holds a random token, which is replaced periodically. The task reads
-/// it several times in each period, and replaces it when that is due.
+/// Ownership is shown by a random token in a marker object in that store. The task replaces the
+/// token periodically, and reads it several times between replacements.
 pub(super) struct Watcher {
     store: Arc<SegmentStore>,
     ownership: Arc<Ownership>,
@@ -240,8 +242,9 @@ impl Watcher {
         if since.elapsed() < patience { Ok(false) } else { self.rotate_token(published, Some(&marker)) }
     }
 
-    /// Commits a new ownership token to the metadata, and then writes it into the store's marker.
-    /// Returns whether it has written the marker.
+    /// Renews the token that proves that this cluster owns the remote store. The token is first
+    /// committed to the cluster metadata, and then written to the store's marker object. Returns
+    /// whether the marker was written.
     fn rotate_token(&mut self, published: &Published, marker: Option<&Marker>) -> Result<bool, StoreFailure> {
         let Some(cluster) = self.ownership.cluster.upgrade().filter(|_| published.leader_id >= 0) else {
             return Ok(false);
@@ -265,7 +268,8 @@ impl Watcher {
     }
 }
 
-/// Creates the error for a store whose ownership is not yet confirmed.
+/// Creates the error saying that this broker has not yet confirmed that its cluster owns the remote
+/// store.
 fn unconfirmed_owner_error() -> StoreFailure {
     StoreFailure::Unavailable("this broker has yet to confirm that its cluster owns the remote store".into())
 }

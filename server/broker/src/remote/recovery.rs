@@ -49,9 +49,9 @@ impl RemoteStore {
         self.segments.objects.name(key)
     }
 
-    /// Tells whether a node with this metadata may write to the remote store, according to the
-    /// object at `key` that names the store's owner. `taken` is the ownership token of an earlier
-    /// recovery, which is accepted too.
+    /// Tells whether the remote store belongs to the cluster that `image` describes, so that this
+    /// node may write to it. The ownership token in the object at `key` must be known to `image`,
+    /// or equal `taken`, the token of an earlier recovery.
     pub(crate) fn is_owned(
         &self,
         key: &str,

@@ -127,7 +127,8 @@ pub(super) fn open(
     Ok((objects, Layout::Aiven { prefix, chunk_bytes }, setting))
 }
 
-/// Rejects unsupported plugin settings, and warns about those without effect.
+/// Checks the settings meant for Kafka's remote storage manager plugin. Fails on unsupported ones,
+/// and warns about those that have no effect.
 fn check_plugin(plugin: &Keys) -> Result<(), String> {
     for (key, value) in plugin.iter().filter(|(key, _)| HONOURED.split(' ').all(|name| name != *key)) {
         match ONLY.iter().find(|(name, _)| *name == key) {

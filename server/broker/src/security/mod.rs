@@ -42,7 +42,8 @@ pub struct Security {
     hashing: Arc<Semaphore>,
 }
 
-/// The security settings, and the length and modification time of each file that they name.
+/// The inputs from which the node's security configuration is loaded, for detecting changes. They
+/// are the settings, and the length and modification time of each file that those name.
 #[derive(Debug, PartialEq)]
 struct Sources(Keys, Vec<Option<(u64, SystemTime)>>);
 

@@ -64,7 +64,8 @@ impl Table {
         self.remove(host, number).map(|displaced| displaced.notify_one())
     }
 
-    /// Removes a pending connection, and returns the signal that would disconnect it.
+    /// Stops tracking a connection that was waiting to log in. Returns the `Notify` with which that
+    /// connection can be told to close.
     fn remove(&mut self, host: IpAddr, number: u64) -> Option<Arc<Notify>> {
         let all = self.by_host.get_mut(&host)?;
         let removed = all.remove(&number)?;

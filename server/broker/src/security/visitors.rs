@@ -115,8 +115,9 @@ impl Security {
         checked.await.ok().flatten()
     }
 
-    /// Authenticates a token or password against the listener whose logins apply to HTTP and
-    /// ZooKeeper clients. Returns `None` if it is rejected.
+    /// Authenticates an HTTP or ZooKeeper client's token or password, using the SASL settings of
+    /// the Kafka listener that governs such clients. Returns `None` if the credentials are
+    /// rejected, or if a required client certificate is missing.
     fn check(&self, has_certificate: bool, claim: UnverifiedCredentials) -> Option<(User, Credentials)> {
         let settings = self.settings();
         let realm = settings
@@ -144,7 +145,8 @@ impl Security {
 }
 
 impl AdmittedClient {
-    /// Calls `question` with the ACLs as they apply to this client.
+    /// Runs the authorisation check `question` for this client's principal and host against the
+    /// current ACLs, and returns its result.
     pub fn ask<T>(&self, question: impl FnOnce(Access<'_>) -> T) -> T {
         let anonymous = RequestContext::anonymous("", format!("/{}", self.host));
         let context = RequestContext { principal: self.user.principal.clone(), ..anonymous };

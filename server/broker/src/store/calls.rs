@@ -56,8 +56,8 @@ impl Calls {
         (ended, self.disks[disk].begun.load(SeqCst) > ended)
     }
 
-    /// Marks the current operation on `disk` as stalled, until it ends. `ended` identifies it by
-    /// the number of operations that ended before it.
+    /// Marks the current I/O operation on `disk` as stalled, until that operation finishes. `ended`
+    /// is the number of the disk's operations that finished before it.
     pub(crate) fn mark_stalled(&self, disk: usize, ended: u64) {
         self.disks[disk].stalled_until.store(ended + 1, SeqCst);
     }

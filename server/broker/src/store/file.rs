@@ -171,8 +171,8 @@ impl State {
         self.has_slices_out().then(|| self.sliced.clone())
     }
 
-    /// Records that a reader now holds the range `bytes` of the file. Returns the state that all
-    /// the file's slices share.
+    /// Records that a reader has taken a slice of the file, covering the byte range `bytes`.
+    /// Returns the handle that all slices of this file share.
     pub(super) fn slice(&mut self, bytes: &Range<u64>) -> Arc<Readers> {
         let others = self.live_slice_range().unwrap_or_else(|| bytes.clone());
         self.sliced = others.start.min(bytes.start)..others.end.max(bytes.end);
@@ -285,9 +285,9 @@ impl FileDescriptor {
         Ok(())
     }
 
-    /// Takes the lock that the writeback thread holds while it waits for this file's data to reach
-    /// the disk. A sync needs the lock too, or it could report success although that thread has
-    /// just received the file's I/O error.
+    /// Takes the lock that serialises waits for this file's data to reach the disk. Both the
+    /// writeback thread and a sync must hold it. Otherwise the writeback thread could receive the
+    /// file's I/O error, and the sync would wrongly report success.
     pub(super) fn awaiting(&self) -> MutexGuard<'_, ()> {
         self.inode.awaiting.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -35,8 +35,9 @@ impl DirectoryLocks {
         Self::for_node(config, take, || quorum::check_format(&mut FileStore::for_reading(), config, options))
     }
 
-    /// Locks a node's log directories with `take`. A directory without a lock file may be the mount
-    /// point of a missing disk, so it is locked only after `check` has passed.
+    /// Locks a node's log directories by calling `take` with their paths. A directory without a
+    /// lock file may be the mount point of a missing disk. Such directories are locked last, and
+    /// only if the caller's validation `check` succeeds.
     fn for_node(
         config: &BrokerConfig,
         take: fn(&[String]) -> Result<Self, String>,
@@ -60,8 +61,8 @@ impl DirectoryLocks {
         Ok(Self { _files: files })
     }
 
-    /// Locks the usable directories and skips the others: the node detects those itself, and may
-    /// run without some.
+    /// Locks each usable log directory against other processes. Unusable directories are skipped,
+    /// because the node detects those itself and may be able to run without them.
     pub fn take_usable<'a>(directories: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut files = Vec::new();
         for directory in directories {

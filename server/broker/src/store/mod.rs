@@ -88,7 +88,8 @@ struct Disk {
     removals: Removals,
 }
 
-/// A store that can sync. Machines only ask for syncs; the driver runs them in the background.
+/// A log store that can sync its files and directories to disk. The node's state machines only
+/// request syncs, and the server's driver runs them in the background through this trait.
 pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 'static {
     /// Waits until the file's bytes and length are on the device.
     fn sync_file(&self, file: &File) -> Result<(), StoreError>;
@@ -97,7 +98,8 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
     /// Waits until all that was written below the directory is on the device.
     fn sync_tree(&self, path: &str) -> Result<(), StoreError>;
 
-    /// Returns the time that this handle has spent in appends, or zero if it does not measure it.
+    /// Returns the time spent appending to files through this store handle, or zero if the store
+    /// does not measure that time.
     #[doc(hidden)]
     fn appending(&self) -> Duration {
         Duration::ZERO
@@ -135,7 +137,7 @@ impl FileStore {
         Self::from_shared(Arc::new(Shared { disks: disks.chain([Disk::default()]).collect(), open }))
     }
 
-    /// Creates a handle to existing shared state.
+    /// Creates another handle to the file store whose shared state is `shared`.
     fn from_shared(shared: Arc<Shared>) -> Self {
         Self { shared, appending: Duration::ZERO, calls: None }
     }

@@ -49,7 +49,8 @@ pub(super) fn is_shortage(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
 }
 
-/// Sleeps before a retry, and logs a warning at most once per `WARNING_INTERVAL`.
+/// Sleeps before retrying a file operation that failed for a temporary lack of system resources.
+/// Logs `cause` as a warning at most once per `WARNING_INTERVAL`.
 pub(super) fn pause(cause: &io::Error) {
     static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
     let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);

@@ -65,7 +65,7 @@ impl Slice {
         self.range.is_empty()
     }
 
-    /// Forgets the first `bytes`, which have been sent.
+    /// Moves the slice's start forward by `bytes`, after that many bytes have been sent.
     pub fn advance(&mut self, bytes: u64) {
         self.range.start = self.range.end.min(self.range.start.saturating_add(bytes));
         self.cached = None;
@@ -104,7 +104,8 @@ impl Slice {
         Ok(bytes.freeze())
     }
 
-    /// Fills `into`, which is no longer than the slice, from its beginning.
+    /// Reads the first `into.len()` bytes of this file range into `into`. The buffer must not be
+    /// longer than the range.
     pub fn read_into(&self, into: &mut [u8]) -> io::Result<()> {
         let _reading = self.readers.read_lock();
         if !into.is_empty() && self.open()?.read_at(self.range.start, into)? < into.len() {

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use super::open_files::OpenFiles;
 use crate::system;
 
-/// Makes everything below `path` durable. Where possible it syncs the whole file system, and those
-/// of subdirectories that are mounts or links. That takes one call for many files, but also waits
-/// for other programs' unwritten data.
+/// Makes everything below `path` durable. Where possible it syncs the whole file system, plus any
+/// other file system that a subdirectory mounts or links to. That needs only one call for many
+/// files, but also waits for other programs' unwritten data.
 pub(super) fn sync(files: &OpenFiles, path: &Path) -> io::Result<()> {
     let Some(sync_file_system) = system::file_system_sync() else { return sync_each(files, path) };
     let mut file_systems =

@@ -110,6 +110,7 @@ pub fn processes() -> Vec<(i32, Vec<String>)> {
     output_of("ps", "-A -ww -o pid= -o args=").lines().filter_map(process).collect()
 }
 
+/// Looks up a process's working directory with `lsof`.
 pub fn working_directory(pid: i32) -> Option<PathBuf> {
     let fields = output_of("lsof", &format!("-a -p {pid} -d cwd -Fn"));
     fields.lines().find_map(|line| line.strip_prefix('n')).map(PathBuf::from)

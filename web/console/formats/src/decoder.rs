@@ -21,8 +21,9 @@ struct Decoder {
 
 #[wasm_bindgen]
 impl Decoder {
-    /// Parses a schema with its references. `definitions` is a JSON array of the registry's
-    /// responses: each after those that it refers to, and the schema itself last.
+    /// Creates a decoder of records from a schema and the schemas that it references. `definitions`
+    /// is a JSON array of the registry's responses for them. Each must come after those that it
+    /// references, and the main schema last.
     #[wasm_bindgen(constructor)]
     pub fn new(definitions: &str) -> Result<Decoder, String> {
         let definitions = Json::parse(definitions).map_err(error_message)?;

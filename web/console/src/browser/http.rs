@@ -106,7 +106,9 @@ async fn open_part(
     open(Some(part), method, &format!("{}/{path}", part.path()), accept, body).await
 }
 
-/// Sends an API request and returns the body as a stream. Fails unless the status is 2xx.
+/// Sends a request to the console's API and returns the response body as a stream of lines. Fails
+/// unless the status is 2xx. `part` is the service that the request is for, which the error names
+/// if it is not configured or not running.
 async fn open(
     part: Option<Part>,
     method: &str,

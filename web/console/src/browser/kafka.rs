@@ -32,7 +32,8 @@ thread_local! {
     static CONTROLLER: Cell<i32> = const { Cell::new(-1) };
 }
 
-/// Where a request goes.
+/// The recipient of a Kafka request from the console: any broker, the controller, or the broker
+/// with a given id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Destination {
     Any,
@@ -140,7 +141,8 @@ pub(crate) async fn topic(name: &str) -> Outcome<Topic> {
     Ok(topic)
 }
 
-/// Takes the only result of a response.
+/// Returns the first of `results`, for a Kafka request that asked about one item. Fails with
+/// `UnknownServerError` if there is none.
 pub(crate) fn single_result<T>(results: impl IntoIterator<Item = T>) -> Outcome<T> {
     results.into_iter().next().ok_or_else(|| Problem::from_kafka_error(ErrorCode::UnknownServerError, None))
 }
@@ -170,8 +172,8 @@ pub(crate) async fn offsets(topics: &[Topic], timestamp: i64) -> BTreeMap<(Strin
     isolated_offsets(topics, timestamp, false).await
 }
 
-/// Fetches each partition's first offset at or after `timestamp`, with a choice of isolation level.
-/// With `is_committed`, [`LATEST`] is the last stable offset.
+/// Fetches each partition's first offset at or after `timestamp`. `is_committed` selects
+/// `read_committed` isolation, under which the timestamp [`LATEST`] gives the last stable offset.
 pub(super) async fn isolated_offsets(
     topics: &[Topic],
     timestamp: i64,

@@ -63,7 +63,7 @@ impl Command {
         self
     }
 
-    /// Gives this command's output to the next.
+    /// Joins this command line and `next` into a shell pipeline with `|`.
     pub(crate) fn pipe(self, next: Self) -> Self {
         Self([self.flag("|").0, next.0].concat())
     }

@@ -40,6 +40,7 @@ impl Connector {
         failed
     }
 
+    /// Builds a connector from the JSON status and configuration that Connect's REST API returns.
     pub(crate) fn new(name: &str, status: &Json, config: &Json) -> Self {
         let job = |job: &Json| JobStatus {
             task: job["id"].as_i64(),

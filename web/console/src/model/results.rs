@@ -74,8 +74,9 @@ impl Results {
         Ok(())
     }
 
-    /// Replaces the `schema` and `payload` cells of a Connect envelope with the payload's fields.
-    /// The first row decides whether there is an envelope.
+    /// Unwraps a result row that holds a Connect JSON envelope, by replacing its `schema` and
+    /// `payload` cells with the payload's fields. All rows are unwrapped if the result's first row
+    /// is an envelope, and otherwise none.
     fn without_envelope(&mut self, cells: &[Json]) -> Vec<Json> {
         let [others @ .., schema, payload] = cells else { return cells.to_vec() };
         if let ([.., (a, _), (b, _)], 0) = (&self.columns[..], self.count)

@@ -72,7 +72,8 @@ pub(crate) fn incompatibility_reasons(verdict: &Json) -> Vec<String> {
     if found.is_empty() { messages } else { found }
 }
 
-/// The topic whose keys or values a subject describes, by the default strategy.
+/// Returns the topic of a schema subject named `TOPIC-key` or `TOPIC-value`, as in the default
+/// naming strategy. Returns `None` for other names, and for a subject with a context prefix.
 pub(crate) fn topic_of(subject: &str) -> Option<&str> {
     subject.strip_suffix("-value").or(subject.strip_suffix("-key")).filter(|topic| !topic.starts_with(':'))
 }

@@ -43,6 +43,7 @@ impl Field {
         Self::new(label, state, setter(state))
     }
 
+    /// Creates an optional text input for a form, with its label and current value.
     pub(crate) fn new(label: impl AsRef<str>, value: &str, on_change: Callback<String>) -> Self {
         Self {
             label: label.as_ref().to_owned(),

@@ -25,6 +25,7 @@ thread_local! {
     static LOADERS: RefCell<Vec<Weak<Loader>>> = RefCell::default();
 }
 
+/// Returns the console's current route to the calling component.
 #[hook]
 pub(crate) fn use_route() -> Route {
     use_context::<Route>().expect("the frame provides the route")
@@ -164,7 +165,8 @@ impl Loader {
         if self.every_ms > 0 { Some(self.every_ms) } else { is_passing.then_some(RETRY_MS) }
     }
 
-    /// Renders `view` below the latest error, or a loading notice if there is neither.
+    /// Renders the loaded content `view`, with any loading error above it. Shows a loading notice
+    /// if there is neither content nor an error.
     fn framed(&self, view: Option<Html>) -> Html {
         let notice = match &*self.problem.borrow() {
             Some(failed) => problem(failed),

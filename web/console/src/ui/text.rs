@@ -63,7 +63,8 @@ fn copyable(class: &'static str, content: Html, copied: String) -> Html {
     el("div", class, [html! { <pre tabindex="0">{ content }</pre> }, button])
 }
 
-/// Draws a problem with its remedy.
+/// Renders an error message, with instructions for fixing it if a service is off or a permission is
+/// missing.
 pub(crate) fn problem(problem: &Problem) -> Html {
     let sentence = el("p", "", render_escaped(&problem.to_string(), true));
     let advice = match problem {
@@ -82,7 +83,8 @@ pub(crate) fn problem(problem: &Problem) -> Html {
     html! { <div class="problem" role="alert">{ sentence }{ advice }</div> }
 }
 
-/// Renders instructions for starting the service and, if necessary, configuring its address.
+/// Renders instructions for starting the service `part`, such as the schema registry. If the
+/// console's server does not know that service's address, they also say how to configure it.
 fn start_instructions(part: Part) -> Html {
     let server = server();
     let (start, key) = server.start_instructions(part);

@@ -21,6 +21,8 @@ thread_local! {
     static LAG: RefCell<Samples> = RefCell::default();
 }
 
+/// Renders the console's overview of the cluster, with any problems of its partitions, quorum,
+/// disks, groups and connectors.
 #[component]
 pub(super) fn ClusterPage() -> Html {
     let cluster = use_load((), EVERY_MS, |()| kafka::metadata(None));

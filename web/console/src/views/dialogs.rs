@@ -28,7 +28,7 @@ impl Dialogs {
         Callback::from(move |()| open.set(dialog(close.clone())))
     }
 
-    /// Returns a callback that opens a dialog to confirm the request.
+    /// Returns a callback that opens the confirmation dialog `request`.
     pub(super) fn confirm_opener(&self, request: ConfirmDialog) -> Callback<()> {
         self.opener(move |on_close| request.clone().view(on_close, Html::default()))
     }

@@ -85,7 +85,7 @@ pub(super) async fn record_counts(topics: Vec<Topic>) -> BTreeMap<String, Option
     topics.into_iter().map(count).collect()
 }
 
-/// Measures and plots the records written per second to a topic, or with an empty name to all
+/// Measures and plots the records written per second to `topic`. An empty name stands for all
 /// topics that are not internal.
 #[hook]
 pub(super) fn use_throughput(topic: &str) -> Html {

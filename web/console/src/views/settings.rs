@@ -37,8 +37,8 @@ struct Setting {
 }
 
 impl Resource {
-    /// Returns the broker to send requests to if the resource is a broker, since only that broker
-    /// knows its own configuration file.
+    /// Returns the destination for requests about a broker's configuration, or `None` for any other
+    /// resource. They must go to that broker itself, since no other knows its configuration file.
     fn broker(&self) -> Option<Destination> {
         self.name.parse().ok().filter(|_| self.kind == BROKER).map(Destination::Broker)
     }

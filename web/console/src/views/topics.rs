@@ -30,6 +30,7 @@ struct TopicRow {
     groups: Vec<(Status, Option<i64>, String)>,
 }
 
+/// Returns the address of the console's page for the topic `name`.
 pub(super) fn topic_route(name: &str) -> Route {
     Route::to("topic").with("name", name)
 }

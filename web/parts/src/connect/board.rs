@@ -142,7 +142,7 @@ impl<'a> ConnectTab<'a> {
         jobs.any(|job| job.connector == connector.name && job.task.is_some() && job.state == "RUNNING")
     }
 
-    /// Draws the card of a connector's file, with its last lines.
+    /// Draws a box with the name and last lines of the file that a connector reads or writes.
     fn file(&self, connector: &Connector) -> Card {
         let Some(path) = &connector.file else { return Card::new("box", "stdout", "") };
         let name = path.rsplit('/').next().unwrap_or(path);
@@ -182,8 +182,9 @@ impl<'a> ConnectTab<'a> {
             .with([listing(values.iter().map(|(at, value)| (at.to_string(), &**value)).collect())])
     }
 
-    /// Returns the sentence and detail line for the most important news: a failure, orphaned tasks,
-    /// a takeover, or else the worker count.
+    /// Returns the headline and detail line of the Connect tab's caption. It reports the first of
+    /// these that applies: a failure, orphaned tasks, a takeover of tasks by another worker, or the
+    /// number of workers.
     fn caption(&self) -> (Phrase, Phrase) {
         self.failure_caption()
             .or_else(|| self.orphans_caption())
@@ -203,8 +204,8 @@ impl<'a> ConnectTab<'a> {
         ))
     }
 
-    /// Returns the caption for a departed worker whose tasks have not been taken over, if there is
-    /// one.
+    /// Returns the Connect tab's caption if a worker has gone and no other has taken over its
+    /// tasks. The two phrases say what has happened, and what will happen next.
     fn orphans_caption(&self) -> Option<(Phrase, Phrase)> {
         let (_, gone) = self.history.workers.iter().rfind(|(id, _)| self.orphans(**id).next().is_some())?;
         let port = gone.port;
@@ -257,7 +258,8 @@ impl<'a> ConnectTab<'a> {
         }
     }
 
-    /// Suggests the next step: adding connectors, starting a second worker, or killing one.
+    /// Returns a button and its command line for what the user could try next in the Connect tab:
+    /// adding connectors, starting another worker, or killing one.
     fn action(&self) -> Option<(Card, String)> {
         let (ports, first) =
             (self.live_workers().map(|known| known.port).collect::<Vec<_>>(), self.live_workers().next()?);

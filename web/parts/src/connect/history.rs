@@ -106,8 +106,8 @@ impl History {
     }
 
     /// Registers a newly started Connect worker. Forgets any earlier worker on the same port, and
-    /// the oldest ended workers beyond `ENDED_MAX`. Also clears the record of which worker each job
-    /// was taken over from.
+    /// all but the newest `ENDED_MAX` workers that have exited. Also forgets the previous worker of
+    /// each connector or task that has moved.
     fn register_worker(&mut self, id: ProcessId, process: &WorkerProcess, began_us: u64) {
         let (port, group_id) = (process.port, process.worker.group_id());
         self.workers.retain(|_, known| known.port != port);

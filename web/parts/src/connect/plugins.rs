@@ -20,7 +20,8 @@ pub(super) struct Plugins {
     disk: Disk,
 }
 
-/// An input to a worker's connectors and tasks: a command, a round of work, or changes of files.
+/// An input to a simulated Connect worker's connectors and tasks: a command, a tick that runs the
+/// work that is due, or changes to the playground's files.
 pub(super) enum Input {
     Command(i64, InstanceId, Command),
     /// One round of the work that is due at this time.

@@ -37,7 +37,8 @@ pub(super) struct Admin {
     pub(super) offsets: Offsets,
 }
 
-/// An administrative operation queued for the cluster.
+/// A Kafka admin operation that the playground's SQL engine has queued, such as creating a topic or
+/// listing a group's offsets.
 #[derive(Clone, Debug)]
 pub(super) enum AdminRequest {
     CreateTopic(CreatableTopic),
@@ -73,6 +74,7 @@ impl Admin {
         self.requests.session().cluster()
     }
 
+    /// Returns when the admin client next needs a tick, if at all.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.requests.session().deadline()
     }
@@ -82,8 +84,8 @@ impl Admin {
         self.queue.push_back(queued);
     }
 
-    /// Tells whether no request is queued. While one is, the caller must also tick between
-    /// deadlines, so that it can be retried.
+    /// Tells whether no admin request is queued. While one is queued, the caller must keep ticking
+    /// this client even when no deadline is due, so that the request can be retried.
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty()
     }
@@ -199,8 +201,8 @@ impl Admin {
     }
 
     /// Polls a ListOffsets request for a partition's end offset, and stores the offset in
-    /// `self.offsets`. Returns `None` until the response arrives, and then `ErrorCode::None`
-    /// without a message.
+    /// `self.offsets`. Returns `None` while waiting. Once the response has arrived, the returned
+    /// error code and message are always `ErrorCode::None` and `None`.
     fn list_end(
         &mut self,
         now: Instant,
@@ -225,7 +227,8 @@ impl Admin {
         Ok(Some((ErrorCode::None, None)))
     }
 
-    /// Polls the request for a group's committed offsets, and adds them to `offsets`.
+    /// Polls the request for a group's committed offsets, and adds them to `self.offsets`. Returns
+    /// the response's error code without a message, or `None` until the response arrives.
     fn list_committed(
         &mut self,
         now: Instant,

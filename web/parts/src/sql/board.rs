@@ -283,7 +283,7 @@ fn source_keyword(kind: SourceKind) -> &'static str {
     if kind == SourceKind::Table { "TABLE" } else { "STREAM" }
 }
 
-/// Draws a card with the first 60 words of the statement.
+/// Builds a UI card that shows the first 60 words of a SQL statement as code.
 fn code(statement: &str) -> Card {
     let words: Vec<_> = statement.split_whitespace().take(60).collect();
     Card::new("code", "", words.join(" "))

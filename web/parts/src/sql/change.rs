@@ -71,9 +71,9 @@ impl Change {
         Ok(Self { change, version: cx.commands.as_ref().map_or(0, |commands| commands.version()), step })
     }
 
-    /// Advances the catalogue change. Returns `None` while it waits, and `Some(false)` once it is
-    /// done. `Some(true)` means that another prompt changed the catalogue first, so the statement
-    /// must be planned again.
+    /// Advances a statement that changes the catalogue. Returns `None` while it waits, and
+    /// `Some(false)` once it is done. `Some(true)` means that another SQL client changed the
+    /// catalogue first, so the statement must be planned again.
     pub(super) fn advance(&mut self, cx: &mut Context, out: &mut Output) -> Result<Option<bool>> {
         loop {
             if let Some(sentence) = cx.refusal.take() {

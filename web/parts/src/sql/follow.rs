@@ -233,8 +233,9 @@ impl Deterministic for Task {
     }
 }
 
-/// Feeds fetched records to a push query. A joined table that is read ahead of the stream keeps its
-/// old row versions until the stream's events have been joined with them.
+/// Feeds fetched records to a push query. In a stream-table join, the table may be read ahead of
+/// the stream. Its old row versions are then kept until the stream's events have been joined with
+/// them.
 fn feed_all(query: &mut PushQuery, records: &[ConsumerRecord]) -> Result<()> {
     let clock = query.clock();
     if clock.read_ahead().is_empty() {

@@ -38,8 +38,9 @@ pub(super) struct Gate {
     notice: String,
 }
 
-/// One condition that a push query waits for before it joins events with a table. A query must have
-/// read `topics` up to the end offsets that they had when this wait began.
+/// One condition that must hold before a push query joins events with a table. An upstream
+/// persistent query, or the push query itself, must have read `topics` to the end offsets that they
+/// had when this wait began.
 #[derive(Clone, Debug)]
 struct Wait {
     /// The id and the group of the persistent query that reads, or `None` for the push query.
@@ -91,9 +92,9 @@ impl Gate {
         passed
     }
 
-    /// Starts a wait for a push query's joined tables to catch up, holding back the records
-    /// received so far. The wait ends once the queries that feed those tables have committed their
-    /// input, and the tables have been read to their ends.
+    /// Starts waiting for the tables in a push query's join to catch up, and holds back the records
+    /// received so far. First the queries that write those tables must commit their input. Then the
+    /// tables must be read to their ends.
     fn begin_round(&mut self, cx: &Context) {
         self.held = merge_by_time(take(&mut self.later));
         self.began = cx.now.monotonic;
@@ -108,9 +109,9 @@ impl Gate {
         self.waits.push_back(Wait { query: None, topics, ends: None });
     }
 
-    /// Polls the first of the conditions that hold back a join's stream records: the joined tables,
-    /// or a query that writes them, must catch up. Returns `true` once that wait is over, and
-    /// `false` if it continues or there is none.
+    /// Polls the oldest wait that holds back a join's stream records. Such a wait lasts until the
+    /// joined tables, or a query that writes them, have caught up. Returns `true` if it is over,
+    /// and `false` if it continues or there is no wait.
     fn has_ended_wait(&mut self, cx: &mut Context, out: &mut Output) -> bool {
         let now = cx.now.monotonic;
         let Some(wait) = self.waits.front_mut() else { return false };
@@ -139,9 +140,10 @@ impl Gate {
 }
 
 impl Wait {
-    /// Tells whether the awaited topics have been read up to their end offsets, which are looked up
-    /// once. When waiting for a persistent query, it compares that query's committed offsets.
-    /// Otherwise it compares the positions of the push query's own consumer.
+    /// Tells whether a push query's wait for its tables to catch up is over, because their topics
+    /// have been read to the end. The end offsets are looked up only once. If a persistent query is
+    /// awaited, its committed offsets must reach them; otherwise the push query's own consumer
+    /// must.
     fn is_over(&mut self, cx: &mut Context) -> bool {
         let mut offsets = take(&mut cx.admin.offsets);
         if self.ends.is_none() {

@@ -31,8 +31,9 @@ pub(super) struct Snapshot<'a> {
 }
 
 impl Snapshot<'_> {
-    /// Polls `work` once against the records scanned so far, and returns its result. If it needs
-    /// more records, returns `Ok(Err(topics))` with the topics to scan before it is run again.
+    /// Tries to run the SQL operation `work` without waiting, using only the records that `scan`
+    /// has read. Returns `Ok(Ok(result))` if it finishes. If it needs more records, returns
+    /// `Ok(Err(topics))` with the topics to scan before the next attempt.
     pub(super) fn attempt<T>(
         cx: &mut Context,
         scan: &Scan,

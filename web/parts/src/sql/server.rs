@@ -228,6 +228,7 @@ impl Server {
         self.slots.keys().all(|id| self.catalog.query(id).is_some())
     }
 
+    /// Iterates over the stream threads of the running persistent queries.
     fn threads(&self) -> impl Iterator<Item = &StreamThread> {
         self.slots.values().flat_map(|slot| &slot.run).map(|run| &run.thread.0)
     }

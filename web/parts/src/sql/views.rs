@@ -96,8 +96,9 @@ impl Queries {
         }
     }
 
-    /// Tells whether a persistent query's table has the same rows as the latest one-off query's
-    /// grouped, non-empty result. Both queries must have read the whole source topic.
+    /// Tells whether a persistent query's table has the same rows as the result of the latest
+    /// one-off query. That result must be grouped and not empty. Both queries must have read the
+    /// whole source topic.
     pub(super) fn matches_batch(&self, cluster: &View, view: &QueryView<'_>) -> bool {
         let Some((batch, table)) = self.latest_result(Kind::Batch).zip(view.table.as_ref()) else {
             return false;

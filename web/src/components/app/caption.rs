@@ -129,7 +129,8 @@ impl App {
         }
     }
 
-    /// The buttons that type `abort` and `commit` into a producer whose transaction is open.
+    /// Renders two buttons that type `abort` or `commit` into the terminal of a producer with an
+    /// open transaction. Returns `None` if there is no such producer.
     fn transaction_buttons(&self) -> Option<Vec<Html>> {
         let terminal = open_transaction(&self.view)?;
         let end = |class, name, line: &str| {

@@ -74,9 +74,9 @@ impl App {
         })
     }
 
-    /// Renders the pending notice about files stored in the browser, if any. Otherwise, if commands
-    /// have changed files in a cluster opened from a link or a file, asks whether to save those
-    /// changes.
+    /// Renders the pending notice about files stored in the browser or, if there is none, a prompt
+    /// to save or discard unsaved file changes. Such changes come from commands in a session that
+    /// was opened from a link or a file. Returns `None` if there is nothing to show.
     pub(super) fn file_notice(&self) -> Option<Html> {
         let lang = self.settings.lang;
         let mut parts = Vec::new();
@@ -267,8 +267,8 @@ impl App {
         command.is_some()
     }
 
-    /// Restores the saved copy of the file being edited to what it was when a terminal command
-    /// opened it.
+    /// Undoes the edits to the open file in the browser's storage, restoring the text that the file
+    /// had when it was opened. If the file was not stored then, removes it from storage.
     fn revert_file(&mut self) {
         let Some(file) = self.editing.file.as_ref().filter(|_| self.stores_open_file()) else { return };
         let original = self.editing.was_stored.then_some(self.editing.opened_text.as_str());
@@ -279,8 +279,8 @@ impl App {
         }
     }
 
-    /// Opens the editor when a terminal's command asks to edit a file, and closes it when that
-    /// command no longer does.
+    /// Opens the page's editor when a shell command in a terminal asks to edit a file. Closes it
+    /// again once that command's request has ended.
     pub(super) fn sync_editor(&mut self) {
         let asked =
             self.view.terminals.iter().find_map(|terminal| Some((terminal.id, terminal.editor.clone()?)));
@@ -379,8 +379,9 @@ impl App {
         }
     }
 
-    /// Tells whether changes to the open file are saved in the browser's storage. They are not for
-    /// a lesson's file, which only a terminal opens.
+    /// Tells whether edits to the file in the playground's editor are saved in the browser's
+    /// storage. They are not saved for a file that was opened from a terminal and is not the user's
+    /// own, such as a lesson's file.
     fn stores_open_file(&self) -> bool {
         self.editing
             .file
@@ -388,7 +389,8 @@ impl App {
             .is_some_and(|file| file.terminal.is_none() || self.is_user_file(&file.path))
     }
 
-    /// Whether a file is the visitor's, and not a broker's or the lesson's.
+    /// Tells whether `path` is one of the user's own files, which the browser stores, rather than a
+    /// broker's or the lesson's.
     fn is_user_file(&self, path: &str) -> bool {
         !self.settings.is_attached
             && is_stored(path)

@@ -11,6 +11,7 @@ use crate::infra::address::{OWN_LESSON, Settings, Tab, Theme};
 use crate::lessons;
 use crate::setups::Setup;
 
+/// Returns the translation key of the tab's label.
 pub fn tab_name(tab: Tab) -> Text {
     match tab {
         Tab::Cluster => Text::Cluster,
@@ -63,8 +64,8 @@ impl App {
         html! { <select key={lesson} class="choose" aria-label={lang.text(Text::Lessons)} {onchange}>{ for options }</select> }
     }
 
-    /// Renders the button beside the goals in presentation mode, which shows or hides the timeline
-    /// and the tabs.
+    /// Renders the button that shows or hides the timeline and the tabs in presentation mode. It
+    /// appears beside the lesson's goals.
     pub(super) fn remote(&self) -> Html {
         let (name, pane) =
             if self.pane == Pane::More { (Text::Close, Pane::Stage) } else { (Text::More, Pane::More) };

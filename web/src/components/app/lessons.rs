@@ -13,7 +13,8 @@ use crate::lessons::{self, Step};
 use crate::playground::{Lesson, LessonText, ProgressView};
 use crate::setups::Setup;
 
-/// The content that the left column shows. Changing it does not affect the simulation.
+/// The content of the playground's left column: a lesson, the list of lessons or the
+/// getting-started guide. Changing it does not affect the simulation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Leaf {
     /// The lesson while one is unsolved, else the list.

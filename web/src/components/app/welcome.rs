@@ -22,8 +22,9 @@ impl App {
         is_free && self.settings.setup == Setup::Group && self.recording.is_none()
     }
 
-    /// Tells whether the user has run a command of their own in the default scenario. The commands
-    /// of the kill and start buttons do not count, since their output is short.
+    /// Tells whether the user has typed a shell command in the playground's default scenario.
+    /// Commands entered by the buttons that kill and start brokers do not count, since their output
+    /// is short.
     pub(super) fn types_own_commands(&self) -> bool {
         let mut inputs = self.kept.iter().flat_map(|kept| kept.inputs.iter().skip(self.setup_inputs));
         self.is_first_screen()
@@ -92,8 +93,8 @@ impl App {
     }
 }
 
-/// Tells whether the line is a command that the buttons for killing and starting a broker would
-/// type.
+/// Tells whether the line is a `docker kill` or `docker start` of a broker. The page's buttons
+/// enter these commands in the terminal.
 fn is_of_button(line: &str) -> bool {
     line.starts_with("docker kill kafka-") || line.starts_with("docker start kafka-")
 }

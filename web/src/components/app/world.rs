@@ -103,7 +103,7 @@ impl App {
         self.send(&Command::Look(Look { has_history, has_groups, subject: self.selected.clone() }));
     }
 
-    /// Tells the engine the language and the width for which it is to draw.
+    /// Sends the page's language and the width available for diagrams to the simulation engine.
     pub(super) fn send_language_and_width(&self) {
         let width = self.room.width;
         let width = if width < NARROW { width - 32.0 } else { (width - 60.0) / sketch::ZOOM };

@@ -170,7 +170,8 @@ impl Producer {
         }
     }
 
-    /// Handles a reply. Returns false if it is not for a request of the transaction.
+    /// Handles a broker's reply to the producer's pending transactional request, such as EndTxn.
+    /// Returns false if the reply belongs to some other request.
     pub(in crate::producer) fn take_transaction_reply(&mut self, now: Instant, reply: &Reply) -> bool {
         let Some(it) = &mut self.transactions else { return false };
         let Some((_, asked)) = it.asked.take_if(|(id, _)| *id == reply.id) else { return false };

@@ -57,7 +57,8 @@ pub(super) fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     compress_with(|block, compressed| compress_block(block, &mut table, compressed), input, output);
 }
 
-/// Writes an lz4 frame with the caller's block compressor, which is given an empty buffer.
+/// Compresses `input` into an LZ4 frame and appends it to `output`. `compress_block` is called with
+/// each block, and an empty buffer for the compressed bytes.
 pub fn compress_with(
     mut compress_block: impl FnMut(&[u8], &mut Vec<u8>),
     input: &[u8],

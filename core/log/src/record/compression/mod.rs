@@ -34,8 +34,8 @@ pub struct Codec {
     pub decompress: Decompress,
 }
 
-/// The limit on a batch's decompressed size: `min(bytes_max, max(bytes_free, ratio_max × its
-/// size))`.
+/// The limits on a batch's decompressed size. A batch may grow to `ratio_max` times its compressed
+/// size or to `bytes_free`, whichever is more, but never beyond `bytes_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecompressionLimits {
     /// Bytes that no batch may exceed.
@@ -119,7 +119,8 @@ impl Compressors {
         }
     }
 
-    /// Decompresses all of `input`, within the limits.
+    /// Decompresses all of `input` with the codec `kind`. Fails if the output would exceed the
+    /// configured limit on decompressed size.
     pub fn decompress(&self, kind: CompressionType, input: &Bytes) -> Result<Bytes, DecompressError> {
         let Some(codec) = self.codec(kind) else { return Ok(input.clone()) };
         if kind == CompressionType::Zstd && input.is_empty() {
@@ -222,8 +223,9 @@ impl CompressionType {
         }
     }
 
-    /// Reads a name of `compression.type`: a producer's (`none`) or a topic's (`uncompressed`). A
-    /// topic's `producer` is no codec and gives `None`.
+    /// Parses a value of `compression.type`. Both the producer's `none` and the topic's
+    /// `uncompressed` mean no compression. Returns `None` for an unknown name, and for `producer`,
+    /// which names no codec.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "none" | "uncompressed" => Some(Self::None),

@@ -100,8 +100,9 @@ impl Window<'_> {
         Ok(())
     }
 
-    /// Calls `decode` with the earlier output that it may refer to, and up to `room_max` bytes to
-    /// fill. `decode` returns the number of bytes that it wrote.
+    /// Appends one decompressed block to the output. The callback `decode` gets the earlier output,
+    /// for back references, and a buffer of up to `room_max` bytes to fill. It returns the number
+    /// of bytes that it wrote.
     pub fn decode(
         &mut self,
         room_max: usize,

@@ -69,6 +69,7 @@ pub struct RejectedRecord {
 }
 
 impl RejectedRecord {
+    /// Tells whether the record was rejected for its timestamp, rather than for a missing key.
     fn is_about_timestamp(&self) -> bool {
         !matches!(self.reason, RejectionReason::NoKey)
     }

@@ -100,8 +100,8 @@ impl ValidatedBatch {
         &self.body
     }
 
-    /// Encodes the header with its offset and epoch, to be appended before
-    /// [`ValidatedBatch::body`].
+    /// Encodes the batch's header with the given base offset and leader epoch. The caller appends
+    /// it to the log, followed by [`ValidatedBatch::body`].
     pub fn stamped(&self, base_offset: i64, partition_leader_epoch: i32) -> [u8; BATCH_HEADER_SIZE] {
         self.header.stamped(base_offset, partition_leader_epoch)
     }

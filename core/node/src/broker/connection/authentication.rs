@@ -50,7 +50,8 @@ struct Session {
     ends: Option<Instant>,
 }
 
-/// The decision of the SASL layer on one frame.
+/// The SASL layer's decision on an incoming frame: pass it to the request handlers, answer it
+/// directly, or fail the login.
 pub enum Verdict<L> {
     /// The frame is a request for the handlers.
     Pass,

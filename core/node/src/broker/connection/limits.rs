@@ -46,7 +46,8 @@ impl Limits {
         }
     }
 
-    /// Tells whether Produce requests may be throttled, in which case they run one at a time.
+    /// Tells whether a produce or request quota may throttle the connection's Produce requests. If
+    /// so, they run one at a time.
     pub fn of_produce(self) -> bool {
         self.produce || self.request
     }
@@ -155,8 +156,8 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// Stops taking requests for `throttle_ms`. For a forwarded request, the forwarding broker does
-    /// that instead.
+    /// Throttles the client by taking no requests from this connection for `throttle_ms`. Does
+    /// nothing for a forwarded request, since the forwarding broker throttles that client.
     pub(super) fn mute(&mut self, now: Instant, request: &Request, throttle_ms: i32) {
         if throttle_ms > 0 && request.context.envelope.is_none() {
             self.muted_until = self.muted_until.max(Some(now.plus_ms(i64::from(throttle_ms))));

@@ -57,8 +57,8 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
     }
     /// Passes new metadata to the coordinator.
     fn metadata_changed(&mut self, _now: Instant, _published: &Arc<Published>) {}
-    /// Tells whether to simulate a bug that acknowledges a write without appending it, given the
-    /// write's first record. It is false unless a simulation has enabled that bug.
+    /// Tells whether a simulated bug should acknowledge a write without appending it. `_record` is
+    /// the write's first record. Returns false unless a simulation has enabled that bug.
     fn is_lost(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
@@ -101,7 +101,8 @@ pub trait TopicCoordinators<S: LogStore> {
     fn take_grown(&mut self) -> Vec<TopicIdPartition>;
 }
 
-/// The coordinators of one kind, by partition of their topic.
+/// The coordinators of one kind, such as group coordinators, indexed by the partition of the
+/// internal topic that stores their state.
 #[derive(Clone, Debug)]
 pub struct PartitionCoordinators<C: PartitionCoordinator> {
     config: Arc<BrokerConfig>,
@@ -195,7 +196,8 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
         Self { config, published, by_partition: SmallMap::new(), ready: Vec::new(), grown: Vec::new() }
     }
 
-    /// Returns the loaded coordinators with their partition indexes, for views and checkers.
+    /// Returns the loaded coordinators with their partition indexes, for inspection by the
+    /// playground's display and the simulation's invariant checks.
     pub fn active(&self) -> impl Iterator<Item = (i32, &Runtime<C>)> {
         self.by_partition.iter().filter_map(|(partition, (_, phase))| match phase {
             Phase::Active(runtime) => Some((*partition, &**runtime)),

@@ -48,7 +48,8 @@ pub fn describe_cluster(
     Ok(())
 }
 
-/// Requires Describe on the cluster. Before version 3 the refusal is an empty list.
+/// Authorises a DescribeLogDirs request, which requires Describe permission on the cluster. Before
+/// version 3, a denied client just gets an empty list of directories.
 pub fn describe_log_dirs(
     check: &mut RuleContext<'_, DescribeLogDirsResponse>,
     _: &mut DescribeLogDirsRequest,
@@ -159,7 +160,7 @@ pub fn alter_replica_log_dirs(
     })
 }
 
-/// Requires Alter permission on the cluster.
+/// Authorises an ElectLeaders request, which requires Alter permission on the cluster.
 pub fn elect_leaders(
     check: &mut RuleContext<'_, ElectLeadersResponse>,
     asked: &mut ElectLeadersRequest,
@@ -170,8 +171,9 @@ pub fn elect_leaders(
     })
 }
 
-/// Requires Alter permission on the cluster. Brokers also use this API to add an ownership token
-/// for the cluster's remote store; such a request requires ClusterAction instead.
+/// Authorises an AlterPartitionReassignments request, which requires Alter permission on the
+/// cluster. Brokers also use this API to add a token that marks the remote store as this cluster's.
+/// Such a request requires ClusterAction instead.
 pub fn alter_partition_reassignments(
     check: &mut RuleContext<'_, AlterPartitionReassignmentsResponse>,
     asked: &mut AlterPartitionReassignmentsRequest,

@@ -17,8 +17,8 @@ const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is
 const HIDDEN_TOPOLOGY: &str =
     "The described group uses topics that the client is not authorized to describe.";
 
-/// Requires Describe permission on each group or transactional id, and ClusterAction for other key
-/// types.
+/// Authorises a FindCoordinator request. It needs Describe permission on each group or
+/// transactional id, and ClusterAction for other key types.
 pub fn find_coordinator(
     check: &mut RuleContext<'_, FindCoordinatorResponse>,
     asked: &mut FindCoordinatorRequest,
@@ -86,7 +86,8 @@ pub fn offset_commit(
     Ok(())
 }
 
-/// Requires Describe permission on each group and topic, and hides other topics from the response.
+/// Authorises an OffsetFetch request, which needs Describe permission on each group and topic that
+/// it names. If it asks for all topics, those without that permission are left out of the response.
 pub fn offset_fetch(
     check: &mut RuleContext<'_, OffsetFetchResponse>,
     asked: &mut OffsetFetchRequest,

@@ -45,8 +45,8 @@ impl Access<'_> {
         Err(Denied { lacks, ..Denied::new(resource.error()) })
     }
 
-    /// Requires a permission on a topic given by name or by id. An unknown id is refused here,
-    /// since a shard with newer metadata might know it.
+    /// Requires a permission on a topic given by name or by id. An unknown id is refused at once,
+    /// since a shard with newer metadata might otherwise serve that topic unchecked.
     pub(super) fn require_topic(self, operation: Operation, name: &str, id: Uuid) -> PermissionResult {
         match self.image.topic_by_id(id) {
             Some(topic) => self.require(operation, Resource::Topic(&topic.name)),
@@ -80,7 +80,8 @@ impl Denied {
         self.saying(sentence)
     }
 
-    /// Sets the error message to null.
+    /// Returns this denial with a null error message, so that the response carries only the error
+    /// code.
     pub fn silent(self) -> Self {
         Self { message: Some(None), ..self }
     }
@@ -107,9 +108,9 @@ impl Denied {
         asked.iter().map(|part| self.part(part, version)).collect()
     }
 
-    /// Writes this error into the response structure `answer`. If that has no error code field, it
-    /// gets an entry for each topic, partition or other item listed in `asked`. Those entries are
-    /// filled in the same way.
+    /// Writes this error into the response structure `answer`. If `answer` has no error code field,
+    /// adds an entry to it for each topic, partition or other item in the request structure
+    /// `asked`. The error is then written into those entries recursively.
     fn fill(&self, answer: &mut dyn Struct, asked: Ref<'_>, version: i16) {
         let has_error = fields(answer, version).any(|(_, name)| ERRORS.contains(&name));
         let mut parts = match asked {

@@ -85,8 +85,9 @@ pub fn describe_producers(
     Ok(())
 }
 
-/// Requires Describe permission on each named topic, and Create to auto-create it. Hides other
-/// topics that the principal may not describe.
+/// Authorises a Metadata request. Each named topic needs Describe permission, and Create if it
+/// would be auto-created. Other topics that the principal may not describe are removed from the
+/// response.
 pub fn metadata(
     check: &mut RuleContext<'_, MetadataResponse>,
     asked: &mut MetadataRequest,

@@ -70,7 +70,8 @@ pub fn add_offsets_to_txn(
     check.access.require(Read, Group(&asked.group_id))
 }
 
-/// Requires Write permission on the transactional id, and Read on the group and on each topic.
+/// Authorises a TxnOffsetCommit request, which requires Write permission on the transactional id
+/// and Read on the group. Topics without Read permission are refused individually.
 pub fn txn_offset_commit(
     check: &mut RuleContext<'_, TxnOffsetCommitResponse>,
     asked: &mut TxnOffsetCommitRequest,
@@ -90,8 +91,8 @@ pub fn end_txn(check: &mut RuleContext<'_, EndTxnResponse>, asked: &mut EndTxnRe
     check.access.require(Write, TransactionalId(&asked.transactional_id))
 }
 
-/// Requires ClusterAction or Alter on the cluster; Alter lets an operator abort a hanging
-/// transaction (KIP-664).
+/// Authorises a WriteTxnMarkers request, which needs ClusterAction or Alter on the cluster. Alter
+/// lets an operator abort a hanging transaction (KIP-664).
 pub fn write_txn_markers(
     check: &mut RuleContext<'_, WriteTxnMarkersResponse>,
     _: &mut WriteTxnMarkersRequest,

@@ -92,9 +92,9 @@ pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body
     Ok(forward_to_controller(env, request, own, ControllerRequest::AlterConfigs(asked)))
 }
 
-/// Removes from a configuration change the resources for which `decide` returns an outcome, and
-/// returns those outcomes. The rest stay in `resources` for the controller, as does any resource
-/// that is named twice.
+/// Splits off the part of a configuration change that this broker decides itself. Removes each of
+/// `resources` for which `decide` returns an outcome, and returns those outcomes. The rest are left
+/// for the controller, as is any resource that is named twice.
 fn take_local_outcomes<R>(
     resources: &mut Vec<R>,
     name: fn(&R) -> (i8, Str),
@@ -196,7 +196,8 @@ fn log_level_changes<S: LogStore>(
     }
 }
 
-/// Merges the locally decided outcomes into the controller's response, and responds.
+/// Responds to an AlterConfigs or IncrementalAlterConfigs request once the controller has answered,
+/// adding the results for the resources that this node handled itself.
 pub fn resume<S: LogStore>(
     request: &Request,
     PendingAlterations(own): PendingAlterations,

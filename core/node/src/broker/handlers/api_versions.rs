@@ -14,6 +14,7 @@ use crate::broker::request::Request;
 use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION, SUPPORTED as SUPPORTED_FEATURES};
 use crate::metadata::{MetadataVersion, Published};
 
+/// Handles an ApiVersions request, and records the client's software name and version.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: ApiVersionsRequest = request.decode(body)?;
     let named = |text: &str| {

@@ -25,6 +25,7 @@ use crate::security::scram::token_hmac;
 /// The timestamp in an error response.
 const NEVER: i64 = -1;
 
+/// Handles the requests that create, renew, expire or describe delegation tokens.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let principal = request.context.principal.clone();
     let not_allowed = ErrorCode::DelegationTokenRequestNotAllowed;

@@ -18,7 +18,7 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// The filter on one component of an entity.
+/// A DescribeClientQuotas filter on one component of a quota entity, such as its user or client id.
 #[derive(Debug)]
 enum ComponentFilter {
     /// This name; `None` for the default.
@@ -27,6 +27,8 @@ enum ComponentFilter {
     Any,
 }
 
+/// Handles DescribeClientQuotas by listing the quotas of the entities that match the request's
+/// filter.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DescribeClientQuotasRequest = request.decode(body)?;
     let response = match filter(&asked.components) {

@@ -14,6 +14,8 @@ use crate::broker::request::Request;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
+/// Handles DescribeCluster by listing the brokers, or the controllers if the request came on a
+/// controller listener.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DescribeClusterRequest = request.decode(body)?;
     let image = env.image();

@@ -25,6 +25,8 @@ pub struct PendingLogDirs {
     waiting: u16,
 }
 
+/// Handles DescribeLogDirs by asking every shard to describe its logs. The response waits for all
+/// of them.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DescribeLogDirsRequest = request.decode(body)?;
     let wanted = asked.topics.map(|topics| {
@@ -48,7 +50,8 @@ pub(super) fn request_log_descriptions<S: LogStore>(env: &mut Env<'_, '_, S>, re
     }
 }
 
-/// Adds one shard's logs, and responds once all shards have reported.
+/// Adds one shard's replica logs to a pending DescribeLogDirs response, and responds once all
+/// shards have reported.
 pub fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

@@ -53,7 +53,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(partial.ask(env, request, fan_out, ask, Pending::DescribeProducers))
 }
 
-/// Adds one shard's producers to the response, and responds once all are in.
+/// Adds the active producers that one shard has reported to the DescribeProducers response.
+/// Responds once all shards have reported.
 pub fn resume<S: LogStore>(
     request: &Request,
     partial: PendingProducers,

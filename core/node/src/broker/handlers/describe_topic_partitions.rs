@@ -16,7 +16,8 @@ use crate::broker::request::Request;
 use crate::controller::names;
 use crate::metadata::PartitionRegistration;
 
-/// Responds with one page of at most `max.request.partition.size.limit` partitions.
+/// Handles DescribeTopicPartitions. The response is one page of at most
+/// `max.request.partition.size.limit` partitions.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DescribeTopicPartitionsRequest = request.decode(body)?;
     if !has_valid_cursor(&asked) {

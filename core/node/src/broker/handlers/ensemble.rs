@@ -20,8 +20,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, data: By
     Ok(Outcome::Wait(Box::new(Pending::Controller)))
 }
 
-/// Replies to an Envelope request with the `answer` of this node's ZooKeeper server, or with
-/// `NOT_CONTROLLER` if there is none.
+/// Replies to a ZooKeeper request that another node has forwarded in an Envelope. The reply is
+/// `answer`, from this node's ZooKeeper server, or `NOT_CONTROLLER` if there is no answer.
 pub fn resume<S: LogStore>(request: &Request, answer: Option<Bytes>) -> Outcome<S> {
     // A response in an envelope is a frame without its length.
     let framed = answer.map(|answer| [&[0; 4], &answer[..]].concat().into());

@@ -82,6 +82,7 @@ enum FetchStage {
     ReadingInOrder { next: usize, left: u64 },
 }
 
+/// Starts handling a Fetch request from a consumer or a follower, including its fetch session.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: FetchRequest = request.decode(body)?;
     let now = env.cx.now.monotonic;
@@ -294,8 +295,8 @@ pub fn resume<S: LogStore>(
 }
 
 impl<S: LogStore> PendingFetch<S> {
-    /// Returns the time at which the wait for bytes ends; `None` until all shards have reported,
-    /// and while reading.
+    /// Returns the time at which the fetch stops waiting for `min_bytes`. Returns `None` until
+    /// every shard has reported its readable bytes, and once the records are being read.
     pub fn deadline(&self) -> Option<Instant> {
         matches!(&self.phase, FetchStage::Watching { unheard } if unheard.is_empty())
             .then(|| self.end_of_wait())
@@ -312,8 +313,9 @@ impl<S: LogStore> PendingFetch<S> {
         seen().any(|partition| partition.is_loading) && seen().all(|partition| partition.bytes == 0)
     }
 
-    /// Finds the partition with this request or session `index` in the fetch's list of partitions.
-    /// Returns its position, or as `Err` the position at which to insert it.
+    /// Searches this fetch's partitions for the one whose index in the request or fetch session is
+    /// `index`. Like `binary_search`, returns its position, or as `Err` the position at which to
+    /// insert it.
     fn position_of(&self, index: usize) -> Result<usize, usize> {
         self.parts.binary_search_by_key(&index, |part| part.index)
     }

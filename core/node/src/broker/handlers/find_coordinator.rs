@@ -16,6 +16,8 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
+/// Handles a FindCoordinator request, and starts to create the coordinators' internal topic if it
+/// is missing.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: FindCoordinatorRequest = request.decode(body)?;
     let mut missing = None;

@@ -214,7 +214,8 @@ pub(super) fn route_single_group<S: LogStore>(
     }
 }
 
-/// Sends each coordinator partition a request for its groups, then responds or waits.
+/// Sends each group coordinator a request, built by `asked`, for its groups in `parts`. Responds to
+/// the client at once if no response is outstanding, and otherwise waits for the coordinators.
 fn send_to_coordinators<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -230,6 +231,7 @@ fn send_to_coordinators<S: LogStore>(
     partial.reply_or_wait(request)
 }
 
+/// Handles an OffsetFetch request by asking each group's coordinator for its committed offsets.
 fn fetch_offsets<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,

@@ -20,6 +20,8 @@ const LISTED: [ConfigResourceType; 5] = [
     ConfigResourceType::Group,
 ];
 
+/// Handles ListConfigResources, which lists the configurable resources of the requested types.
+/// Version 0 lists only client metrics resources.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: ListConfigResourcesRequest = request.decode(body)?;
     let mut response = ListConfigResourcesResponse::default();

@@ -31,9 +31,9 @@ pub(super) const CREATE_TOPICS_VERSION: i16 = 7;
 /// The first version that reports LISTENER_NOT_FOUND when the leader lacks the client's listener.
 const LISTENER_VERSION: i16 = 6;
 
-/// A Metadata request that waits for new leaders after this node lost contact with a broker. The
-/// new leaders are known in about 100 ms. An immediate response would send the client to the lost
-/// leader, and it would take up to a second to ask again.
+/// A Metadata request that is delayed until new leaders are elected, after this node has lost
+/// contact with a broker. The election takes about 100 ms. An immediate response would name the
+/// lost leader, and the client would take up to a second to ask again.
 #[derive(Clone, Debug)]
 pub struct PendingMetadata {
     /// The undecoded request body, which is handled again after the wait.
@@ -42,6 +42,7 @@ pub struct PendingMetadata {
     pub until: Instant,
 }
 
+/// Handles a Metadata request.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     answer(env, request, body, true)
 }
@@ -150,8 +151,9 @@ fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataRes
     described.collect()
 }
 
-/// Returns the time until which a Metadata response may wait for new leaders, if this node has lost
-/// contact with a leader of these topics.
+/// Returns the time until which a Metadata response may be delayed to await the election of new
+/// leaders. Returns `None` unless this node has lost contact with the leader of a partition in
+/// `topics`.
 fn leader_wait_deadline(published: &Published, topics: &[MetadataResponseTopic]) -> Option<Instant> {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions.filter(|partition| partition.error_code == 0);
@@ -281,7 +283,8 @@ pub fn created(traces: &mut Traces, request: u64, response: &ControllerResponse)
     }
 }
 
-/// Traces a fault for each topic whose creation failed, unless it already exists.
+/// Emits a `TopicNotCreated` trace event for each topic that failed in the CreateTopics response,
+/// unless the topic already exists.
 pub(in crate::broker) fn report_creation_failures(
     traces: &mut Traces,
     response: &ottla_protocol::messages::CreateTopicsResponse,

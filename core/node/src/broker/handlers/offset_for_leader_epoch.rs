@@ -16,6 +16,8 @@ use crate::partition::api::{DataRequest, EpochPart};
 /// An OffsetForLeaderEpoch response that waits for shards.
 pub type PendingEpochs = super::partial_answer::PartialAnswer<OffsetForLeaderEpochResponse>;
 
+/// Handles OffsetForLeaderEpoch, by asking each partition's shard where the requested leader epoch
+/// ends.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: OffsetForLeaderEpochRequest = request.decode(body)?;
     let mut partial = PendingEpochs::new();

@@ -41,9 +41,9 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         Self { response: R::default(), places: Places(Vec::new()), waiting: 0 }
     }
 
-    /// Sends each shard a request, which `ask` builds from that shard's partitions. The client's
-    /// request then waits in the state that `wait` builds. Responds at once if no shard is
-    /// involved.
+    /// Fans a client's request out to the shards that hold its partitions; `ask` builds each
+    /// shard's request. `wait` builds the pending state in which the client's request awaits their
+    /// replies. Responds at once if no shard is involved.
     pub fn ask<S: LogStore, Part>(
         mut self,
         env: &mut Env<'_, '_, S>,
@@ -57,8 +57,9 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         self.respond_or_wait(request, wait)
     }
 
-    /// Sends each shard its share of the request in `fan_out`, wrapped by `event`. The response
-    /// then waits for one reply from each of those shards.
+    /// Sends each shard the parts of a request that `fan_out` has grouped for it. `event` turns one
+    /// shard's parts into a message. The response then waits for one reply from each of those
+    /// shards.
     pub fn tell<S: LogStore, Part>(
         &mut self,
         env: &mut Env<'_, '_, S>,

@@ -62,6 +62,8 @@ struct ResponseIndexes {
     partitions: BTreeMap<(usize, i32), usize>,
 }
 
+/// Handles a Produce request: validates each partition's records, and passes them to the shard that
+/// owns the partition.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: ProduceRequest = request.decode(body)?;
     let (acks, timeout_ms) = (asked.acks, asked.timeout_ms);
@@ -267,8 +269,9 @@ fn validate_partition<S: LogStore>(
     Ok((id, records))
 }
 
-/// Checks that the records are one batch of format v2, in a codec that the version allows, or an
-/// old client's messages.
+/// Checks that a partition's produced records are exactly one batch of format v2, with a
+/// compression that the Produce `version` allows. Older message formats are accepted only below
+/// `BATCHES_VERSION`.
 fn check_format(records: &Bytes, version: i16) -> Result<(), ErrorCode> {
     let corrupt = |_| ErrorCode::CorruptMessage;
     let mut entries = entries(records);
@@ -353,8 +356,9 @@ fn add_current_leaders<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, res
         .collect();
 }
 
-/// Responds once all shards have, and otherwise waits. With acks=0 there is no response, so an
-/// error closes the connection to alert the producer.
+/// Responds to a Produce request if all shards have reported their results, and otherwise keeps
+/// waiting. With `acks=0` there is no response, so an error closes the connection to alert the
+/// producer.
 fn respond_or_wait<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

@@ -39,6 +39,8 @@ pub enum Waiting<S: LogStore> {
 }
 
 impl<S: LogStore> Waiting<S> {
+    /// Returns when the waiting share group request must be resumed even without a response, if it
+    /// has a deadline.
     pub fn deadline(&self) -> Option<Instant> {
         if let Self::Delivery(delivery) = self { delivery.deadline() } else { None }
     }

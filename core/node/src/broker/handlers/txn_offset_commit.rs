@@ -28,6 +28,7 @@ const ABORTABLE_VERSION: i16 = 4;
 /// The first version that names topics by id (KIP-1319).
 const TOPIC_ID_VERSION: i16 = 6;
 
+/// Handles a TxnOffsetCommit request by passing it to the shard of the group's coordinator.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: TxnOffsetCommitRequest = request.decode(body)?;
     let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };

@@ -81,6 +81,7 @@ fn set_partition_error(
     }
 }
 
+/// Handles a WriteTxnMarkers request by passing each marker to the shard that owns its partition.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: WriteTxnMarkersRequest = request.decode(body)?;
     let mut partial = PendingMarkers::new();

@@ -95,7 +95,8 @@ impl StalledDirectory {
 }
 
 impl Lifecycle {
-    /// Records a stall report, and warns and tells the shards if the directory is newly stalled.
+    /// Handles a report that file operations in a log directory take too long. If the directory was
+    /// not yet known to be stalled, logs a warning and notifies the shards.
     pub(super) fn handle_stall<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, stall: Stall) {
         let (now, timeout_ms) = (cx.now.monotonic, self.config.ottla_log_stall_timeout_ms);
         let Some((path, id)) = self.log_dir(stall.log_dir) else { return };

@@ -11,8 +11,8 @@ use super::Checkpoints;
 use crate::config::BrokerConfig;
 use crate::quorum::{LOST_KEY, is_given_up};
 
-/// The evidence of replicas whose folders were missing at startup: their lines in checkpoint files,
-/// and `-stray` folders.
+/// The replicas whose folders were missing at startup. They are known from their lines in
+/// checkpoint files, or from leftover `-stray` folders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MissingReplicas {
     /// The partitions that a directory's checkpoints show to have records, with their topic's id

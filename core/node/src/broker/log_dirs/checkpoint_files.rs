@@ -100,7 +100,7 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Begins to write checkpoint files of all directories.
+    /// Starts writing the checkpoint files called `names` in every online log directory.
     pub(super) fn checkpoint(&mut self, cx: &mut Cx<'_, S>, names: &[&'static str]) {
         for index in 0..self.directories.len() {
             let Some(directory) = self.directories.get(index).filter(|directory| directory.is_online())
@@ -122,8 +122,9 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Writes each text to a temporary file in the log directory at `index`, and requests a sync,
-    /// after which they replace the named files.
+    /// Starts replacing checkpoint files in the log directory at `index`; `texts` holds each file's
+    /// name and new content. The contents are written to temporary files, and a sync is requested.
+    /// The temporary files are renamed into place after that sync.
     pub(super) fn write(&mut self, cx: &mut Cx<'_, S>, index: usize, texts: Vec<(&'static str, String)>) {
         let Some(directory) = self.directories.get(index).filter(|_| !texts.is_empty()) else { return };
         let path = directory.path.clone();
@@ -160,7 +161,8 @@ impl<S: LogStore> LogDirs<S> {
         self.sync(cx, targets, pending);
     }
 
-    /// Requests a sync, and keeps `pending` until its result arrives.
+    /// Requests an fsync of `targets` for a checkpoint that is being written. Stores `pending` so
+    /// that the checkpoint can continue when the fsync completes.
     fn sync(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, pending: PendingCheckpoint<S>) {
         let token = self.next_token;
         self.next_token = token.wrapping_add(1);

@@ -53,8 +53,9 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Tries to create a log directory's file of reserved space, and marks the directory as online
-    /// or full by the result.
+    /// Checks a log directory for free space by trying to create the file that reserves disk space
+    /// in it. Marks the directory as online on success, as full if space is lacking, and as failed
+    /// on any other error.
     pub(super) fn look_for_room(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {

@@ -33,6 +33,7 @@ pub(super) fn replay<S: LogStore>(
     }
 }
 
+/// Deletes the write journal of the log directory `dir`, if it has one.
 pub(crate) fn remove_journal<S: LogStore>(store: &mut S, dir: &str) -> Result<(), StoreError> {
     match store.remove(&journal::path(dir)) {
         Err(StoreError::NotFound) => Ok(()),

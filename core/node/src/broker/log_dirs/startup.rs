@@ -233,9 +233,9 @@ impl<S: LogStore> LogDirs<S> {
         Ok(())
     }
 
-    /// Stores the checkpoints found at startup, without passing them to the shards yet. They are
-    /// released once the metadata shows the broker's new registration, since older metadata may
-    /// count on data that was lost in the restart.
+    /// Stores the checkpoints found at startup, and withholds them from the shards until the
+    /// metadata shows the broker's new registration. Older metadata may assume that the broker
+    /// still has data that it lost in the restart.
     pub fn hold(&mut self, checkpoints: Checkpoints, rng: Rng, is_broker: bool) {
         self.held = Some(HeldCheckpoints { checkpoints, rng, is_broker, published: None });
     }
@@ -315,7 +315,8 @@ fn read_topic_ids<S: LogStore>(cx: &mut Cx<'_, S>, path: &str) -> BTreeMap<(Stri
     parse_topic_ids(&bytes).unwrap_or_default()
 }
 
-/// Collects a partition's offsets from a directory's checkpoints, with defaults for missing lines.
+/// Reads a partition's recovery point, high watermark, log start offset and cleaner offset from a
+/// log directory's checkpoints. A missing offset is 0, or `None` for the cleaner's.
 fn offsets_of(
     contents: &log_dir_files::LogDirContents,
     key: &(String, i32),

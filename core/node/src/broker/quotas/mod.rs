@@ -129,8 +129,9 @@ impl Quotas {
         throttle.unwrap_or(0)
     }
 
-    /// Calls `act` with a client's measured rate, the sampling windows and the client's limit for
-    /// this kind of quota. Returns `None` if no quota of that kind is set for anybody.
+    /// Calls `act` with a client's rate tracker, the rate's sampling windows and the client's limit
+    /// for this kind of quota. `used` identifies the client. Returns `None` without calling `act`
+    /// if no client has a quota of that kind.
     fn with_counter<T>(
         &mut self,
         now: Instant,

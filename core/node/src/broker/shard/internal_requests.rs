@@ -90,7 +90,9 @@ impl InternalRequests {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Queues a call to another broker, or fails it if there is no such broker.
+    /// Queues the internal request `call` for another broker, in the queues that `calls` selects.
+    /// If the broker's address is unknown, answers `token` with `COORDINATOR_NOT_AVAILABLE`
+    /// instead.
     pub(super) fn call<C: Call>(
         &mut self,
         cx: &mut Cx<'_, S>,

@@ -32,8 +32,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Marks a removed replica's running syncs as abandoned and voids its journal entries, so that
-    /// neither counts for a later replica of the same partition.
+    /// Marks a removed replica's running disk syncs as abandoned, and invalidates its entries in
+    /// the write-ahead journal. Otherwise they could be attributed to a later replica of the same
+    /// partition.
     pub(super) fn abandon_syncs(&mut self, partition: &Partition<S>) {
         let id = partition.id();
         for purpose in self.syncs.values_mut() {

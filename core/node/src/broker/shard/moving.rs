@@ -66,7 +66,8 @@ impl<S: LogStore> Moves<S> {
         self.is_under_way(id) || self.left.contains_key(&id)
     }
 
-    /// Lists the moves that are not waiting for a sync, each with the time of its next step.
+    /// Lists the replicas that are moving between log directories, each with the time at which its
+    /// move is next due to continue. Moves that wait for a disk sync are left out.
     fn scheduled_steps(&self) -> impl Iterator<Item = (Instant, TopicIdPartition)> {
         let waiting = self.under_way.iter().filter(|(_, replica_move)| replica_move.syncing.is_none());
         waiting

@@ -43,8 +43,8 @@ impl<S: LogStore> Shard<S> {
         self.sync_opened(cx);
     }
 
-    /// Advances the opening of one partition within the byte budget, and serves it once it is
-    /// ready.
+    /// Continues opening one partition's log, with `budget` as the number of bytes that may still
+    /// be processed. The shard starts serving the partition once the log is open.
     pub(super) fn open_step(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, budget: &mut u64) {
         let image = &self.published.image;
         let Some(name) = name_of(image, id) else {

@@ -167,7 +167,9 @@ impl<S: LogStore> Shard<S> {
         true
     }
 
-    /// Completes a partition's first forwarded batch, so that the next can be sent.
+    /// Records `outcome` for the oldest produced batch that this broker has forwarded to the
+    /// partition's leader, so that the next can be sent. Responds to the producer if that completes
+    /// its request.
     fn complete_forwarded(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -200,9 +202,9 @@ impl<S: LogStore> Shard<S> {
     }
 
     /// Responds to the appends that still wait for a commit after this broker has become a
-    /// follower. Committed ones succeed, and truncated ones fail. Appends below the log start fail
-    /// too, because the log may have restarted at the log start of a new leader that never had
-    /// them.
+    /// follower. Committed appends succeed, and truncated ones fail. Appends below the log start
+    /// offset fail too, since the new leader may never have had them: this log may have been reset
+    /// to that leader's log start offset.
     pub(super) fn acknowledge_handed_over(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if !self.acknowledgements.awaits(id, AckCondition::Committed) {
             return;
@@ -224,7 +226,8 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// Tells whether the error means that the new leader does not know of its election yet.
+/// Tells whether a write forwarded to a partition's new leader has failed because that broker does
+/// not know of its election yet.
 fn is_leader_unready(outcome: &Result<Produced, ProduceError>) -> bool {
     let codes =
         [ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition];

@@ -14,7 +14,8 @@ use crate::partition::RepairAction;
 use crate::partition::api::PeerRecords;
 
 impl<S: LogStore> Shard<S> {
-    /// Takes the next step of a partition's repair, if one is due.
+    /// Continues the repair of a partition's damaged log, if that is due, for example by fetching
+    /// the lost records from another replica.
     pub(super) fn maybe_repair(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         if partition.repair_deadline().is_none_or(|due| due > cx.now.monotonic) {
@@ -58,7 +59,8 @@ impl<S: LogStore> Shard<S> {
         self.mark_changed(id);
     }
 
-    /// Continues a repair after its sync, or fails the partition if the sync failed.
+    /// Continues the repair of a partition's damaged log once an fsync has completed. Fails the
+    /// partition if the fsync failed.
     pub(super) fn handle_repair_sync(
         &mut self,
         cx: &mut Cx<'_, S>,

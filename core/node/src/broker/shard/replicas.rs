@@ -53,9 +53,9 @@ impl FetchSource {
         })
     }
 
-    /// Returns the index of the connection to the leader that this source uses. Each log directory
-    /// of the leader has two: a normal one, and a bulk one for partitions with large fetch
-    /// responses.
+    /// Returns the index of the connection on which this source is fetched from the leader. There
+    /// are two connections per log directory of the leader: a normal one, and one for partitions
+    /// with large fetch responses.
     fn link(self) -> usize {
         2 * self.directory + usize::from(self.is_bulk)
     }
@@ -152,6 +152,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Returns this broker's epoch according to the cluster metadata, or -1 if it is not
+    /// registered.
     fn broker_epoch(&self) -> i64 {
         self.published.image.broker(self.config.node_id).map_or(-1, |broker| broker.epoch)
     }

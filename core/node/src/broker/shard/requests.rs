@@ -124,7 +124,8 @@ impl<S: LogStore> Shard<S> {
         self.reply(cx, token, response);
     }
 
-    /// Reads the partitions of a fetch in order, within a budget of `left` bytes.
+    /// Reads the partitions of a fetch in order, within a budget of `left` bytes. With
+    /// `first_batch_whole`, the first batch is returned even if it exceeds that budget.
     fn read(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -378,7 +379,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Notifies the coordinator and the waiting requests that the high watermark has advanced.
+    /// Notifies the requests that wait on partition `id` that its high watermark has advanced. If
+    /// the partition stores a coordinator's state, that coordinator is notified too.
     pub(super) fn committed(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if let Some(partition) = self.partitions.get(&id)
             && let Some(coordinators) = self.coordinators.for_topic(&partition.name().topic)
@@ -403,9 +405,9 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// Converts `response` into the answer to an internal request, which a shard made rather than a
-/// client. Returns `None` for a kind of response that shards never ask for. An internal request
-/// names one partition, unless it writes transaction markers.
+/// Converts `response` into the result of a request that a shard, rather than a client, has made.
+/// Only the first partition's result is used, since such a request names one partition unless it
+/// writes transaction markers. Returns `None` for a kind of response that shards never ask for.
 fn answer_to_shard<S: LogStore>(cx: &mut Cx<'_, S>, response: &DataResponse<S>) -> Option<Answer> {
     Some(match response {
         DataResponse::Marked(parts) => {

@@ -118,6 +118,8 @@ struct SharePartition {
 }
 
 impl Shares {
+    /// Returns when the shard's share partitions next have timed work, such as an expiring record
+    /// lock or a retry.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let retry = self.retries.front().map(|(at, _)| *at);
         [self.locks.next(), self.head_starts.next(), self.letter_retries.next(), retry]
@@ -169,10 +171,10 @@ impl Shares {
 }
 
 impl SharePartition {
-    /// Tells whether the share-partition must stay loaded, as it must while it has members or
-    /// pending dead letters. It also stays while its start offset is unsaved and the group has
-    /// sessions. Otherwise the next member would resolve `latest` again, and skip the records
-    /// written in between.
+    /// Tells whether the share-partition must stay in memory. It must while it has members or
+    /// pending dead letters, or while its start offset is unsaved and the group has share sessions.
+    /// Dropping an unsaved start offset would make the next member resolve `latest` again and skip
+    /// the records written in between.
     fn is_needed(&self) -> bool {
         !self.members.is_empty()
             || self.is_archiving()
@@ -330,8 +332,8 @@ impl<S: LogStore> Shard<S> {
         Ok(acquired)
     }
 
-    /// Applies a member's acknowledgements, and responds once they are saved or at once on an
-    /// error.
+    /// Applies a share group member's record acknowledgements, `words`. Responds once they are
+    /// saved, or at once if they are refused.
     fn acknowledge_share(
         &mut self,
         cx: &mut Cx<'_, S>,

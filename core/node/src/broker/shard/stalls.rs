@@ -29,8 +29,8 @@ impl<S: LogStore> Shard<S> {
         self.paused_us += (paused_ms - PAUSE_MIN_MS / 2).max(0).unsigned_abs() * 1_000;
     }
 
-    /// Ends all waiting fetches with NOT_LEADER_OR_FOLLOWER, since the reads that normally end them
-    /// may have been refused during a disk stall.
+    /// Fails all fetches waiting on this shard with NOT_LEADER_OR_FOLLOWER. A fetch's wait normally
+    /// ends with a read, but that read may have been refused during a disk stall.
     pub(super) fn end_watches(&mut self, cx: &mut Cx<'_, S>) {
         for watcher in std::mem::take(&mut self.watches).into_all() {
             let errors =

@@ -62,6 +62,7 @@ impl<S: LogStore> Tiering<S> {
         }
     }
 
+    /// Returns when the shard's next periodic tiered storage work or retry is due, if any.
     pub fn deadline(&self) -> Option<Instant> {
         self.round_at.into_iter().chain(self.retry_at).min()
     }
@@ -78,7 +79,7 @@ impl<S: LogStore> Tiering<S> {
         RemoteReadContext { log: self.logs.get(&id).filter(|log| log.is_loaded), cache: &mut self.cache }
     }
 
-    /// Schedules a partition's tiering work without waiting for the next round.
+    /// Schedules a partition's tiered storage work now, without waiting for the next periodic run.
     pub fn schedule(&mut self, now: Instant, id: TopicIdPartition) {
         self.metadata.wait(id, Waiter::Partition(id));
         self.round_at.get_or_insert(now);
@@ -121,8 +122,8 @@ impl<S: LogStore> Tiering<S> {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Runs the tiered storage work that is due: the periodic round, and the retries of jobs and
-    /// remote reads.
+    /// Runs the tiered storage work that is due: the periodic pass over the partitions, every
+    /// `remote.log.manager.task.interval.ms`, and the retries of failed jobs and remote reads.
     pub(super) fn tick_tiering(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         if self.tiering.round_at.is_some_and(|at| at <= now) {
@@ -156,8 +157,8 @@ impl<S: LogStore> Shard<S> {
         tiering.retry_by(now);
     }
 
-    /// Continues after a partition's remote log metadata has been read to the end. Applies
-    /// retention, and queues the partition for tiered storage work.
+    /// Resumes a partition's tiered storage once its remote log metadata has been read to the end.
+    /// Applies retention, and queues the partition for further tiered storage work.
     fn remote_log_read(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let log = self.tiering.logs.entry(id).or_default();
         log.note_unfinished(cx.now.monotonic);
@@ -214,7 +215,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Sends a request to the remote store, with the fetch or copy rate limit.
+    /// Sends a request to the remote store. Reads are subject to tiered storage's fetch rate limit,
+    /// and all other requests to its copy rate limit.
     fn send_store_request(&self, cx: &mut Cx<'_, S>, request: StoreRequest<S::Slice>) {
         let bytes_per_second = match request {
             StoreRequest::Load(_) => self.in_force.remote_log_manager_fetch_max_bytes_per_second,

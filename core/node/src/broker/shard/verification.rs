@@ -27,8 +27,8 @@ use crate::partition::api::{Acks, ProduceError, ProducePart, TxnEnd};
 /// The most first sequence numbers of unknown producers that a shard remembers.
 const FIRST_SEQUENCES_MAX: usize = 10_000;
 
-/// One shard's share of a write within a transaction: the data to append, and the producer and
-/// transactional id to verify first.
+/// The part of a transactional write that one shard handles. It holds the data to append, and the
+/// producer and transactional id that must first be verified with the transaction coordinator.
 #[derive(Clone, Debug)]
 pub struct TransactionalWrite {
     pub token: Token,
@@ -38,7 +38,9 @@ pub struct TransactionalWrite {
     pub content: Content,
 }
 
-/// A client's level of support for KIP-890, by the version of its request.
+/// A client's level of support for the KIP-890 transaction protocol, as its request version shows.
+/// It may know the `TRANSACTION_ABORTABLE` error, and may also leave it to the leaders to add
+/// partitions to its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     Original,
@@ -79,9 +81,10 @@ struct Queue {
 }
 
 impl Verifications {
-    /// Notes that a transaction marker was appended to `partition`. A verification in flight may
-    /// concern the transaction that has just ended, so it no longer counts for that partition,
-    /// unless the marker bumped the producer's epoch.
+    /// Notes that a transaction marker was appended to `partition`. This invalidates the producer's
+    /// verification in flight for that partition, which may concern the transaction that has just
+    /// ended. That is unnecessary if the marker bumped the producer's epoch, since the log then
+    /// refuses late writes itself.
     pub(super) fn record_marker(&mut self, partition: TopicIdPartition, end: TxnEnd) {
         // The log knows the producer now. Once it has forgotten it, any sequence is a first one.
         let producer = Producer { id: end.producer_id, epoch: end.producer_epoch };
@@ -104,6 +107,7 @@ impl Verifications {
 }
 
 impl TransactionalWrite {
+    /// Returns the partitions to which this write appends records or offset commits.
     fn partitions(&self) -> Vec<TopicIdPartition> {
         match &self.content {
             Content::Records { parts, .. } => parts.iter().map(|part| part.partition).collect(),
@@ -125,8 +129,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Handles the coordinator's response for a producer's first queued write, and continues with
-    /// the rest.
+    /// Handles the transaction coordinator's answer on whether the partitions of a producer's
+    /// oldest queued write are in its transaction. Then processes that producer's queued writes.
     pub(super) fn handle_verification_response(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -183,7 +187,9 @@ impl<S: LogStore> Shard<S> {
         self.partitions.get(&id).map(|partition| partition.name())
     }
 
-    /// Returns the partitions in which a write would open a transaction, with their leader epochs.
+    /// Returns the partitions that the transaction coordinator must verify before `write` is
+    /// appended, each with its leader epoch. They are those in which the write would open a
+    /// transaction.
     fn unverified_partitions(&self, write: &TransactionalWrite) -> BTreeSet<(TopicIdPartition, i32)> {
         if write.dialect != Dialect::Implicit && !self.in_force.transaction_partition_verification_enable {
             return BTreeSet::new();
@@ -245,9 +251,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Returns the error with which to refuse a transactional batch, if any. A batch is refused if
-    /// its producer epoch is fenced. It is also refused if it has overtaken its producer's first
-    /// batch to the partition. An existing `refusal` takes precedence.
+    /// Returns the error with which to refuse a transactional batch, if any; an existing `refusal`
+    /// takes precedence. A batch is refused if its producer epoch is fenced. It is also refused if
+    /// it would be appended ahead of its producer's first batch for the partition.
     fn check_batch_order(
         &mut self,
         producer: Producer,

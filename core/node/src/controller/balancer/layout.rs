@@ -207,8 +207,9 @@ impl<'a> Layout<'a> {
         *count <= INCOMING_MAX
     }
 
-    /// Returns the index of broker `id` among the plan's brokers. Adds an entry for an unregistered
-    /// broker, which a partition may still name.
+    /// Returns the index of broker `id` in the balancer plan's list of brokers, adding an entry if
+    /// there is none. That happens for an unregistered broker that a partition still lists as a
+    /// replica.
     pub(super) fn position(&mut self, id: i32) -> usize {
         let brokers = &mut self.plan.brokers;
         let guess = brokers.first().map_or(0, |first| first.id.abs_diff(id) as usize);

@@ -56,9 +56,9 @@ impl Counts {
         self.topic = topic;
     }
 
-    /// Returns how many replicas of one topic each broker has. The topic is that of the partition
-    /// at index `at` in `layout`. The counts are cached, so the caller may move only that partition
-    /// before the next call.
+    /// Returns each broker's number of replicas of the topic that owns the partition at index `at`
+    /// in `layout`. The counts are updated incrementally, so the caller may reassign only that
+    /// partition before the next call.
     pub(super) fn of_topic_with(&mut self, layout: &Layout<'_>, at: usize) -> &[i64] {
         let (last, before) = std::mem::replace(&mut self.last, (at, layout.replicas(at).to_vec()));
         if self.topic.contains(&at) {
@@ -119,9 +119,10 @@ impl Layout<'_> {
         2 - i64::from(stage.is_of_leaders && self.facts.cluster.planted.is(Mutation::LevelsGapOfOne))
     }
 
-    /// Plans moves that even out the brokers' replicas or preferred leaders of `topics`. Each move
-    /// is between the two brokers whose counts differ most, but the search ends early at a
-    /// difference of `enough`. Stops when no move helps, or `budget` partitions have been examined.
+    /// Plans moves that even out the brokers' numbers of replicas or of preferred leaders, as
+    /// `stage` selects, within `topics`. Each move is between the two brokers whose numbers differ
+    /// most. The search for that pair ends early once it finds a difference of `enough`. Planning
+    /// stops when no move helps, or `budget` partitions have been examined.
     fn plan_levelling_moves(
         &mut self,
         stage: Stage,
@@ -222,9 +223,9 @@ impl Layout<'_> {
                 .all(|broker| self.plan.brokers[*broker].is_up() && !self.shares_rack(at, *broker, None))
     }
 
-    /// Tells whether a replica move keeps the partition's spread over racks and fits on the
-    /// target's disks. The target may exceed `FULL_PERCENT` only if the source is about as full,
-    /// since nodes on one machine share a disk.
+    /// Tells whether a replica move keeps the partition's spread over racks and fits on the target
+    /// broker's disks. The target's disk usage may exceed `FULL_PERCENT` only if the source
+    /// broker's is about as high. That exception is for nodes on one machine, which share a disk.
     fn allows_move(&self, &Move { at, from, to, .. }: &Move) -> bool {
         let (source, target) = (self.plan.brokers[from].usage_percent(0), &self.plan.brokers[to]);
         let are_alike = source + 1 >= FULL_PERCENT.max(target.usage_percent(0));

@@ -153,8 +153,8 @@ fn set_replication_factor(facts: &mut PlannerInput<'_>, name: &str, factor: i32)
     Ok(String::new())
 }
 
-/// Checks that the leaving brokers can be drained, by planning the moves as if no broker were lost.
-/// The error describes the obstacle.
+/// Checks that all replicas can be moved off the brokers that are leaving the cluster. It plans
+/// those moves as if no broker had been lost. The error describes the obstacle.
 fn check_drainable(facts: &PlannerInput<'_>) -> Result<(), String> {
     let plan = planner::plan(&PlannerInput { lost: Vec::new(), ..facts.clone() });
     let obstacle = plan

@@ -92,8 +92,8 @@ impl Layout<'_> {
         }
     }
 
-    /// Plans to replace or drop one replica of the partition at index `at`. It picks a replica
-    /// whose broker has the status `standing`, which is lost or leaving.
+    /// Plans to replace or drop one replica of the partition at index `at`, because its broker is
+    /// lost or leaving. `standing` says which of these two broker statuses to look for.
     fn evacuate(&mut self, at: usize, counts: &mut Counts, standing: BrokerStatus, cause: Cause) {
         let Some(&from) =
             self.replicas(at).iter().find(|broker| self.plan.brokers[**broker].standing == standing)
@@ -165,7 +165,8 @@ impl Layout<'_> {
         }
     }
 
-    /// Plans to move a replica that shares its rack into a rack that the partition lacks.
+    /// Plans a move for the partition at index `at` if two of its replicas share a rack. One of
+    /// them goes to a rack in which the partition has no replica.
     fn spread_across_racks(&mut self, at: usize, counts: &mut Counts) {
         let brokers = &self.plan.brokers;
         let crowded = self

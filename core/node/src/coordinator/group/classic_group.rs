@@ -194,6 +194,7 @@ impl ClassicGroup {
         self.leader_id.as_deref() == Some(member_id)
     }
 
+    /// Returns the number of members whose JoinGroup request is waiting for its response.
     pub fn awaiting_join_count(&self) -> usize {
         self.awaiting_join_count
     }
@@ -218,8 +219,8 @@ impl ClassicGroup {
         self.pending_join.insert(member_id);
     }
 
-    /// Tells whether every member has sent its JoinGroup request for this rebalance, and no member
-    /// id that was handed out is still unused.
+    /// Tells whether every member has sent its JoinGroup request for this rebalance. That includes
+    /// pending members, which were given a member id and must rejoin with it.
     pub fn has_all_members_joined(&self) -> bool {
         self.members.len() == self.awaiting_join_count && self.pending_join.is_empty()
     }

@@ -40,8 +40,9 @@ impl GroupCoordinator {
     }
 
     /// Schedules a clean-up if any group has state for a topic that was deleted while no
-    /// coordinator was active. A topic missing from the metadata must have been deleted, not just
-    /// created: the metadata that made this broker the leader is at least as new as the log.
+    /// coordinator was active. The metadata that made this broker the coordinator is at least as
+    /// new as the groups' log. A topic missing from it has therefore been deleted, and is not
+    /// merely too new.
     pub(super) fn find_missed_deletions(&mut self, now: Instant, state: &GroupState) {
         let published = &self.cluster.published;
         let groups =
@@ -128,8 +129,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Returns the decision to append the tombstones that a scan for expired or obsolete offsets
-    /// has produced. If the append fails, the scan starts again.
+    /// Tells the coordinator's runtime to append `records`, the tombstones from a scan for expired
+    /// or obsolete offsets. If the append fails, the scan starts again.
     fn sweep_decision(&mut self, records: Vec<GroupRecord>) -> GroupDecision {
         if !records.is_empty() {
             self.undo = Some(Undo::Sweep);

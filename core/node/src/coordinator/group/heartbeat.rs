@@ -11,6 +11,8 @@ use super::{Cx, GroupCoordinator, GroupDecision};
 use crate::coordinator::Token;
 
 impl GroupCoordinator {
+    /// Handles a Heartbeat request of the classic group protocol, from a member of either a classic
+    /// or a consumer group.
     pub(super) fn heartbeat(
         &mut self,
         cx: &Cx<'_>,

@@ -148,6 +148,8 @@ impl Turn<'_> {
         }
     }
 
+    /// Handles a JoinGroup request that has no member id yet. It adds the member, replaces an
+    /// existing static member, or responds with `MEMBER_ID_REQUIRED` and the id to rejoin with.
     fn join_new_member(
         &mut self,
         rng: &mut Rng,

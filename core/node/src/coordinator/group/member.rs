@@ -73,7 +73,8 @@ impl ClassicGroupMember {
         }
     }
 
-    /// Returns the member's entry in its group's record.
+    /// Builds the member's entry in the group metadata record that is stored in
+    /// `__consumer_offsets`. Its subscription is the member's metadata for `protocol`.
     pub fn to_record(&self, protocol: Option<&Str>) -> MemberMetadata {
         MemberMetadata {
             member_id: self.member_id.clone(),
@@ -119,6 +120,7 @@ impl ClassicGroupMember {
                 .all(|(ours, theirs)| ours.name == theirs.name && ours.metadata == theirs.metadata)
     }
 
+    /// Tells whether the member has sent a JoinGroup request that has not been answered yet.
     pub fn is_awaiting_join(&self) -> bool {
         self.awaiting_join.is_some()
     }

@@ -244,7 +244,8 @@ impl GroupCoordinator {
         self.groups.insert(id.clone(), group);
     }
 
-    /// Drops a group's soft state and its timers.
+    /// Removes and returns a classic group's in-memory state, and cancels its timers. No records
+    /// are written.
     fn forget_group(&mut self, id: &Str) -> Option<ClassicGroup> {
         let group = self.groups.remove(id)?;
         for member in group.member_ids().into_iter().chain(group.pending_ids()) {

@@ -60,6 +60,8 @@ impl GroupCoordinator {
         GroupDecision::write(records, token, GroupResponse::OffsetDelete(response))
     }
 
+    /// Handles DeleteGroups by writing tombstones for each empty group and its offsets. An unknown
+    /// group, or one with members, gets an error.
     pub(super) fn delete_groups(&mut self, cx: &Cx<'_>, token: Token, groups: &[Str]) -> GroupDecision {
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(groups.len());

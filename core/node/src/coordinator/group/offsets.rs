@@ -65,6 +65,7 @@ pub type TopicOffsets = RedBlackTreeMapSync<Str, PartitionOffsets>;
 pub struct Offsets(RedBlackTreeMapSync<Str, TopicOffsets>);
 
 impl Offsets {
+    /// Returns a group's offsets by topic and partition, if it has any.
     pub fn of_group(&self, group: &str) -> Option<&TopicOffsets> {
         self.0.get(group)
     }

@@ -31,7 +31,8 @@ impl GroupState {
         self.groups.contains_key(group)
     }
 
-    /// Tells whether the name belongs to a group of another type (consumer, share, streams).
+    /// Tells whether `group` is the id of a consumer (KIP-848), share or streams group, as opposed
+    /// to a classic group.
     pub fn is_other_group(&self, group: &str) -> bool {
         self.modern.contains_key(group)
     }
@@ -185,8 +186,9 @@ impl GroupState {
         }
     }
 
-    /// Applies a record of a consumer, share or streams group. After compaction any record may be a
-    /// group's first, and a tombstone may find no group.
+    /// Applies a `__consumer_offsets` record of a consumer, share or streams group. Compaction may
+    /// have removed the group's earlier records. So any record creates the group if it is missing,
+    /// except a tombstone, which is then ignored.
     fn replay_modern(&mut self, id: &Str, kind: GroupKind, change: &Change) {
         match self.modern.get_mut(id).filter(|group| group.kind == kind) {
             Some(_) if matches!(change, Change::Epoch(None)) => _ = self.modern.remove_mut(id),

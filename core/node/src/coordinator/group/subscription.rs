@@ -24,6 +24,7 @@ pub(super) fn subscribed_topics(metadata: &[u8]) -> Option<BTreeSet<Str>> {
     Some(topics)
 }
 
+/// Reads a big-endian `i16` from the front of `bytes`, or returns `None` if too few bytes remain.
 fn take_i16(bytes: &mut &[u8]) -> Option<i16> {
     let (head, tail) = bytes.split_first_chunk::<2>()?;
     *bytes = tail;

@@ -104,8 +104,8 @@ impl Default for ShareState {
 }
 
 impl ShareState {
-    /// Returns the state after a change. Changes may come twice or late, so the start offset and
-    /// the leader epoch never decrease.
+    /// Returns this share-partition's state with the update `change` applied. Updates may arrive
+    /// twice or late, so the start offset and the leader epoch are never lowered.
     #[must_use]
     pub fn changed(&self, change: &Self) -> Self {
         let start_offset = self.start_offset.max(change.start_offset);

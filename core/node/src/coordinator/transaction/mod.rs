@@ -175,7 +175,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Takes the coordinator's own next step: writes markers, aborts on timeout, or expires the id.
+    /// Does the background work that is due for one transactional id: writes its transaction
+    /// markers, aborts its timed-out transaction, or expires the id.
     fn run_maintenance(&mut self, cx: &mut Cx<'_>, turn: &mut Turn<'_>) -> AdvanceResult {
         let (now, known) = (cx.now, turn.transaction.ok_or(None)?);
         if turn.session.retry_at > now.monotonic {
@@ -253,7 +254,7 @@ fn request_producer_id(now: Instant, turn: &mut Turn<'_>) -> AdvanceResult {
 }
 
 /// Returns `Ok` if `span_ms` milliseconds have passed since the wall-clock time `since`. Otherwise
-/// `Err` holds the time at which to check again, which is never `None`.
+/// returns `Err(Some(at))`, where `at` is the time to check again.
 fn check_elapsed(now: Now, since: i64, span_ms: i64) -> Result<(), Option<Instant>> {
     match since.saturating_add(span_ms).saturating_sub(now.wall) {
         ..=0 => Ok(()),

@@ -30,7 +30,8 @@ pub enum TransactionRequest {
     },
 }
 
-/// A producer's request that advances the state of its transactional id.
+/// A producer's request to the transaction coordinator: to initialise its producer id, to add
+/// partitions to its transaction, or to end the transaction.
 #[derive(Clone, Debug)]
 pub enum Step {
     /// InitProducerId. `current` is the id and epoch of a producer that asks for an epoch bump

@@ -121,8 +121,9 @@ impl Transaction {
         self.next_producer_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
-    /// Returns a copy of the transaction, moved to `state` and updated at `now`. If it was not
-    /// open, its start time becomes `now` too.
+    /// Returns a copy of the transaction in the new `state`, with `version` as its transaction
+    /// version and `now` as its update time. If the transaction was not open, its start time
+    /// becomes `now` too.
     pub(super) fn step(&self, state: TransactionState, version: i16, now: Timestamp) -> Self {
         Self {
             previous_producer_id: self.producer.id,
@@ -167,7 +168,8 @@ impl Transaction {
         self.state == TransactionState::Ongoing || self.state.is_ending()
     }
 
-    /// Returns the completed transaction, once every partition has its marker.
+    /// Returns this transaction moved to the state CompleteCommit or CompleteAbort. Call it once
+    /// the end marker has been written to every partition.
     pub(super) fn completed(&self, now: Timestamp) -> Self {
         let state = match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,

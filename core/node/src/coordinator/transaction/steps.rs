@@ -73,8 +73,8 @@ impl Turn<'_> {
             .is_some_and(|(producer, known)| producer.id == known.id && producer.epoch < known.epoch)
     }
 
-    /// Handles InitProducerId: gives out an id or bumps the epoch, or aborts an ongoing transaction
-    /// and has the producer retry.
+    /// Handles InitProducerId by assigning a producer id or bumping the producer's epoch. If a
+    /// transaction is ongoing, aborts it instead and tells the producer to retry.
     fn init_producer_id(&mut self, timeout_ms: i32, current: Option<Producer>) -> StepResult {
         let Some(known) = self.transaction else {
             let producer = Producer { id: self.new_producer_id()?, epoch: 0 };

@@ -22,7 +22,8 @@ pub struct InFlight {
     is_new: bool,
 }
 
-/// Consecutive offsets with the same state and delivery count.
+/// A range of consecutive records in a share-partition that have the same delivery state and
+/// delivery count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Run {
     offsets: Range<i64>,
@@ -207,7 +208,8 @@ impl InFlight {
         })
     }
 
-    /// Returns the offsets of records that wait for their dead letters to be written.
+    /// Returns the offsets of the records that are waiting to be written to the share group's
+    /// dead-letter topic.
     pub(crate) fn archiving_offsets(&self) -> impl Iterator<Item = i64> {
         self.archiving().map(|(offset, ..)| offset)
     }
@@ -229,10 +231,10 @@ impl InFlight {
         self.runs.iter().filter_map(until).min()
     }
 
-    /// Takes the changes of delivery state since the last call, if any, for a write to the share
-    /// coordinator; the caller fills in the epochs. The first acquisition counts as a change, so
-    /// that the start offset is stored. Otherwise the next leader could start at the log end and
-    /// skip records.
+    /// Takes the changes to the records' delivery states since the last call, to be written to the
+    /// share coordinator. Returns `None` if there are none. The caller fills in the result's
+    /// epochs. The first acquisition of records counts as a change, so that the start offset gets
+    /// stored; otherwise the next leader could start at the log end and skip records.
     pub fn take_changes(&mut self) -> Option<ShareState> {
         self.runs.dedup_by(|next, run| {
             let is_alike = (&run.state, run.deliveries, run.is_changed)

@@ -183,8 +183,9 @@ impl<'a> Directories<'a> {
         Ok(home)
     }
 
-    /// Checks that the metadata is neither missing nor older than the partitions. This applies only
-    /// to a quorum's sole voter: any other node fetches its metadata again.
+    /// Checks that the node's metadata log is neither missing nor older than the partition data in
+    /// its log directories. This applies only to a quorum's sole voter: any other node fetches its
+    /// metadata again.
     fn check_metadata<S: LogStore>(
         &self,
         store: &mut S,
@@ -247,8 +248,8 @@ impl<'a> Directories<'a> {
         newest.map_or(stored.snapshot_end, |(offset, _)| offset.saturating_add(1))
     }
 
-    /// Tells whether this node is the metadata quorum's only voter. It must be a controller, and no
-    /// other may be named as a voter or have registered.
+    /// Tells whether this node is the metadata quorum's only voter. That is so if it is a
+    /// controller, no other node is listed as a voter, and no other controller has registered.
     fn is_only_voter(&self, stored: &StoredMetadata) -> bool {
         let config = self.config;
         let are_own = |voters: &[Voter]| voters.iter().all(|voter| voter.id == config.node_id);
@@ -372,10 +373,10 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// Fails if a log directory with a partition's only replica is an outdated copy, made before
-    /// the broker's last run. Returns the directories that are only suspected of this, each as a
-    /// path and a reason. These are not refused, since the same signs follow from a power loss, a
-    /// failed partition or a run without that directory.
+    /// Fails if a log directory that holds a partition's only replica is an outdated copy, made
+    /// before the broker's last run. Otherwise returns the path and reason for each directory that
+    /// might be such a copy. Those cause no error, since a power loss, a failed partition or a run
+    /// without the directory leaves the same signs.
     fn check_stale_copies(
         &self,
         replicas: &[Replica],

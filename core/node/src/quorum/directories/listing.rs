@@ -39,7 +39,7 @@ impl Listing {
         Ok(Self { path: path.to_owned(), properties, stopped_in, folders: folders.collect() })
     }
 
-    /// Returns the `directory.id`, if there is one.
+    /// Returns the `directory.id` from the log directory's `meta.properties`, if it has one.
     pub fn id(&self) -> Option<Uuid> {
         self.properties.as_ref()?.directory_id
     }
@@ -57,7 +57,8 @@ impl Listing {
             }
     }
 
-    /// Tells whether a folder holds records or a snapshot, beyond what formatting leaves in it.
+    /// Tells whether the folder `name` in this log directory holds records or a snapshot. The
+    /// initial snapshot that formatting the storage writes does not count.
     pub fn has_records<S: LogStore>(&self, store: &mut S, name: &str) -> bool {
         self.has_folder(name)
             && store.list(&join(&self.path, name)).unwrap_or_default().iter().any(|file| {

@@ -408,7 +408,8 @@ impl<S: LogStore> Quorum<S> {
         vote::response(&self.config, version, error, &self.leader_view(), granted)
     }
 
-    /// Decides on a vote or a pre-vote, and returns whether it is granted. Only a vote is recorded.
+    /// Decides whether to grant a request for a vote or a pre-vote, and returns the decision. A
+    /// granted vote is recorded, but a pre-vote is not.
     fn vote(&mut self, cx: &mut QuorumCx<'_, S>, asked: &vote::Vote) -> Result<bool, ErrorCode> {
         let is_epoch_possible =
             if asked.pre_vote { asked.last_epoch <= asked.epoch } else { asked.last_epoch < asked.epoch };
@@ -564,8 +565,9 @@ impl<S: LogStore> Quorum<S> {
         end_quorum_epoch::response(&self.config, version, error, &self.leader_view())
     }
 
-    /// Returns how long to wait before standing for election after the leader resigned, ms. The
-    /// first preferred successor stands at once, and the others each later than the one before.
+    /// Returns how many milliseconds this replica waits before starting an election after the
+    /// leader has resigned. The first of the leader's `preferred` successors does not wait, and
+    /// each later one waits longer.
     fn wait_after_resignation(&self, preferred: &[ReplicaKey]) -> i64 {
         let longest = self.config.election_backoff_max_ms;
         let Some(position) = preferred.iter().position(|key| key.stands_for(self.key())) else {
@@ -605,8 +607,9 @@ impl<S: LogStore> Quorum<S> {
         now.plus_ms(timeout_ms.saturating_add(i64::try_from(jitter).unwrap_or(0)))
     }
 
-    /// Returns the peers to ask for the leader: the bootstrap servers, which have negative ids, and
-    /// the other voters. A static quorum asks the voters only if it has no bootstrap servers.
+    /// Returns the peers to ask who the quorum's leader is: the bootstrap servers, which are given
+    /// negative ids, and the other voters. In a static quorum, the voters are included only if
+    /// there are no bootstrap servers.
     pub(super) fn discovery_peers(&self) -> Vec<Peer> {
         let bootstrap =
             (2..).zip(&self.config.bootstrap_servers).map(|(number, (host, port)): (i32, &(Str, u16))| {

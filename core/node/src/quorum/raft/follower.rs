@@ -39,7 +39,8 @@ pub(super) struct Download<F> {
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// Sends the next fetch, or gives up on the leader. Returns true if the role has changed.
+    /// Does a Raft follower's due work: sends its next request to the leader, or starts a pre-vote
+    /// if it is time for an election. Returns true if the replica's role has changed.
     pub(super) fn poll_follower(&mut self, cx: &mut QuorumCx<'_, S>) -> bool {
         let now = cx.now.monotonic;
         let Role::Follower(role) = &self.role else { return false };
@@ -168,6 +169,7 @@ impl<S: LogStore> Quorum<S> {
         self.send(cx, peer, request);
     }
 
+    /// Builds the Raft Fetch request for the records after the end of this replica's log.
     fn fetch_request(&self) -> Request {
         let fetch = fetch::Fetch {
             replica: self.key(),

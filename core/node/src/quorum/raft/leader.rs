@@ -141,6 +141,7 @@ impl Progress {
 }
 
 impl Leader {
+    /// Creates the state of a newly elected Raft leader whose epoch starts at `epoch_start_offset`.
     pub fn new(config: &QuorumConfig, now: Instant, epoch_start_offset: i64, voters: &VoterSet) -> Self {
         let check_quorum_ms = config.fetch_timeout_ms.saturating_mul(CHECK_QUORUM_HALVES).saturating_div(2);
         let said = voters.clone();

@@ -161,8 +161,9 @@ impl<S: LogStore> QuorumLog<S> {
         }
     }
 
-    /// Returns the oldest snapshot that the log continues without a gap. Installing a fetched
-    /// snapshot can leave older ones behind that end before the log starts.
+    /// Returns the oldest snapshot that ends at or after the log's start offset, so that no records
+    /// are missing between the two. Installing a fetched snapshot can leave older ones behind that
+    /// end before the log starts.
     fn oldest_snapshot(&self) -> Option<&SnapshotId> {
         self.snapshots.iter().find(|id| id.end_offset >= self.start_offset())
     }

@@ -222,8 +222,9 @@ impl<S: LogStore> Quorum<S> {
         Ok(rpc::update_response(&self.config, error, &self.leader_view()))
     }
 
-    /// Keeps a voter's updated details in the leader's memory, for the upgrade to
-    /// `kraft.version` 1.
+    /// Stores a voter's updated details in the leader's memory only, where a later upgrade to
+    /// `kraft.version` 1 finds them. Returns an error code if this replica is not the leader or the
+    /// voter is unknown.
     fn remember_voter(&mut self, voter: Voter) -> ErrorCode {
         let Role::Leader(leader) = &mut self.role else { return ErrorCode::NotLeaderOrFollower };
         match leader.said.updated_by_id(voter) {

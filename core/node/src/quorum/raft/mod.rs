@@ -78,7 +78,8 @@ use crate::effect::{SyncOutcome, SyncTarget};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// An input of a [`Quorum`].
+/// An input of the Raft state machine [`Quorum`], such as a request, a response, a completed sync
+/// or a passed deadline.
 #[derive(Clone, Debug)]
 pub enum QuorumEvent {
     /// A request has arrived.
@@ -286,7 +287,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(quorum)
     }
 
-    /// Handles one event.
+    /// Handles one event of this Raft replica, and then does any work that is due. An error stops
+    /// the replica and emits `QuorumEffect::Failed`.
     pub fn handle(&mut self, cx: &mut QuorumCx<'_, S>, event: QuorumEvent) {
         if self.has_ended {
             return;
@@ -769,7 +771,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Moves the high watermark up, as far as the log reaches.
+    /// Raises the high watermark to `high_watermark`, capped at the log end offset. Never lowers
+    /// it.
     fn advance_high_watermark(&mut self, cx: &mut QuorumCx<'_, S>, high_watermark: i64) {
         let news = high_watermark.min(self.log.end_offset());
         if self.high_watermark.is_some_and(|known| known >= news) {

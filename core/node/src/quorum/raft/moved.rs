@@ -59,8 +59,9 @@ impl MovedVoters {
         self.moves.iter().find(|(old, _)| *old == peer).map_or(peer, |(_, new)| new.clone())
     }
 
-    /// Parses the file that `ottla recover` leaves: a minimum producer id, then one line per moved
-    /// voter or topic setting. Returns `None` if it is malformed.
+    /// Parses the file that `ottla recover` leaves, or returns `None` if it is malformed. The first
+    /// line is a minimum producer id. Each other line gives a voter's old and new address, or a
+    /// topic's setting.
     fn parse(text: &str) -> Option<Self> {
         let peer = |id: &str, host: &str, port: &str| {
             Some(Peer { id: id.parse().ok()?, host: host.into(), port: port.parse().ok()? })

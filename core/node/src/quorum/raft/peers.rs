@@ -8,7 +8,7 @@ use super::QuorumConfig;
 use crate::config::{is_loopback, is_wildcard};
 use crate::quorum::control::Endpoints;
 
-/// A node that requests can be sent to.
+/// The id and address of another node, to which quorum or controller requests can be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// `node.id`; negative for a bootstrap server, which is known only by its address.
@@ -24,9 +24,9 @@ impl Peer {
         Some(Self { id, host: host.clone(), port: *port })
     }
 
-    /// Returns the address at which to reach the leader. A lone controller that is bound to every
-    /// interface advertises `localhost`. Such a host is replaced by that of the bootstrap server
-    /// with the same port, if there is exactly one.
+    /// Returns the address at which to reach the quorum's leader. A loopback or wildcard host is
+    /// replaced by the host of the bootstrap server with the same port, if there is exactly one.
+    /// This is needed because a lone controller bound to every interface advertises `localhost`.
     pub(super) fn leader(id: i32, endpoints: &Endpoints, config: &QuorumConfig) -> Option<Self> {
         let told = Self::at(id, endpoints, &config.listener)?;
         let is_nameless = |host: &str| is_loopback(host) || is_wildcard(host);

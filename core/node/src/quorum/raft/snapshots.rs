@@ -30,8 +30,8 @@ pub(super) enum SnapshotOrigin {
     Fetched,
 }
 
-/// The disk sync that a new Raft snapshot needs next: first of its file, and after the rename of
-/// its directory.
+/// The disk sync that a new Raft snapshot needs next. Its file is synced first. After the file is
+/// renamed, its directory is synced.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     /// The file has to be synced. Holds the token once the sync is under way.
@@ -90,8 +90,9 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Returns the file or directory that a new snapshot needs synced next; `None` if there is none
-    /// or a sync is under way.
+    /// Returns the next thing to fsync for the snapshot being written: first its file, later its
+    /// directory. `token` identifies that sync when it completes. Returns `None` if no snapshot is
+    /// being written or a sync is already under way.
     pub(super) fn plan_snapshot_sync(&mut self, token: u64) -> Option<SyncTargets<S>> {
         let writing = self.writing.as_mut()?;
         match &mut writing.step {
@@ -107,8 +108,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Continues after a snapshot's sync: renames the file, or puts the snapshot to use once its
-    /// directory is synced.
+    /// Handles a completed sync while a snapshot is being written. Once the file's contents are
+    /// synced, it gets its final name. Once the directory is synced too, the snapshot is put to
+    /// use.
     pub(super) fn on_snapshot_synced(
         &mut self,
         cx: &mut QuorumCx<'_, S>,

@@ -121,8 +121,8 @@ impl StateFile {
     }
 
     /// Advances a pending write of the quorum state file, and returns the files or directories to
-    /// sync next. First it writes and returns a temporary file; after the rename it returns the
-    /// directories.
+    /// sync next, if any. The first stage writes a temporary file and returns that file. Once the
+    /// file has been renamed, the second stage returns the directories.
     pub fn plan_sync<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -174,10 +174,10 @@ impl StateFile {
     }
 }
 
-/// Tells whether `after` is a valid successor of the quorum state `before`. The epoch must not
-/// fall, and within one epoch the vote and the leader must not switch to another node. Epoch
-/// `i32::MAX` is exempt from the second rule: any peer can name it and it has no successor, so it
-/// may see several elections.
+/// Tells whether the quorum state may change from `before` to `after`. The epoch must not fall, and
+/// within one epoch the vote and the leader must not switch to another node. They may switch in
+/// epoch `i32::MAX`, since any peer can force that epoch and no later one exists for a new
+/// election.
 fn is_valid_transition(before: &QuorumState, after: &QuorumState) -> bool {
     let is_kept = |old_id: i32, new_id: i32| old_id == new_id || old_id < 0 || new_id < 0;
     if before.leader_epoch != after.leader_epoch {

@@ -117,7 +117,8 @@ impl VoterSet {
         self.iter().all(|voter| (voter.kraft_versions.0..=voter.kraft_versions.1).contains(&version))
     }
 
-    /// Tells whether `voter` is in the set with an entry that differs from it.
+    /// Tells whether the set contains this voter, but with details, such as endpoints, that differ
+    /// from those in `voter`.
     pub fn is_outdated(&self, voter: &Voter) -> bool {
         self.is_voter(key_of(voter)) && self.get(voter.id) != Some(voter)
     }

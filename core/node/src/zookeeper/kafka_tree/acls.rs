@@ -27,7 +27,7 @@ pub struct Resource {
     name: Str,
 }
 
-/// One access control entry, without its resource.
+/// A Kafka ACL entry, without its resource: the principal, host, operation and permission type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Entry {
     principal: Str,

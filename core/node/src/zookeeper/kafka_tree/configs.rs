@@ -71,7 +71,8 @@ pub fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentia
     })
 }
 
-/// Percent-encodes a name for a path. `None` becomes [`DEFAULT`].
+/// Percent-encodes an entity's name for use in a znode path. `None`, the default entity, becomes
+/// [`DEFAULT`].
 fn escaped(name: Option<&Str>) -> String {
     let Some(name) = name else { return DEFAULT.to_owned() };
     let mut escaped = String::new();

@@ -27,9 +27,10 @@ pub fn set_aside(tree: &Tree) -> Vec<Change> {
     stored.map(|path| Change::Move { to: format!("{UNAPPLIED}{path}"), path }).collect()
 }
 
-/// Prepends the creation of the marker znode `MARK` if `changes` write ACL or IP quota znodes. The
-/// marker says that those znodes mirror the cluster metadata. Unmarked ones are moved away, since
-/// an earlier release stored such znodes without applying them.
+/// Inserts the creation of the marker znode `MARK` at the front of `changes`, if they write ACL or
+/// IP quota znodes. The marker says that those znodes mirror the cluster metadata. Without the
+/// marker they would be moved away, as leftovers of an earlier release that stored them without
+/// applying them.
 pub fn mark(changes: &mut Vec<Change>) {
     let is_later = |path: &str| MIRRORED_LATER.iter().any(|root| is_below(path, root));
     if changes.iter().any(|change| matches!(change, Change::Put { path, .. } if is_later(path))) {

@@ -83,7 +83,8 @@ pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) ->
     asked.unwrap_or(Verdict::Refuse(Code::BadArguments))
 }
 
-/// Decides how to handle a client's deletion of one of Kafka's znodes.
+/// Decides how to handle a ZooKeeper client's request to delete a znode in Kafka's part of the
+/// tree. The request may remove a resource's ACLs, proceed as an ordinary deletion, or be refused.
 fn decide_deletion(image: &MetadataImage, path: &str) -> Verdict {
     match acls::Resource::at(path) {
         Some(resource) => decide_acls_write(image, &resource, &[]),
@@ -180,7 +181,9 @@ fn decide_topic_write(
     }
 }
 
-/// Builds the request that adds partitions. Returns `None` if an existing partition would change.
+/// Translates `placed`, a topic's replica assignment as written to its znode, into a
+/// CreatePartitions request for the new partitions, if any. Returns `None` if an existing partition
+/// would change.
 fn decide_added_partitions(topic: &TopicImage, mut placed: BTreeMap<i32, Vec<i32>>) -> Option<Verdict> {
     let count = i32::try_from(placed.len()).ok()?;
     for (index, partition) in &topic.partitions {

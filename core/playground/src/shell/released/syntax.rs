@@ -83,8 +83,8 @@ fn without_prompt(line: &str) -> &str {
     }
 }
 
-/// Rejects a command name that is a shell keyword or an assignment, which earlier releases did not
-/// support.
+/// Fails if a command name is a shell keyword or a `NAME=VALUE` assignment. This reproduces the
+/// playground shell of earlier releases, which supported neither.
 fn check_name(name: &str) -> Result<(), SyntaxError> {
     let assignment = name.contains('=').then_some("NAME=VALUE");
     let refused = KEYWORDS.into_iter().find(|keyword| *keyword == name).or(assignment);

@@ -216,8 +216,8 @@ impl Parser {
     }
 }
 
-/// Turns an `Unfinished` error into an unexpected newline, for text that no further input line can
-/// complete.
+/// Turns an `Unfinished` error, which would make the shell wait for another line, into an
+/// "unexpected newline" error. Use it for text that cannot be continued.
 fn without_more_lines(error: SyntaxError) -> SyntaxError {
     if error == SyntaxError::Unfinished { SyntaxError::Unexpected("newline") } else { error }
 }

@@ -72,8 +72,9 @@ pub enum Fate {
     Aborted,
 }
 
-/// The most aggressive retention and compaction settings that a topic has ever had. Checks use
-/// these, since nodes learn of changes late.
+/// The most aggressive retention and compaction settings that a topic has ever had. The
+/// simulation's checks use these rather than the current settings, since a node may learn of a
+/// change late.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Policy {
     pub compacts: bool,
@@ -150,9 +151,10 @@ impl History {
             .min()
     }
 
-    /// Records the outcome of each open transaction that has a marker among `records`. As in Apache
-    /// Kafka, a reopened log applies markers even above the high watermark. That is safe even if
-    /// they are truncated later, since the coordinator stored its decision first.
+    /// Records whether each open transaction committed or aborted, if its marker is among
+    /// `records`. Markers above the high watermark count too, since a reopened log applies them, as
+    /// in Apache Kafka. Truncating such a marker cannot change the outcome, which the coordinator
+    /// stored first.
     pub fn learn_verdicts(&mut self, records: impl Iterator<Item = Entry>) {
         for entry in records {
             let first = self.open.get(&entry.producer_id).and_then(|offsets| offsets.first());
@@ -185,7 +187,8 @@ impl History {
         self.entries.push(entry);
     }
 
-    /// Marks the records in the open transaction of the marker's producer as committed or aborted.
+    /// Applies a transaction's end marker: the records of that producer's open transaction become
+    /// committed or aborted.
     fn end_transaction(&mut self, marker: &Entry, is_commit: bool) {
         self.verdicts.remove(&marker.producer_id);
         for offset in self.open.remove(&marker.producer_id).unwrap_or_default() {
@@ -199,7 +202,8 @@ impl History {
         }
     }
 
-    /// Finds the tombstone that has deleted a record's key for good.
+    /// Returns the offset of the newest record with `entry`'s key, if that record is a tombstone
+    /// and `entry` is a committed value.
     pub fn tombstone_of(&self, entry: &Entry) -> Option<i64> {
         let newest = &self.entries[*self.newest.get(&entry.key)? as usize];
         let is_visible = entry.kind == Kind::Value && entry.fate == Fate::Committed;
@@ -237,8 +241,8 @@ impl History {
     }
 
     /// Returns the first offset that retention must not delete. The replica's `uncommitted_bytes`
-    /// count towards the size limit too. `local_bytes` is its actual size, which may exceed the
-    /// model's because compaction can enlarge a batch.
+    /// count towards the size limit too. `local_bytes` is the replica's actual size, which may
+    /// exceed the size in this history because compaction can enlarge a batch.
     pub fn first_retained(&self, now: Timestamp, uncommitted_bytes: u64, local_bytes: u64) -> i64 {
         let mut bytes_after = self.bytes_from(self.removable_below) + uncommitted_bytes;
         for entry in self.between(self.removable_below..self.end()) {

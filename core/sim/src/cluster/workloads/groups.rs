@@ -139,8 +139,8 @@ impl Group {
         true
     }
 
-    /// Checks that the member's generation has not gone back, and that each partition has one owner
-    /// in it.
+    /// Checks a member's new assignment: the group's generation must not have decreased, and no
+    /// other member may own any of `partitions` in the same generation.
     fn check_assignment(&mut self, run: &mut Scenario, member: &mut Member, partitions: Vec<(Str, i32)>) {
         // An empty group restarts its generations if it changes its protocol, expires or is
         // deleted.
@@ -219,10 +219,10 @@ impl Group {
         })
     }
 
-    /// Returns the first offset below `end` that the group should have read but has not. If the
-    /// topic was deleted and recreated, offsets that the old topic had reached are exempt. That is
-    /// because offset lookups go by topic name, so a late response may give a member a position
-    /// from the old topic.
+    /// Returns the first offset below `end` that the group should have read but has not. In a
+    /// recreated topic, the group may skip the offsets that the deleted topic had reached. Offset
+    /// lookups go by topic name, so a late response may have given a member a position from the
+    /// deleted topic.
     fn first_unread(&self, run: &Scenario, history: &History, end: i64) -> Option<i64> {
         let start = run.model.inherited_position_max(history);
         let mut owed = history.owed(start..end, run.model.latest_time).map(|entry| entry.offset);

@@ -12,7 +12,8 @@ use crate::cluster::plan::one_of;
 use crate::cluster::{Promise, Scenario};
 use crate::delivery::client::Client;
 
-/// A consumer whose records are checked against the model.
+/// A simulated consumer whose received records are checked against the simulation's reference model
+/// of the logs.
 #[derive(Clone, Debug)]
 pub struct Reader {
     pub process: ProcessId,

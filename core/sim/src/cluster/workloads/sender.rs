@@ -45,9 +45,9 @@ struct Acknowledgement {
 }
 
 impl Acknowledgement {
-    /// Records that the simulated record `number` was acknowledged to its producer. If a failed
-    /// disk has hidden the record's commit from the model, also looks for a replica that holds the
-    /// record.
+    /// Records that the simulated record `number` was acknowledged to its producer. After a disk
+    /// failure, the simulator may not have seen that record being committed. In that case this also
+    /// searches the replicas for the record.
     fn new(run: &Scenario, number: usize, metadata: RecordMetadata) -> Self {
         let is_hidden =
             run.model.records[number].places.is_empty() && run.faults.contains_key(&Fault::DirectoryFailed);
@@ -156,7 +156,8 @@ impl Sender {
         }
     }
 
-    /// Returns whether the run's features and faults explain a failed delivery.
+    /// Tells whether a producer's delivery error is legitimate, given the features enabled and the
+    /// faults injected in this simulation run.
     fn is_expected_failure(&self, run: &Scenario, topic: &str, error: &DeliveryError) -> bool {
         match error {
             DeliveryError::Refused(ErrorCode::MessageTooLarge) => run.plan.has(Feature::Pipelining),

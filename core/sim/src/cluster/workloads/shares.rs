@@ -124,7 +124,8 @@ impl Queue {
     }
 }
 
-/// Returns the workload's unique numbers of the records that were written to the dead-letter topic.
+/// Lists the records in the dead-letter topic, each by the unique number that the simulated
+/// workload gave it.
 fn dead_letters(model: &Model) -> BTreeSet<usize> {
     model
         .partitions_of(DEAD_LETTERS)
@@ -221,8 +222,9 @@ impl Worker {
         }
     }
 
-    /// Acknowledges each held record with a random type, and keeps only the renewed ones. Poison
-    /// records are always released.
+    /// Randomly accepts, releases, rejects or renews each record that this simulated share consumer
+    /// holds, and keeps holding only the renewed ones. Poison records, which simulate unprocessable
+    /// ones, are always released.
     fn acknowledge_held(
         &mut self,
         run: &mut Scenario,

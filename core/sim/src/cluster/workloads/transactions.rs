@@ -86,7 +86,8 @@ impl Transactions {
         }
     }
 
-    /// Compares the markers in the logs with each producer's requests and their outcomes.
+    /// Checks that the simulated transactions were atomic. A committed one must have all its
+    /// records in the logs, and one that cannot have committed must have no committed record.
     pub fn inspect(&self, run: &mut Scenario) {
         for attempt in &self.attempts {
             let records = attempt.numbers.iter().map(|number| &run.model.records[*number]);

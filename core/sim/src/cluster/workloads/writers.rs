@@ -70,8 +70,8 @@ impl Writer {
         *self = Self::start(run, self.kind);
     }
 
-    /// Checks the producer's delivery reports. Under load it also sometimes writes to a random
-    /// partition.
+    /// Checks the simulated producer's delivery reports. While the simulation is generating load,
+    /// also sometimes writes to a random partition.
     pub fn poll(&mut self, run: &mut Scenario) {
         self.sender.check_deliveries(run);
         let is_due = run.is_loaded && self.sender.under_way.len() < OUTSTANDING_MAX && run.rng.chance(1, 12);
@@ -80,7 +80,7 @@ impl Writer {
         }
     }
 
-    /// Sends a few records at once.
+    /// Makes the simulated producer send a small random number of records to the partition `to`.
     pub fn write(&mut self, run: &mut Scenario, to: &TopicPartition) {
         let burst = if self.kind == Kind::Pipelining { 12 } else { 4 };
         for _ in 0..=run.rng.below(burst) {

@@ -26,6 +26,7 @@ const REGEX: &str = "route.topic.regex";
 const REPLACEMENT: &str = "route.topic.replacement";
 const TOMBSTONES: &str = "route.tombstone.on.empty.payload";
 
+/// Defines the configuration keys of Debezium's outbox `EventRouter` transform.
 pub(super) fn definition() -> ConfigDef {
     let text = |key: &str, default: &str, doc: &str| ConfigKey::string(key).default(default).low().doc(doc);
     let optional = |key: &str, doc: &str| ConfigKey::string(key).optional().doc(doc);
@@ -143,7 +144,8 @@ impl EventRouter {
         })
     }
 
-    /// Returns the row's column that the setting `key` names.
+    /// Returns the value and schema of one column of the outbox row. The column's name is the value
+    /// of the setting `key`.
     fn column(&self, row: &Row, key: &str) -> Result<SchemaAndValue> {
         row.column(self.config.string(key), key)
     }
@@ -186,8 +188,9 @@ impl EventRouter {
         Ok(of_envelope)
     }
 
-    /// Builds an outbox message's struct value from `columns`. Its schema name is the row's with
-    /// the routing column's value `route` inserted, so `a.Value` becomes `a.{route}.Value`.
+    /// Builds an outbox message's struct value from `columns`. The struct's schema is named after
+    /// that of `row`, with the routing column's value `route` inserted: `a.Value` becomes
+    /// `a.{route}.Value`.
     fn envelope(
         &mut self,
         row: &Row,

@@ -5,6 +5,8 @@ use crate::transforms::fields::{SchemaCache, derive_struct_schema, name_and_sche
 use crate::transforms::routers::RegexRouter;
 use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Schema, Transform, Value};
 
+/// Defines the configuration keys of Debezium's transform that routes the events of several tables
+/// to one topic.
 pub(super) fn definition() -> ConfigDef {
     ConfigDef::new()
         .define(ConfigKey::string("topic.regex").pattern().high().doc("The topics to merge."))

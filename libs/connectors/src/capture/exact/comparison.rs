@@ -79,8 +79,8 @@ impl Comparison {
         Self { table, structure: None, suspects: HashMap::new(), before: None, outcome: Outcome::default() }
     }
 
-    /// Returns whether the comparison is complete: the first round is done, and no differing key
-    /// remains to be rechecked.
+    /// Tells whether the comparison of a source table with its copy is complete: the first pass is
+    /// done, and no differing row remains to be rechecked.
     pub fn is_settled(&self) -> bool {
         self.structure.is_some() && self.suspects.is_empty()
     }
@@ -102,8 +102,8 @@ impl Comparison {
         Ok(())
     }
 
-    /// Ends a round of the comparison: reads the copy and then the source, and records which keys
-    /// match, differ or must be rechecked.
+    /// Ends one round of comparing a source table with its copy. Reads the copy and then the
+    /// source, and records which row keys match, differ or must be rechecked.
     pub fn end_round(&mut self, source: &mut Source, copy: &mut CopyReader<'_>) -> Result<()> {
         let Some((table, _)) = self.open(source)? else { return Ok(()) };
         source.connection.command("ROLLBACK").map_err(error_message)?;

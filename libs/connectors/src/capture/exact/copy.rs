@@ -41,10 +41,10 @@ pub(super) struct Visibility {
 }
 
 impl Copy {
-    /// Starts reading a table's rows in a new snapshot, and returns the copy with the table's
-    /// structure in that snapshot. Returns `None` if the caller must try again later. That happens
-    /// while the table is being changed, or while a streamed transaction in `recent` is not yet
-    /// visible.
+    /// Starts reading a table's rows in a new PostgreSQL snapshot, and returns the copy with the
+    /// table's structure in that snapshot. Returns `None` if the caller must retry later, because
+    /// the table is being changed or the snapshot does not yet see all of `recent`. These are the
+    /// ids of transactions recently read from the replication stream.
     pub(super) fn begin(
         checked: &Structure,
         recent: &VecDeque<u32>,

@@ -83,8 +83,8 @@ impl MarkerKind {
         (Self::Failed, "failed"),
     ];
 
-    /// Returns the marker event's Debezium `op`: `t` (truncate) for `Begin` and `Dropped`,
-    /// otherwise `m` (message).
+    /// Returns the Debezium `op` code for this kind of marker, an event about a whole table. It is
+    /// `t` (truncate) for `Begin` and `Dropped`, and otherwise `m` (message).
     pub(super) fn operation(self) -> &'static str {
         if matches!(self, Self::Begin | Self::Dropped) { "t" } else { "m" }
     }
@@ -166,7 +166,8 @@ pub(super) fn topic(settings: &Settings, table: &Structure) -> String {
     format!("{prefix}.{}.{}", escape_name(&table.schema, false), escape_name(&table.name, true))
 }
 
-/// Returns `SCHEMA.TABLE` if the topic is that of a table which the settings exclude.
+/// Derives the source table's name from a capture topic's name. Returns it as `SCHEMA.TABLE` if the
+/// settings exclude that table from the capture, and `None` otherwise.
 pub(super) fn excluded_table(settings: &Settings, topic: &str) -> Option<String> {
     let names = topic.strip_prefix(settings.config.string("topic.prefix"))?.strip_prefix('.')?;
     let (schema, table) = names.split_once('.')?;

@@ -273,8 +273,8 @@ impl Source {
     }
 
     /// Emits a logical decoding message that asks the connector to check its tables, and to copy
-    /// the tables of `topics` again. Returns the message's LSN. A table's copy that has reached
-    /// this LSN holds everything committed before the call.
+    /// the tables of `topics` again. Returns the message's LSN. Once a table has been replicated up
+    /// to that LSN, its copy holds everything committed before this call.
     pub fn signal(&mut self, topics: &[String]) -> Result<u64> {
         let content = serde_json::json!(Signal { copy: topics.to_vec() }).to_string();
         let sql = "SELECT pg_logical_emit_message(true, $1, $2::text) - '0/0'";
@@ -439,8 +439,8 @@ impl Target {
             .collect())
     }
 
-    /// Reads each topic's copy state from the target database; empty if the state table does not
-    /// exist.
+    /// Reads from the target database the state of each captured table's copy, keyed by the table's
+    /// topic. Returns an empty map if the table that stores these states does not exist.
     fn states(&mut self) -> Result<BTreeMap<String, CopyState>> {
         let exists: String = self
             .connection

@@ -24,8 +24,9 @@ const CATALOGUES: [(&str, &str, &str); 8] = [
     ("regtype", "pg_type", "typnamespace"),
 ];
 
-/// The names of the database objects that a table's `regclass` and similar columns could refer to
-/// when it was copied. They are kept to detect renames. Most tables have no such columns.
+/// The names of the database objects to which a table's `regclass` and similar columns may refer.
+/// The names are recorded when the table is copied, to detect later renames. Most tables have no
+/// such columns.
 #[derive(Default)]
 pub(super) struct References(Vec<ReferenceColumn>);
 
@@ -84,9 +85,8 @@ impl References {
         }
     }
 
-    /// Marks as referenced the database objects named in a row's `regclass` or similar columns.
-    /// Returns `false` if a name is missing from the list of objects made when the table's copy
-    /// began.
+    /// Records which database objects a row names in its `regclass` or similar columns. Returns
+    /// `false` if the row has an object name that was unknown when copying of the table began.
     pub(super) fn note(&self, row: &[Option<impl AsRef<str>>]) -> bool {
         self.0.iter().all(|column| match &row[column.place] {
             None => true,

@@ -354,7 +354,8 @@ impl ExactTable {
         fill_from_query(row, &sql, &self.key, wanted, connection)
     }
 
-    /// Appends a change event for partition 0 of the table's topic.
+    /// Appends a change event for `row` to `events`, with `operation` as its Debezium `op` code.
+    /// The event always goes to partition 0 of the table's topic.
     fn push(&self, operation: &str, row: Option<&Row<'_>>, mut details: EventDetails, events: &mut Events) {
         let key = row
             .map_or(SchemaAndValue::NULL, |row| SchemaAndValue::new(self.key_schema.clone(), self.key(row)));
@@ -475,7 +476,8 @@ impl Column {
         matches!(self.form, Conversion::Int16 | Conversion::Int32 | Conversion::Int64)
     }
 
-    /// Parses a value; `None` if the event's field or the lake's column cannot hold it.
+    /// Parses this column's value from PostgreSQL's text format. Returns `None` if the change
+    /// event's field or the Iceberg table's column cannot represent it.
     pub(super) fn value(&self, text: &str) -> Option<Value> {
         is_in_range(&self.form, text).then(|| self.form.value(text))?
     }
@@ -497,9 +499,9 @@ fn is_in_range(form: &Conversion, text: &str) -> bool {
 }
 
 impl Transaction {
-    /// Builds a change event's details, with a sequence string by which events are ordered. It
-    /// consists of the commit LSN, the change's number in the transaction, and `part`. If an update
-    /// is emitted as a delete and an insert, their `part` is 0 and 1.
+    /// Builds a change event's metadata, with the sequence string by which events are ordered. That
+    /// string consists of the commit LSN, the change's number in the transaction, and `part`. An
+    /// update that is emitted as a delete and an insert uses `part` 0 and 1.
     fn details(self, part: u8) -> EventDetails {
         let sequence = format!("{:016x}{:010x}{part}", self.commit_lsn, self.changes);
         EventDetails { sequence: Some(sequence), ..EventDetails::default() }

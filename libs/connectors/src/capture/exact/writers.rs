@@ -12,7 +12,8 @@ use crate::capture::structure::Structure;
 use crate::database::Result;
 use crate::postgres::Connection;
 
-/// The transactions that have to end before each published table may be copied.
+/// The PostgreSQL transactions to wait for before copying each table of the publication. They began
+/// early enough that the replication stream may lack their writes.
 #[derive(Default)]
 pub(super) struct EarlierWriters {
     /// By the OID of each published table that holds rows.
@@ -21,15 +22,17 @@ pub(super) struct EarlierWriters {
     pub(super) stream_start_lsn: u64,
 }
 
-/// A table or leaf partition in the PostgreSQL publication, with the version of its entry there. It
-/// tracks the open transactions that must end before its rows are copied.
+/// A table or leaf partition that belongs to the PostgreSQL publication, with the version of that
+/// membership. It also tracks the open transactions that must end before the table's rows are
+/// copied.
 struct Leaf {
     membership_version: String,
     wait: WaitCondition,
 }
 
-/// The event that a table's copy waits for: the end of the open transactions that write to the
-/// table, or a restart of the replication stream after them.
+/// The condition to wait for before a captured table's rows can be copied. First the open
+/// transactions that write to the table must end, and then the replication stream must restart from
+/// a point after them.
 enum WaitCondition {
     Transactions(Vec<u32>),
     /// The writers have ended, and a copy needs a stream that started at this LSN or later.
@@ -70,9 +73,9 @@ impl EarlierWriters {
         Ok(())
     }
 
-    /// Tells whether a copy of the table may begin. All transactions that wrote to it before it
-    /// joined the publication must have ended. The replication stream must also have started at or
-    /// after the minimum LSN recorded for this table.
+    /// Tells whether copying the table's existing rows may begin. All transactions that wrote to
+    /// the table before it joined the PostgreSQL publication must have ended. The replication
+    /// stream must also have started at or after the minimum LSN recorded for the table.
     pub(super) fn allow_copy(&self, table: &Structure) -> bool {
         self.wait_conditions(table)
             .all(|wait| matches!(wait, Some(WaitCondition::StreamFrom(lsn)) if *lsn <= self.stream_start_lsn))
@@ -87,8 +90,9 @@ impl EarlierWriters {
         })
     }
 
-    /// Tells whether restarting the replication stream at `lsn` would unblock the copy of a table.
-    /// A copy can be waiting for a stream that starts at a later LSN than the current one did.
+    /// Tells whether restarting PostgreSQL's replication stream at `lsn` would let the copying of
+    /// some table begin. That is so if a table requires a stream that starts at a minimum LSN which
+    /// `lsn` reaches but the current stream's start does not.
     pub(super) fn need_stream_from(&self, lsn: u64) -> bool {
         let passed = self.stream_start_lsn + 1..=lsn;
         self.leaves

@@ -222,8 +222,8 @@ pub(super) fn unsupported_value_error(column: &Column) -> Error {
     ))
 }
 
-/// Converts a value to a parameter, whatever its column's type; `None` if it is no scalar or the
-/// database cannot represent it.
+/// Converts a Connect value to a SQL statement parameter, regardless of its column's type. Returns
+/// `None` if the value is not a scalar, or the database cannot represent it.
 fn scalar<'a>(value: &'a Value, schema: &Schema, dialect: Dialect, zone: &Zone) -> Option<Cell<'a>> {
     let float = |number: f64| {
         (dialect == Dialect::Postgres || number.is_finite() || dialect == Dialect::Sqlite && !number.is_nan())

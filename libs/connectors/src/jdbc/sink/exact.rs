@@ -74,8 +74,8 @@ struct Event<'a> {
 impl CopyState {
     pub(crate) const TABLE: &str = "_ottla.copies_v1";
 
-    /// Returns whether the topic has neither a table nor a recorded problem, as after the source
-    /// table was dropped.
+    /// Tells whether this state records neither a target table nor a problem for its topic. That is
+    /// the case after the source table was dropped.
     pub(crate) fn is_dropped(&self) -> bool {
         self.table.is_none() && self.problem.is_none()
     }
@@ -350,8 +350,9 @@ fn connect(database: &Database, context: &Context) -> Result<Box<dyn Driver>> {
     Ok(driver)
 }
 
-/// Begins a transaction in which no other user's function can overload a built-in one, and in which
-/// row-level security fails a statement instead of hiding rows from it.
+/// Begins a PostgreSQL transaction with two safeguards. The search path is only `pg_catalog`, so
+/// other users' functions cannot overload built-in ones. Row-level security fails a statement
+/// instead of silently hiding rows from it.
 fn begin(driver: &mut dyn Driver) -> database::Result<()> {
     driver.run("BEGIN")?;
     driver.run("SET LOCAL search_path = pg_catalog")?;

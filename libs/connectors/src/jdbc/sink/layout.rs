@@ -77,6 +77,8 @@ enum Source {
 }
 
 impl Settings {
+    /// Reads the JDBC sink's settings for tables, primary keys and the insert mode. Fails if they
+    /// contradict each other.
     pub(super) fn new(config: &Config) -> Result<Self> {
         let operation = match config.string("insert.mode") {
             "upsert" => Operation::Upsert,
@@ -245,8 +247,9 @@ impl Settings {
         Ok(columns.into_iter().map(|column| Column { is_key: true, ..column }).collect())
     }
 
-    /// Returns the key columns for the fields that `pk.fields` names, or for all fields if it is
-    /// empty.
+    /// Returns the primary key columns for the fields of `schema` that `pk.fields` names, or for
+    /// all fields if that setting is empty. `part` names the record's key or value in the error for
+    /// a missing field.
     fn configured_key_columns(
         &self,
         schema: &Schema,
@@ -490,7 +493,8 @@ impl Layout {
         }
     }
 
-    /// Returns the SQL for this many rows, building and caching it on first use.
+    /// Returns the SQL statement that writes `rows` rows to the table, building and caching it on
+    /// first use.
     pub(super) fn statement(&self, rows: usize) -> Rc<str> {
         // A prepared statement keeps the types that it has inferred, so an altered table needs
         // another.
@@ -505,10 +509,9 @@ impl Layout {
         self.statements.borrow_mut().entry(rows).or_insert_with(sql).clone()
     }
 
-    /// Returns an extra SQL assignment that keeps a MySQL upsert from updating a row with a
-    /// different primary key. MySQL would otherwise update a row that matches on any unique index.
-    /// The assignment fails the statement by setting a key column to null. Empty for other
-    /// databases.
+    /// Returns an extra assignment for a MySQL upsert, or an empty string for other databases.
+    /// MySQL updates a row that matches on any unique index, even if its primary key differs. In
+    /// that case the assignment sets a key column to null, which fails the statement.
     fn same_key_check(&self, keys: &[String]) -> String {
         let required = self.columns.iter().find(|column| column.is_key && !column.target.is_nullable);
         let Some(required) = required.filter(|_| self.dialect == Dialect::MySql) else {

@@ -56,8 +56,8 @@ impl Tables {
         self.layouts.clear();
     }
 
-    /// Returns whether the columns of one of these layouts' tables have changed in the database. If
-    /// so, clears all cached layouts.
+    /// Tells whether any table's columns in the database now differ from those recorded in its
+    /// cached layout, among `layouts`. If so, clears all cached layouts.
     pub(super) fn has_changed<'a>(
         &mut self,
         driver: &mut dyn Driver,
@@ -383,9 +383,10 @@ fn shares_column(column: &Column, all: &[Column], existing: &[TableColumn]) -> b
     })
 }
 
-/// Guards against running another PostgreSQL user's overloaded function or operator. Fails if one
-/// of the table's triggers could do so. For each column whose type comes from an extension, records
-/// where its operators are, so that statements can name them in full.
+/// Makes sure that writing to `table` cannot run a function or operator that another PostgreSQL
+/// user has overloaded. Fails if one of the table's triggers could call such an overload. For each
+/// column whose type comes from an extension, records that extension's schema, so that statements
+/// can qualify its operators.
 fn rule_out_overloads(
     driver: &mut dyn Driver,
     table: &TableId,
@@ -406,13 +407,14 @@ fn rule_out_overloads(
     Ok(())
 }
 
+/// Tells whether the Connect schema of the column's field has a default value.
 fn has_default(column: &Column) -> bool {
     column.schema.default_value().is_some()
 }
 
-/// Returns whether a field's default may be wrong for the rows that existed before its column was
-/// added. Debezium reports a function such as `now()` as a default of zero, and Ottla's capture
-/// marks such a field with `NO_BACKFILL`.
+/// Tells whether a field's default may be wrong for the rows that existed before its column was
+/// added. This is so if the source column's default is a function such as `now()`. Debezium reports
+/// such a default as zero, and Ottla's capture marks the field with `NO_BACKFILL`.
 fn has_doubtful_default(schema: &Schema) -> bool {
     let is_zero = |value: &Value| match value.as_str() {
         Some(text) => {

@@ -180,7 +180,8 @@ impl Mapping {
         fraction.bytes().take_while(u8::is_ascii_digit).skip(3).any(|digit| digit != b'0')
     }
 
-    /// Converts microseconds since 1970 by `timestamp.granularity`; `None` on overflow.
+    /// Converts microseconds since 1970 to the representation that `timestamp.granularity` selects.
+    /// Returns `None` on overflow.
     fn timestamp(&self, micros: i64) -> Option<Value> {
         let finer = |digits| i128::from(micros) * 10_i128.pow(digits) / i128::from(SECOND);
         Some(match self.timestamp {

@@ -47,6 +47,8 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// Reads the JDBC source's polling settings. Fails if the chosen `mode` or `query` lacks a
+    /// column or topic that it needs.
     pub(super) fn new(config: &Config) -> Result<Self> {
         let (database, mode) = (Database::new(config)?, config.string("mode"));
         let incrementing = mode.ends_with("incrementing").then(|| database.name(config.string(INCREMENTING)));
@@ -635,7 +637,8 @@ impl Scan<'_> {
         Ok(SchemaAndValue::new(schema.clone(), Value::Struct(values.collect::<Result<_>>()?)))
     }
 
-    /// Counts and warns of a value that is truncated to milliseconds.
+    /// Warns that the time values of `column` are truncated to milliseconds, and adds one to the
+    /// `rounded_values` counter.
     fn warn_of_cut(&self, column: &str, kind: SqlType) {
         let advice = match kind {
             SqlType::Timestamp => "timestamp.granularity=micros_long keeps all digits",

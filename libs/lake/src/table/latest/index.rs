@@ -86,8 +86,9 @@ impl Index {
         Self { recent: HashMap::new(), store: None, directory: state_dir.join(format!("{PREFIX}{table}")) }
     }
 
-    /// Reopens the index on disk and returns its checkpoint, if a writer saved it at this snapshot.
-    /// One saved at another snapshot is deleted.
+    /// Reopens the index from keys to rows that an earlier writer saved on disk, and returns the
+    /// checkpoint saved with it. The index must have been saved at the Iceberg snapshot
+    /// `snapshot_id`; otherwise it is deleted and `None` is returned.
     pub(super) fn restore(&mut self, snapshot_id: Option<i64>) -> Option<Checkpoint> {
         let path = self.directory.join(CHECKPOINT);
         let directory = path.exists().then(|| Directory::lock(&self.directory))?.ok()??;
@@ -238,13 +239,15 @@ fn delete_abandoned(state_dir: &Path) -> io::Result<()> {
 }
 
 impl Entry {
-    /// Encodes the entry for storage on disk.
+    /// Encodes this entry of the key index as five 32-bit words, for storage on disk: the row's
+    /// file, position and partition, and both halves of its timestamp.
     fn words(self) -> [u32; 5] {
         let Self { place, partition, timestamp } = self;
         [place.file, place.position, partition.cast_unsigned(), (timestamp >> 32) as u32, timestamp as u32]
     }
 
-    /// Decodes an entry as stored on disk; `None` if the bytes are too short.
+    /// Decodes an entry of the on-disk key index: the location of the key's latest row, and that
+    /// record's partition and timestamp. Returns `None` if the bytes are too short.
     fn read(bytes: &[u8]) -> Option<Self> {
         let [file, position, partition, high, low] =
             bytes.as_chunks().0.first_chunk()?.map(u32::from_le_bytes);

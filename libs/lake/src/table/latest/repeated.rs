@@ -7,10 +7,10 @@ use super::LatestRows;
 use crate::error::Result;
 
 impl LatestRows {
-    /// Returns the id of a row to add or delete in a table without a key, where identical rows
-    /// share a `digest` and are numbered. An added row gets the next number, and a deletion gets
-    /// the highest, or `None` if no such row exists. The count of identical rows changes at once,
-    /// so the caller must then push the update.
+    /// Returns the id of a row to add to or delete from a table without a key. Identical rows share
+    /// a `digest`, so the id also includes a sequence number. An added row gets the next number. A
+    /// deletion gets the highest one in use, or `None` if there is no such row. The count of
+    /// identical rows changes at once, so the caller must go on to record the addition or deletion.
     pub(crate) fn id_among_equals(&mut self, digest: Vec<u8>, is_added: bool) -> Result<Option<Vec<u8>>> {
         let count =
             self.equal_rows.get(&digest).copied().map_or_else(|| self.count_equal_rows(&digest), Ok)?;

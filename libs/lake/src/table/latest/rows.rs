@@ -22,8 +22,9 @@ use crate::table::Table;
 use crate::table::reading::conform_batch;
 
 impl Table {
-    /// Sends each live row as a line of JSON, stopping early if the receiver is gone. A value in
-    /// the overflow column `_rest` replaces that of its own column.
+    /// Sends each row that is not deleted as a line of JSON, stopping early if the receiver is
+    /// gone. A value that was stored in the overflow column `_rest` is output under its original
+    /// column's name, replacing that column's value.
     pub(crate) async fn send_rows(&self, lines: &Sender<Result<String>>) -> Result {
         let schema = schema_to_arrow_schema(self.metadata().current_schema())?;
         let own = (0..schema.fields().len()).filter(|index| !schema.field(*index).name().starts_with(KAFKA));

@@ -16,8 +16,8 @@ use crate::error::Result;
 use crate::table::reading::conform_batch;
 use crate::table::{DataFiles, Table};
 
-/// The values that a batch's partial updates omit: for each field and row, the location of the
-/// earlier row to copy from.
+/// The locations of the unchanged column values that a batch of row updates has left out. For each
+/// field name and updated row, it holds the table's earlier row from which to copy the value.
 #[derive(Default)]
 pub(super) struct OmittedValues(BTreeMap<String, BTreeMap<u32, RowLocation>>);
 
@@ -84,9 +84,10 @@ impl OmittedValues {
         Ok(RecordBatch::try_new(schema, columns)?)
     }
 
-    /// Reads earlier rows from the data files, to fill in the values that partial updates omitted.
-    /// Only the columns of `own`, the batch being written, are read. Returns `own` followed by the
-    /// batches read, and each earlier row's position in them.
+    /// Reads the table's earlier rows that hold the values which partial updates have omitted.
+    /// `own` is the batch of updates being written, and only its columns are read. Returns a list
+    /// of batches that begins with `own`, and a map from each earlier row's location to its
+    /// position in that list.
     async fn read(
         &self,
         own: RecordBatch,

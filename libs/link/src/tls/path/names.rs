@@ -89,8 +89,9 @@ impl GeneralName {
         })
     }
 
-    /// Whether the name is in the subtree of `base`, or `None` if their types differ. If that is
-    /// uncertain, as for a name with a wildcard, the result is `in_doubt`.
+    /// Tells whether this certificate name falls under the X.509 name constraint `base`. Returns
+    /// `None` if they are different kinds of name. Returns `Some(in_doubt)` if the answer is
+    /// uncertain, as for a name with a wildcard.
     fn is_within(&self, base: &Self, in_doubt: bool) -> Option<bool> {
         Some(match (self, base) {
             (Self::Dns(_), Self::Dns(base)) if base.is_empty() => true,

@@ -62,9 +62,9 @@ fn extension_entries<'a>(
     std::iter::from_fn(move || all.identified())
 }
 
-/// Reads the `SkipCerts` limit with the tag `wanted` from a certificate policy extension. Returns
-/// `usize::MAX` if it is missing. A value of several bytes gives that too, since no chain is so
-/// long.
+/// Reads the `SkipCerts` count with the DER tag `wanted` from an X.509 policy extension. Returns
+/// `usize::MAX`, meaning no limit, if the count is missing. A count longer than one byte is treated
+/// likewise, since no certificate chain is that long.
 fn skip_certs_limit(fields: Option<Der<'_>>, wanted: u8) -> usize {
     match fields.unwrap_or_default().all().find(|(tag, _)| *tag == wanted) {
         Some((_, Der([count]))) => usize::from(*count),

@@ -49,7 +49,8 @@ pub fn read(store: &mut Store, text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Parses an old OpenSSL key: `cipher,iv`, then the body. The IV is one block of the cipher.
+/// Parses an encrypted private key in OpenSSL's traditional PEM format. `text` holds `cipher,iv`
+/// followed by the base64 body. The IV is in hexadecimal, and one cipher block long.
 fn parse_traditional_key(text: &str) -> Option<StoredKey> {
     let (cipher, rest) = text.trim_start().split_once(',')?;
     let is_narrow = ["DES", "RC2", "BF", "IDEA", "CAST"].iter().any(|name| cipher.starts_with(name));

@@ -30,6 +30,7 @@ impl<'a> Input<'a> {
         !self.rest.is_empty()
     }
 
+    /// Consumes and returns the next `count` bytes. Fails if fewer remain.
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], DataError> {
         self.rest.split_off(..count).ok_or_else(too_short)
     }
@@ -56,8 +57,8 @@ impl<'a> Input<'a> {
         long.try_into().map_err(|_| invalid(format_args!("an int is {long}")))
     }
 
-    /// Reads an Avro `bytes` value, which is prefixed by its length. A raw input has no prefix, so
-    /// all of its remaining bytes are taken.
+    /// Reads an Avro `bytes` value, which is prefixed by its length. If the input's `is_raw` flag
+    /// is set, there is no prefix and all remaining bytes are taken.
     pub(super) fn bytes(&mut self) -> Result<&'a [u8], DataError> {
         let length = if self.is_raw { self.rest.len() as i64 } else { self.long()? };
         self.take(length.try_into().map_err(|_| invalid(format_args!("a length is {length}")))?)
@@ -86,8 +87,8 @@ impl<'a> Input<'a> {
         valid.ok_or_else(|| invalid(format_args!("{index} is no index among {count} {of}")))
     }
 
-    /// Whether an array or a map has another item. `left` holds the items left in the current
-    /// block, and starts at 0.
+    /// Tells whether the Avro array or map being read has another item, reading the next block's
+    /// header if needed. `left` counts the items left in the current block, and must start at 0.
     pub(super) fn has_item(&mut self, left: &mut u64) -> Result<bool, DataError> {
         if *left == 0 {
             let count = self.long()?;
@@ -105,6 +106,7 @@ fn too_short() -> DataError {
     invalid("it ends too soon")
 }
 
+/// Builds the error for a record that is not valid Avro for its schema.
 fn invalid(reason: impl std::fmt::Display) -> DataError {
     DataError::new(format_args!("the record is not Avro of this schema: {reason}"))
 }

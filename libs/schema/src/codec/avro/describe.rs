@@ -50,7 +50,8 @@ impl SchemaGenerator {
         })
     }
 
-    /// Translates a schema as if it were not optional.
+    /// Translates a Connect schema to the JSON of an Avro type, ignoring whether the schema is
+    /// optional.
     fn required_type(&mut self, schema: &Schema) -> Result<Json, DataError> {
         let name = self.type_name(schema);
         if let Some(name) = name.as_ref().filter(|_| schema.kind() != Type::Map)
@@ -105,7 +106,8 @@ impl SchemaGenerator {
         })
     }
 
-    /// Records the definition of `name`, and returns whether this is its first use.
+    /// Records the definition of the named Avro type `name`, and returns whether the name is new.
+    /// Fails if a different type already has that name.
     fn define(&mut self, name: &str, schema: &Schema) -> Result<bool, DataError> {
         match self.defined.insert(name.to_owned(), schema.clone()) {
             Some(known) if !known.has_shape_of(schema) => {

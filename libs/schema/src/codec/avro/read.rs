@@ -107,7 +107,8 @@ impl ValueDecoder<'_> {
         Ok(Value::Array(values))
     }
 
-    /// Reads a map. If `keys` is `None`, its keys are strings.
+    /// Decodes a map whose keys and values have the Avro types `keys` and `values`. If `keys` is
+    /// `None`, the keys are strings, as in a plain Avro map.
     fn map(
         &mut self,
         keys: Option<NodeId>,

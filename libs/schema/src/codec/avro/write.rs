@@ -213,7 +213,8 @@ fn unwrap_union(data: TypedValue<'_>) -> TypedValue<'_> {
     }
 }
 
-/// Returns the two fields of a key-value record, so that a map can be written as an array of those.
+/// Returns the key and value fields of the Avro type `element`, if it is a record of two fields
+/// whose first is named `key`. A map can be written as an array of such records.
 fn entry_fields(avro: &AvroSchema, element: NodeId) -> Option<(&Field, &Field)> {
     let Kind::Record { fields, .. } = &avro[element].kind else { return None };
     if let [key, value] = fields.as_slice() { (key.name == "key").then_some((key, value)) } else { None }

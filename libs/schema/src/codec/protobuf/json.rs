@@ -56,8 +56,8 @@ pub(in crate::codec) fn from_json(
     parsed.encode(out).map_err(DataError::new)
 }
 
-/// Rewrites large whole numbers such as `9007199254740993.0` as integers, which a double would
-/// round.
+/// Rewrites large whole numbers such as `9007199254740993.0` as JSON integers, since parsing them
+/// as doubles would round them.
 fn with_whole_numbers(json: &Json) -> Json {
     match json {
         Json::Array(items) => Json::array(items.iter().map(with_whole_numbers)),
@@ -150,8 +150,9 @@ impl MessagePreparer {
     }
 }
 
-/// A JSON formatter with Java's number formats and with limits on depth and size. `prost_reflect`
-/// lacks those: it decodes each `Any` inside an `Any` with a fresh depth limit.
+/// A formatter that prints Protobuf messages as JSON with Java's number formats, and limits the
+/// output's depth and size. The depth limit of `prost_reflect` is not enough, since it starts
+/// afresh for each nested `Any`.
 struct BoundedFormatter {
     depth: usize,
     budget: Budget,

@@ -245,8 +245,8 @@ fn write_scalar(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Option<()> {
     Some(())
 }
 
-/// Returns the number of the enum value `name`. A placeholder name that begins with
-/// `UNKNOWN_SYMBOL` gives the number at its end.
+/// Returns the number of the Protobuf enum value `name`. For the placeholder of an unknown value,
+/// which begins with `UNKNOWN_SYMBOL`, it parses the number after the last underscore.
 fn symbol_number(symbols: &EnumDescriptor, name: &str) -> Option<i32> {
     let unknown = || name.strip_prefix(UNKNOWN_SYMBOL)?.rsplit('_').next()?.parse().ok();
     symbols.get_value_by_name(name).map(|symbol| symbol.number()).or_else(unknown)

@@ -231,7 +231,8 @@ fn fit_score(schema: &Schema, json: &Json) -> usize {
     }
 }
 
-/// Returns whether the double `near` prints as a different number from `text`.
+/// Returns whether the number in `text` lost precision when parsed as the double `near`, so that
+/// `near` prints as a different number.
 fn is_rounded(near: f64, text: &str) -> bool {
     (text.len() > 15 || !near.is_normal())
         && decimal::parse(&java::double(near)).ok() != decimal::parse(text).ok()
@@ -265,7 +266,8 @@ fn from_number(schema: &Schema, text: &str) -> Result<Value, DataError> {
     value.ok_or_else(|| type_mismatch(schema.type_name(), format_args!("the number {text}")))
 }
 
-/// Converts a JSON string to a value of a schema that is not `STRING`.
+/// Converts a JSON string to a value of a non-string schema: base64 to bytes or a decimal, and NaN
+/// or infinity to a float. Fails for anything else.
 pub(in crate::json) fn from_string(schema: &Schema, text: &str) -> Result<Value, DataError> {
     let refusal = || type_mismatch(schema.type_name(), format_args!("the string {}", java::quoted(text)));
     let not_finite = java::parse_double(text).filter(|number| !number.is_finite());

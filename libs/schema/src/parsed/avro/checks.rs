@@ -72,9 +72,9 @@ impl DefaultsChecker<'_> {
         })
     }
 
-    /// Checks default values against their Avro types, and returns whether any check gives
-    /// `verdict`, where true means valid. A missing value is invalid. Returns `None` if the limit
-    /// on steps or depth is reached.
+    /// Tells whether any of the default `values` is valid for its Avro type or, if `verdict` is
+    /// false, whether any is invalid. A missing value is invalid. Returns `None` if the limit on
+    /// checking steps or nesting depth is reached.
     fn any_with_verdict<'v>(
         &mut self,
         verdict: bool,

@@ -312,6 +312,8 @@ fn doc(json: &Json) -> Option<String> {
     json["doc"].as_str().map(str::to_owned)
 }
 
+/// Parses the optional `aliases` attribute of an Avro type or field. Fails unless it is an array of
+/// strings.
 fn aliases(json: &Json) -> ParseResult<IndexSet<&str>> {
     let Some(aliases) = json.get("aliases") else { return Ok(IndexSet::new()) };
     let names = aliases.as_array().and_then(|aliases| aliases.iter().map(Json::as_str).collect());

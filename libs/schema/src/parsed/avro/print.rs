@@ -10,7 +10,8 @@ impl AvroSchema {
         self.print(&self.referenced, false)
     }
 
-    /// Prints the schema with the types of its references written out.
+    /// Prints the schema as self-contained JSON, with the definitions of the types from referenced
+    /// schemas inlined.
     pub(in crate::parsed) fn print_resolved(&self) -> Option<String> {
         self.print(&[], false)
     }

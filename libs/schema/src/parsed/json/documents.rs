@@ -177,7 +177,8 @@ impl ContentKind {
     }
 }
 
-/// The identifiers and `$ref`s collected from the documents, for resolving the references.
+/// An index of the `$id`s, anchors and `$ref`s in a set of JSON Schema documents, used to resolve
+/// the references.
 struct Index<'a> {
     documents: &'a [Document],
     /// The place of each document, `$id` and anchor, by its URL.

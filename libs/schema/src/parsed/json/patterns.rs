@@ -36,8 +36,8 @@ pub(super) struct Patterns {
 /// The pattern that boon gets in place of each key of `patternProperties`.
 pub(super) type NameLists = IndexMap<String, String>;
 
-/// The thread-local state for matching the regular expressions that `boon`, the JSON Schema
-/// validator, cannot compile. They are checked through custom formats instead.
+/// The thread-local state for matching the JSON Schema patterns that the validator library `boon`
+/// cannot compile. Such patterns are matched by custom `format` checks, which use this state.
 #[derive(Default)]
 struct Matching {
     patterns: Arc<IndexMap<String, JavaPattern>>,
@@ -49,8 +49,9 @@ struct Matching {
 thread_local!(static MATCHING: RefCell<Matching> = RefCell::default());
 
 impl Patterns {
-    /// Collects the regular expressions that the validator library `boon` cannot compile but
-    /// `JavaPattern` can. One that neither accepts is left to `boon`, whose error names its place.
+    /// Collects a JSON Schema's regular expressions that the validator library `boon` cannot
+    /// compile but `JavaPattern` can. An expression that neither accepts is skipped, so that `boon`
+    /// reports it with its location in the schema.
     pub(super) fn of(documents: &Documents) -> Self {
         let (mut of_strings, mut of_names) = (BTreeSet::new(), BTreeSet::new());
         let mut nodes: Vec<_> =
@@ -77,10 +78,10 @@ impl Patterns {
         Self { of_strings: Arc::new(compiled(of_strings)), of_names: compiled(of_names) }
     }
 
-    /// Builds the `allOf` subschemas that replace a `pattern` which the validator library `boon`
-    /// cannot compile; `None` for other patterns. A custom `format` check does the matching
-    /// instead, but it takes no parameters. So the first subschemas pass it the pattern's index, as
-    /// one `format` for each bit, and the last one runs the match.
+    /// Builds `allOf` subschemas that replace a `pattern` which the validator library `boon` cannot
+    /// compile. Returns `None` for other patterns. The last subschema is a custom `format` check
+    /// that runs the match. Such a check takes no parameters, so the subschemas before it spell out
+    /// the pattern's index in binary, one `format` per bit.
     pub(super) fn as_formats(&self, pattern: &str) -> Option<Vec<Value>> {
         let bits = format!("{:b}", self.of_strings.get_index_of(pattern)?);
         let formats = bits.chars().map(|bit| BIT_FORMATS[usize::from(bit == '1')]).chain([MATCH_FORMAT]);
@@ -123,8 +124,8 @@ impl Patterns {
     }
 }
 
-/// Enables format assertions, and registers the custom formats that handle regular expressions
-/// which `boon` cannot compile.
+/// Makes the JSON Schema validator `boon` enforce the `format` keyword. Also registers the custom
+/// formats that check the regular expressions which `boon` cannot compile itself.
 pub(super) fn register_formats(compiler: &mut Compiler) {
     compiler.enable_format_assertions();
     compiler.register_format(Format { name: BIT_FORMATS[0], func: push_bit::<0> });
@@ -133,17 +134,17 @@ pub(super) fn register_formats(compiler: &mut Compiler) {
     compiler.register_format(Format { name: REGEX_FORMAT, func: check_regex });
 }
 
-/// Appends `BIT` to the thread-local index that selects the next regular expression to match. It is
-/// registered as a custom `format` check that always passes. The index is passed bit by bit because
-/// such checks take no parameters.
+/// Appends `BIT` to a thread-local number, which selects the regular expression to match next. The
+/// JSON Schema validator calls this function as a custom `format` check, which always passes. Such
+/// checks take no parameters, so the number is passed as a series of them, one per bit.
 fn push_bit<const BIT: usize>(_: &Value) -> Result<(), Box<dyn Error>> {
     MATCHING.with_borrow_mut(|matching| matching.index = (matching.index << 1) | BIT);
     Ok(())
 }
 
 /// Checks a string against a JSON Schema `pattern` that the validator library `boon` cannot
-/// compile. `boon` calls this as a custom format check, and passes only the value. The pattern's
-/// index therefore comes from thread-local state, which earlier calls of `push_bit` have set.
+/// compile. `boon` calls this as a custom format check, with no way to say which pattern applies.
+/// Earlier calls of `push_bit` therefore leave the pattern's index in thread-local state.
 fn check_match(value: &Value) -> Result<(), Box<dyn Error>> {
     MATCHING.with_borrow_mut(|Matching { patterns, index, failure }| {
         let pattern = patterns.get_index(std::mem::take(index)).filter(|_| failure.is_none());

@@ -24,6 +24,7 @@ pub(super) struct Validator {
 }
 
 impl Validator {
+    /// Compiles a JSON Schema and the documents that it references into a validator.
     pub(super) fn new(documents: &Documents) -> Result<Self, SchemaError> {
         let with = |patterns: Patterns| {
             let compiled = Compiled::new(documents, &patterns, patterns.name_lists(&Value::Null)?)?;
@@ -45,8 +46,8 @@ impl Validator {
     }
 }
 
-/// A JSON Schema compiled by the validator library `boon`. A `patternProperties` pattern that
-/// `boon` cannot compile is replaced by a list of matching property names. Those names come from
+/// A JSON Schema compiled by the validator library `boon`. If `boon` cannot compile a pattern in
+/// `patternProperties`, the pattern is replaced by a list of the property names that match it in
 /// the value being validated.
 struct Compiled {
     schemas: Schemas,
@@ -74,6 +75,8 @@ impl Compiled {
         Ok(Self { schemas, root, name_lists })
     }
 
+    /// Validates a JSON value against this compiled JSON Schema. The error gives the location and
+    /// innermost cause of the first violation.
     fn validate(&self, value: &Value) -> Result<(), SchemaError> {
         let Err(error) = self.schemas.validate(value, self.root) else { return Ok(()) };
         let mut cause = &error;
@@ -145,8 +148,9 @@ impl Rewriter<'_> {
         }
     }
 
-    /// Replaces the regular expressions in one schema's keywords that `boon` cannot compile, with
-    /// custom formats or lists of property names.
+    /// Rewrites the regular expressions in one schema's `keywords` that the validator crate `boon`
+    /// cannot compile. A `pattern` becomes custom formats, and a key of `patternProperties` becomes
+    /// a list of property names.
     fn replace_patterns(&self, keywords: &mut Map<String, Value>) {
         match keywords.get("format").and_then(Value::as_str) {
             // Formats are asserted for patterns, but in these drafts they only annotate.

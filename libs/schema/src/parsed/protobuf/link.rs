@@ -37,11 +37,14 @@ pub(super) struct Linker<'a> {
 }
 
 impl<'a> Linker<'a> {
+    /// Creates a linker with an empty descriptor pool. `references` holds the schemas that a
+    /// `.proto` file may import, by name.
     pub(super) fn new(references: &'a [(String, ParsedSchema)]) -> Self {
         Self { pool: DescriptorPool::new(), references, importing: Vec::new() }
     }
 
-    /// Adds the file of a path to the pool. Returns `false` if there is no such file.
+    /// Resolves the Protobuf import `path` among the schema's references and the built-in files,
+    /// and adds that file to the descriptor pool. Returns `false` if there is no such file.
     pub(super) fn import(&mut self, path: &str) -> Result<bool, SchemaError> {
         if self.pool.get_file_by_name(path).is_some() {
             return Ok(true);
@@ -65,8 +68,8 @@ impl<'a> Linker<'a> {
         added.map(|_| true).map_err(|error| error.in_reference(path))
     }
 
-    /// Links a file and its imports into the pool. The flag says whether its custom options had to
-    /// be dropped.
+    /// Adds the parsed `.proto` file `written` and its imports to the descriptor pool, resolving
+    /// their type names. Returns its descriptor, and whether its custom options had to be dropped.
     fn add(
         &mut self,
         name: &str,

@@ -99,6 +99,8 @@ fn parse_fields(
     }
 }
 
+/// Parses an option's value in Protobuf text format: a scalar, a list or a message. `levels` is the
+/// nesting depth that is still allowed.
 fn parse_value(tokens: &mut Peekable<Tokens<'_>>, levels: usize) -> Result<OptionValue, &'static str> {
     let levels = levels.checked_sub(1).ok_or(TOO_DEEP)?;
     let is_string = |token: &&str| token.starts_with(['"', '\'']);

@@ -61,6 +61,7 @@ pub(super) fn needs_location(path: &[i32]) -> bool {
     path == [tag::FILE_SYNTAX] || last_tag.is_some_and(|tag| matches!(tag, 4 | 5 | 9 | 10))
 }
 
+/// Indents each line of `text` by two spaces.
 pub(super) fn indented(text: &str) -> String {
     text.lines().flat_map(|line| ["  ", line, "\n"]).collect()
 }

@@ -83,8 +83,8 @@ impl Servers {
         Self { caller: Some((headers, OnceLock::new())), ..self.clone() }
     }
 
-    /// Sends a request with retries, and returns the body of a successful response. It blocks, and
-    /// may be called within any runtime.
+    /// Sends a request to the schema registry with retries, and returns the body of a successful
+    /// response. It blocks the calling thread, and works even inside an async runtime.
     pub(super) fn send(&self, method: &Method, path: &str, body: Bytes) -> Result<Bytes> {
         ottla_link::links::wait(self.send_with_retries(method, path, body))
     }
@@ -187,6 +187,8 @@ impl Servers {
 }
 
 impl Server {
+    /// Sets up the HTTP client for the schema registry at `url`, with the TLS and login settings in
+    /// `keys`. Fails if the URL or those settings are invalid.
     fn new(url: &str, keys: &Keys) -> Result<Self> {
         // The text is not repeated, since it may hold a password.
         let invalid = || {
@@ -278,7 +280,8 @@ fn inherited_login(keys: &Keys) -> Result<String> {
     })
 }
 
-/// Converts text to a header value, blaming the setting `key` if it is invalid.
+/// Converts `value` to an HTTP header value. If it is invalid, the error names the setting `key` as
+/// its source.
 fn header(key: &str, value: &str) -> Result<HeaderValue> {
     value
         .try_into()

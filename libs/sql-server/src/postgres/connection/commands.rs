@@ -36,6 +36,8 @@ impl Connection {
         }
     }
 
+    /// Starts executing a PostgreSQL client's command, and returns its command tag or its pending
+    /// rows.
     pub(super) async fn run(&mut self, command: &Command) -> Result<CommandResult, PostgresError> {
         self.start(command, false).await
     }

@@ -41,8 +41,8 @@ pub(in crate::bounded) struct Rule {
     pub groupings: Vec<Vec<usize>>,
 }
 
-/// An aggregate with its `FILTER` and `ORDER BY`. With `ORDER BY`, the state buffers all inputs,
-/// each preceded by its sort keys.
+/// A compiled call of an aggregate function, with its `FILTER` and `ORDER BY` clauses. With `ORDER
+/// BY`, all of a group's inputs are buffered, each preceded by its sort keys.
 #[derive(Debug)]
 pub(in crate::bounded) struct Call {
     pub aggregate: Aggregate,
@@ -89,15 +89,17 @@ impl KeyedRows {
 }
 
 impl Rule {
-    /// Checks whether the grouping needs only precomputed keys and aggregate inputs
-    /// ([`KeyedRows`]): it has one grouping set and no aggregate with `ORDER BY`.
+    /// Tells whether this `GROUP BY` can accept rows whose keys and aggregate inputs are already
+    /// computed ([`KeyedRows`]). It can if it has one grouping set and no aggregate with `ORDER
+    /// BY`.
     pub(in crate::bounded) fn takes_keyed_rows(&self) -> bool {
         self.sets.len() == 1 && self.calls.iter().all(|call| call.order.is_empty())
     }
 }
 
 impl HashAggregate {
-    /// Creates the grouping operator on top of `input`.
+    /// Creates the hash aggregation operator that groups and aggregates the rows of `input` as
+    /// `rule` specifies. Its memory is counted in `account`.
     pub(in crate::bounded) fn tree(input: Tree, rule: Arc<Rule>, account: MemoryReservation) -> Tree {
         let (states, seen, row, key) = Default::default();
         Box::new(Self { input: Some(input), rule, states, seen, row, key, released: 0, account })

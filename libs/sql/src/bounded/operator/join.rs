@@ -41,8 +41,8 @@ pub(in crate::bounded) struct Stage {
 }
 
 impl Stage {
-    /// Creates a stage that stores the columns `kept` of each input row in a hash table indexed by
-    /// `keys`.
+    /// Creates the build phase of a hash join. It stores the columns `kept` of each row of `input`
+    /// in a hash table indexed by `keys`.
     pub(in crate::bounded) fn new(
         input: Tree,
         keys: Vec<Expression>,
@@ -68,7 +68,8 @@ impl Stage {
         Step::new(format!("Hold {}{by}", self.table.account.holder), [&self.input])
     }
 
-    /// Reads the input into the hash table, and publishes the table once the input ends.
+    /// Reads the build side of a hash join into its hash table. Once that input ends, hands the
+    /// table over to the join.
     pub(in crate::bounded) fn fill(&mut self, run: &mut ExecutionContext<'_>) -> Result<(), StopReason> {
         let (Table { values, ends, links, account, .. }, mut row, mut key) =
             (&mut self.table, Vec::new(), Key::default());
@@ -165,7 +166,8 @@ pub(in crate::bounded) struct Join {
     released: usize,
 }
 
-/// The definition of a join: its other side, its conditions and which unmatched rows it emits.
+/// The definition of a join operator: the relation in which incoming rows are looked up, the join
+/// conditions, and which side's unmatched rows are emitted.
 #[derive(Debug)]
 pub(in crate::bounded) struct Rule {
     pub side: BuildSide,
@@ -203,8 +205,8 @@ impl Join {
         })
     }
 
-    /// Positions the join at the first candidate for a probe row, in the hash table or the unnested
-    /// array.
+    /// Starts matching one row of the join's probe side. Moves the cursor to the first hash table
+    /// entry with the row's key or, when unnesting, to the first element of the row's array.
     fn look_up(&mut self, row: &[Value], run: &mut ExecutionContext<'_>) {
         self.must_emit_unmatched = self.rule.keeps_probing;
         self.position = match &self.rule.side {

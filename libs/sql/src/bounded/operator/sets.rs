@@ -37,7 +37,7 @@ impl Operator for Distinct {
     }
 }
 
-/// A stable sort: rows with equal keys stay in arrival order.
+/// The query operator that sorts its input rows. Rows with equal sort keys stay in arrival order.
 #[derive(Clone, Debug)]
 pub(in crate::bounded) struct Sort {
     input: Option<Tree>,
@@ -51,7 +51,8 @@ pub(in crate::bounded) struct Sort {
 }
 
 impl Sort {
-    /// Creates a sort operator that keeps only the first `wanted` rows, and at least one.
+    /// Creates an operator that sorts the rows of `input` by `keys`, and keeps only the first
+    /// `wanted` rows. A `wanted` of 0 counts as 1.
     pub(in crate::bounded) fn tree(
         input: Tree,
         keys: Vec<SortKey>,

@@ -43,7 +43,8 @@ impl TopN {
     /// sort is better.
     pub(in crate::bounded) const COUNT_MAX: usize = 1_000;
 
-    /// Creates the top-N operator on top of `input`.
+    /// Creates the operator that keeps only the top-ranked rows of `input`, as `rule` specifies.
+    /// Its memory is counted in `account`.
     pub(in crate::bounded) fn tree(input: Tree, rule: Rule, account: MemoryReservation) -> Tree {
         let (kept, arrived, key, released) = Default::default();
         Box::new(Self { input: Some(input), rule, kept, arrived, key, released, account })

@@ -172,7 +172,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Plans a function call in `FROM`. Any function but a table function gives one row.
+    /// Plans a function call in a `FROM` clause. A table function may yield many rows, and any
+    /// other function yields exactly one.
     fn function(&mut self, call: &Expr, qualifier: &Name, space: &Rc<Namespace>) -> Result<ResolvedFromItem> {
         let mut call = self.bind(call, space, &[])?;
         as_table_function(&mut call);
@@ -245,8 +246,9 @@ impl Planner<'_> {
 }
 
 impl Relations {
-    /// Appends a relation to the joined row, and merges its `USING` columns. An empty `using` means
-    /// a natural join.
+    /// Adds the next item of a `FROM` clause, whose columns follow those of the earlier items. Each
+    /// column named in `using` becomes a join condition, and appears only once in `*`. An empty
+    /// `using` means a natural join.
     fn add(&mut self, mut relation: Relation, using: Option<&[Name]>) -> Result<()> {
         let shared =
             self.star.iter().filter(|(name, _)| relation.star.iter().any(|column| column.0 == *name));
@@ -322,8 +324,9 @@ impl Relations {
         Ok(star.iter().map(|(name, expr)| (label(name, expr), expr.clone())).collect())
     }
 
-    /// Records that `->*` expands the map in column `position` of the joined row. Returns that
-    /// column with its source, or `None` if it does not come from a topic.
+    /// Records that the SQL operator `->*` expands a map column into one column per key. `position`
+    /// is the map's index in the joined row. Returns the column with its stream or table, or `None`
+    /// if it does not come from a topic.
     pub(super) fn expand_map(&self, position: usize) -> Option<(&catalog::Source, &catalog::Column)> {
         let relation = self.relations.iter().find(|relation| relation.columns.contains(&position))?;
         let Source::Input(_, input) = &relation.source else { return None };
@@ -333,7 +336,8 @@ impl Relations {
         Some((source, column))
     }
 
-    /// Returns the column names that a generated name must not clash with.
+    /// Iterates over the names of the columns that `*` would select. A name generated for an
+    /// unnamed column must not clash with them.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.star.iter().map(|(name, _)| &**name)
     }

@@ -127,7 +127,8 @@ impl Planner<'_> {
         Ok(flow)
     }
 
-    /// Plans the reading of one relation, filtered by the conditions on it alone.
+    /// Plans the scan of one relation in a join, applying the conditions that refer to no other
+    /// relation. `kept` lists the columns that later operators need.
     fn read(&mut self, relation: &Relation, step: &Step, kept: &[usize]) -> Result<Pipeline> {
         let exprs: Vec<_> = step.own.iter().map(|condition| condition.expr.clone()).collect();
         let filters = conditions(&relation.scope, &exprs, "WHERE")?;
@@ -291,7 +292,8 @@ fn shared_conjuncts(expr: &Expr) -> Vec<&Expr> {
 }
 
 impl Condition {
-    /// Returns whether the condition reads only this relation and may be applied before the joins.
+    /// Tells whether the condition reads only the `FROM` item with the index `relation`, and may be
+    /// applied to that item before the joins.
     fn is_only_of(&self, relation: usize) -> bool {
         !self.is_late && self.relations == 1 << relation
     }

@@ -163,8 +163,9 @@ impl Planner<'_> {
         )
     }
 
-    /// Returns the name that PostgreSQL gives a result column. `Err` holds a fallback name, which
-    /// an enclosing cast replaces.
+    /// Returns the name that PostgreSQL gives the result column for `expr`. `Err` is not a failure:
+    /// it holds a fallback name such as `?column?`, which an enclosing cast replaces with the name
+    /// of its type.
     fn postgres_name(&self, expr: &Expr) -> Result<String, String> {
         match (&expr.kind, expr.extension()) {
             (ExprKind::Column { name, .. } | ExprKind::Field { name, .. }, _) => Ok(name.text.clone()),
@@ -373,7 +374,9 @@ impl BoundSelect {
         }
     }
 
-    /// Plans the grouping, if there is one, and replaces `scope` with that of the grouped rows.
+    /// Plans the query's `GROUP BY` and aggregates, and replaces `scope` with the scope of the
+    /// grouped rows. `sets` lists the grouping sets, as indexes of the keys. Returns `None` if the
+    /// query neither groups nor aggregates.
     fn plan_grouping(&self, scope: &mut Scope, sets: &[Vec<usize>]) -> Result<Option<Rule>> {
         let outputs = || self.outputs();
         let calls = select::calls(scope, outputs(), is_aggregate)?;

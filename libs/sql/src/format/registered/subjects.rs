@@ -167,7 +167,8 @@ pub(crate) fn prepare_inserts(source: &mut Source, registry: Option<&dyn Registr
     Ok(())
 }
 
-/// Fetches the schema whose id the source names, which must exist, or else its subject's latest.
+/// Fetches a source's key or value schema from the registry. If the source names a schema id, that
+/// schema must exist. Otherwise returns the subject's latest schema, or `None` if there is none.
 fn fetch_schema(
     source: &Source,
     is_key: bool,

@@ -98,7 +98,8 @@ fn bind_buffered(
     }))
 }
 
-/// Binds an ordered-set aggregate, whose fraction and sort direction must be constants.
+/// Creates an ordered-set aggregate, such as a percentile, whose result `finish` computes from the
+/// collected values. The call's fraction and sort direction must be constants.
 fn bind_ordered_set(
     binding: &mut Binding<'_>,
     finish: fn(&BufferedAggregate, &[Value]) -> Value,

@@ -12,8 +12,8 @@ use crate::{Error, Result, Type, Value};
 /// The maximum number of distinct values in a histogram, as in ksqlDB.
 const HISTOGRAM_VALUES_MAX: usize = 1000;
 
-/// Updates the context's count of retained bytes when an aggregate's state stores `taken` and drops
-/// `given_up`.
+/// Updates `context`'s count of the bytes held by aggregate states. Adds the size of the newly
+/// stored value `taken`, and subtracts that of the discarded value `given_up`.
 fn track_retained_bytes(context: &mut Context, taken: &Value, given_up: Option<&Value>) {
     context.retained_bytes += weight(taken) as isize - given_up.map_or(0, weight) as isize;
 }

@@ -185,14 +185,16 @@ impl Moments {
         Ok(Box::new(Moments { statistic, is_standard: binding.rules.is_standard }))
     }
 
-    /// Adds each term, multiplied by `sign`, to its running sum.
+    /// Updates the running sums of a statistical aggregate in `state`, adding to each the
+    /// corresponding entry of `terms` multiplied by `sign`.
     fn add_terms(&self, state: &mut Value, terms: Sums, sign: f64) {
         for (sum, term) in super::items_mut(state).iter_mut().zip(terms) {
             *sum = (sum.as_f64().unwrap_or(0.0) + sign * term).into();
         }
     }
 
-    /// Adds a row to the state if `sign` is 1, or removes it if `sign` is -1.
+    /// Updates the running sums of a statistical aggregate in `state`. Adds a row's `input` to them
+    /// if `sign` is 1, and removes it if `sign` is -1.
     fn add_or_remove(&self, state: &mut Value, input: &Value, sign: f64) {
         let terms = match (input, items(input)) {
             (_, [Value::Float64(x), Value::Float64(y)]) => [1.0, *x, *y, x * x, y * y, x * y],

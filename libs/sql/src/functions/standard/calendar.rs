@@ -33,9 +33,8 @@ pub(super) fn bin_start(width: Interval, ms: i64, origin_ms: i64) -> Result<i64,
     }
 }
 
-/// Returns the difference between two timestamps as the number of boundaries crossed of the unit
-/// `name`, such as day or month. The timestamps are in milliseconds. Weeks are counted as whole
-/// spans of seven days.
+/// Counts the boundaries of the unit `name`, such as day or month, that lie between two timestamps
+/// in epoch milliseconds. For weeks it counts whole spans of seven days instead.
 pub(super) fn difference(name: &str, [from, to]: [i64; 2]) -> ValueResult {
     let unit = unit(name)?;
     let (start, end) = (utc_datetime(from)?, utc_datetime(to)?);

@@ -98,8 +98,9 @@ fn parse_any(call: &Call<'_>) -> Result<Json, EvaluationError> {
     Ok(call.value(0).as_str().map_or_else(|| Json::parse(argument(call, 0)), Json::parse)?)
 }
 
-/// Checks whether a field is present. In a struct that has not kept its original JSON, a NULL field
-/// counts as missing.
+/// Tells whether `field`, taken from the JSON form of the call's first argument, exists in that
+/// argument. A null field counts as missing if the argument is a struct that has not kept its
+/// original JSON.
 fn is_present(call: &Call<'_>, field: &Json) -> bool {
     !field.is_null()
         || call.ty(0).is_primitive()

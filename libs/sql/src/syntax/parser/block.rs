@@ -41,7 +41,8 @@ impl Parser<'_> {
         true
     }
 
-    /// Parses a query in parentheses and returns the index of its block.
+    /// Parses a query in parentheses, and returns its index in the statement's list of query
+    /// blocks.
     pub(super) fn subquery(&mut self) -> Result<usize> {
         self.expect("(")?;
         self.require_bounded("a subquery")?;
@@ -122,7 +123,8 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    /// Parses a `SELECT`, a `VALUES` list or a parenthesised query, and returns its block's index.
+    /// Parses a `SELECT`, a `VALUES` list or a parenthesised query, and returns its index in the
+    /// statement's list of query blocks.
     fn simple_block(&mut self) -> Result<usize> {
         let block = if self.is(0, "(") {
             return self.subquery();

@@ -126,6 +126,8 @@ impl Parser<'_> {
         Ok(())
     }
 
+    /// Parses a window function's parenthesised specification: the optional base window, `PARTITION
+    /// BY`, `ORDER BY` and frame.
     pub(super) fn window_spec(&mut self) -> Result<WindowSpec> {
         const UNITS: &[(&str, Unit)] =
             &[("ROWS", Unit::Rows), ("RANGE", Unit::Range), ("GROUPS", Unit::Groups)];
@@ -187,6 +189,7 @@ impl Parser<'_> {
         self.is(last + 1, ")") && self.is(last + 2, "=>")
     }
 
+    /// Parses a lambda expression such as `(x, y) => x + y`, with at most three parameters.
     fn lambda(&mut self) -> Result<Expr> {
         let start = self.span();
         let parameters = if self.is(0, "(") { self.parenthesised(Self::name)? } else { vec![self.name()?] };

@@ -167,6 +167,8 @@ impl Parser<'_> {
             && ["SELECT", "ALL", "DISTINCT", "VALUES", "TABLE", "("].iter().any(|word| self.is(1, word))
     }
 
+    /// Parses one item of a select list: `*`, `source.*`, `expr->*`, or an expression with an
+    /// optional alias.
     fn select_item(&mut self) -> Result<SelectItem> {
         let start = self.span();
         if self.eat("*") {
@@ -260,7 +262,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses `BY a, b` or `BY (a, b)`. The first key may itself begin with a parenthesis.
+    /// Parses the key expressions of `BY a, b` or `BY (a, b)`. A leading parenthesis encloses the
+    /// list only if a comma is directly inside it, so `BY (a + b) * c` has one key.
     fn keys(&mut self) -> Result<Vec<Expr>> {
         self.expect("BY")?;
         let mut depth = 0_usize;
@@ -284,6 +287,7 @@ impl Parser<'_> {
         emit.ok_or_else(|| self.expected("CHANGES or FINAL"))
     }
 
+    /// Parses an optional `ORDER BY` clause. The result is empty if there is none.
     pub(super) fn order_by(&mut self) -> Result<Vec<Order>> {
         if !self.eat("ORDER") {
             return Ok(Vec::new());

@@ -27,7 +27,8 @@ pub enum Instruction {
     AnswerIfPresent = 3,
 }
 
-/// A left row's request to start or stop following the right row with its foreign key.
+/// A message in a foreign-key join, by which a row of the left table subscribes to or unsubscribes
+/// from changes of the right row that it refers to.
 #[derive(Clone)]
 pub struct Subscription {
     pub instruction: Instruction,
@@ -48,7 +49,8 @@ pub struct Response<V> {
 }
 
 impl Subscription {
-    /// Builds the response to this subscription, keyed by the left row's primary key.
+    /// Builds the response to this foreign-key join subscription. It carries `row`, the matching
+    /// row of the right table, and is keyed by the left row's primary key.
     pub fn answer<V>(self, row: Option<V>) -> (Bytes, Response<V>) {
         (self.primary_key, Response { hash: self.hash, row, partition: self.partition })
     }

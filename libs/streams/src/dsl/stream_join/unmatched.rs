@@ -97,15 +97,16 @@ impl Unmatched {
         }
     }
 
-    /// Forces the next search for unmatched records in closed join windows to scan the store. As in
-    /// Java's Kafka Streams, the search otherwise skips some scans, and so may miss the moment at
-    /// which the earliest window closes.
+    /// Forces a scan of the store at the next search for unmatched records whose join windows have
+    /// closed. Such searches otherwise skip some scans, as in Java's Kafka Streams, and so may not
+    /// notice that the earliest window has closed.
     pub fn scan_again(self, task: &mut Task) {
         task.notes::<ScanBounds>(self.store).awaited = None;
     }
 
     /// Removes and returns the unmatched records whose join windows have closed by `stream_time`,
-    /// allowing for the grace period. `by_left` says that the join's left side is the caller.
+    /// allowing for the grace period. `by_left` is true if the call comes from the processor of the
+    /// join's left stream.
     pub fn take_closed(self, task: &mut Task, by_left: bool, stream_time: i64) -> Result<Vec<(Slot, Bytes)>> {
         let open_from = stream_time - self.windows.grace_ms;
         let closed = match task.plan.settings.has_watermarks {
@@ -146,9 +147,9 @@ impl Unmatched {
         Ok(closed)
     }
 
-    /// Finds the unmatched records whose join windows end before `open_from`. Java's Kafka Streams
-    /// sometimes skips this scan of the store. This skips it in the same cases, so that results are
-    /// emitted at the same moments.
+    /// Scans the store for unmatched records whose join windows end before `open_from`. Returns
+    /// nothing in the cases where Java's Kafka Streams skips this scan, so that both emit results
+    /// at the same moments.
     fn closed_as_in_java(self, task: &mut Task, by_left: bool, open_from: i64) -> Result<Vec<(Slot, Bytes)>> {
         let is_open = |timestamp: i64, is_left| self.window_end(timestamp, is_left) >= open_from;
         let ScanBounds { awaited, oldest, .. } = *task.notes(self.store);

@@ -18,8 +18,8 @@ pub(super) fn path(config: &BrokerConfig, name: &str) -> PathBuf {
 }
 
 /// Adjusts `config` according to the marker files that `ottla recover` has left. Fails if that
-/// command was interrupted. If it declared replicas lost, returns that marker's path, for the
-/// caller to delete once the shards have their replicas.
+/// command was interrupted. If a marker declares the node's missing replicas lost, returns its
+/// path. The caller deletes that file once the shards have set up their replicas.
 pub(crate) fn apply_markers(config: &mut BrokerConfig) -> Result<Option<PathBuf>, String> {
     if path(config, UNFINISHED).exists() {
         return Err(format!("ottla recover was interrupted in {}: run it again", config.metadata_log_dir));

@@ -129,7 +129,8 @@ fn path(mut text: &str) -> Option<(Vec<String>, &str)> {
     Some((steps, text))
 }
 
-/// Parses the value after an operator, and returns it with the remaining text.
+/// Parses the quoted or unquoted value on the right of a comparison in a record search filter.
+/// Returns the value and the remaining text.
 fn literal(text: &str) -> Option<(Json, &str)> {
     if text.starts_with(QUOTES) {
         return quoted(text).map(|(text, rest)| (text.into(), rest));

@@ -133,8 +133,8 @@ impl Scan {
         }
     }
 
-    /// Returns the records to show on the page. If it is not full, they are followed by the other
-    /// matches found so far, whose order may still change.
+    /// Returns the records for the current page of search results. If the page is not yet full, it
+    /// is filled up with the other matches found so far, whose order may still change.
     pub(crate) fn rows(&self) -> Vec<Rc<Row>> {
         let mut rows: Vec<_> = self.page.rows.iter().cloned().collect();
         if !self.page.is_full(self.limit) {
@@ -202,8 +202,9 @@ impl Order {
 }
 
 impl Reader {
-    /// Creates a reader of the offsets `unread` in one partition. `share` limits the matches that
-    /// it buffers. When reading newest first, it begins with the last `window` offsets.
+    /// Creates a reader that searches the offsets `unread` of one partition. `share` is its limit
+    /// on buffered matching records. When reading newest first, it begins with the last `window`
+    /// offsets.
     fn new(partition: i32, unread: Range<i64>, order: Order, share: Limit, window: i64) -> Self {
         let mut reader = Self {
             partition,
@@ -261,16 +262,17 @@ impl Reader {
     }
 
     /// Handles a Fetch response that had room for this partition's records but held none. After
-    /// `EMPTY_FETCHES_MAX` empty fetches it skips the offsets ahead, since compaction or truncation
-    /// must have removed them.
+    /// `EMPTY_FETCHES_MAX` empty fetches it skips the rest of the offset range being read, since
+    /// compaction or truncation must have removed those records.
     pub(crate) fn on_empty_fetch(&mut self) {
         if self.empty_fetches >= EMPTY_FETCHES_MAX {
             self.advance_to(self.unread.end);
         }
     }
 
-    /// Skips forward to `log_start` after retention has deleted older records. Returns false if the
-    /// reader was not behind it. A failed fetch then has another cause than retention.
+    /// Moves the reader forward to `log_start` after retention has deleted older records. Returns
+    /// false if the reader was already at or past that offset, which tells the caller that
+    /// retention did not cause its fetch to fail.
     pub(crate) fn skip_to_log_start(&mut self, log_start: i64) -> bool {
         let is_behind = self.position < log_start;
         if is_behind {
@@ -300,15 +302,15 @@ impl Reader {
     }
 
     /// Returns the offset and size limit of this partition's next fetch. The limit doubles with
-    /// each call, up to the end of `FETCH_BYTES`.
+    /// each call, up to `FETCH_BYTES.end`.
     fn next_fetch(&mut self) -> PartitionFetch {
         self.empty_fetches = self.empty_fetches.saturating_add(1);
         self.fetch_bytes = (self.fetch_bytes * 2).min(FETCH_BYTES.end);
         PartitionFetch { partition: self.partition, offset: self.position, bytes_max: self.fetch_bytes }
     }
 
-    /// Starts the next range of a newest-first scan. It covers the end of the partition's unread
-    /// part, and is at most `offsets` offsets long.
+    /// Chooses the next range of offsets to fetch in a newest-first scan. The range is the newest
+    /// part of the partition that is still unread, and `offsets` is its maximum length.
     fn open_window(&mut self, offsets: i64) {
         self.window_start = self.unread.end.saturating_sub(offsets).max(self.unread.start);
         self.position = self.window_start;

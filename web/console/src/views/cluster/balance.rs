@@ -44,7 +44,8 @@ async fn health_of(broker: i32) -> Option<DescribeConfigsResponse> {
     }
 }
 
-/// Tells whether the replicas that are out of sync are only those which a move is adding.
+/// Tells whether the balancer's report attributes all out-of-sync replicas to reassignments that
+/// are still copying data.
 pub(super) fn is_only_moving(report: &Report) -> bool {
     let has = |wanted: &str| report.reasons.iter().any(|(cause, _)| cause == wanted);
     has("copying") && !["catching_up", "down", "failed_directory"].into_iter().any(has)

@@ -48,8 +48,9 @@ pub(super) fn view(mut findings: Vec<Finding>, knows_groups: bool) -> Html {
     fragment([head, el("ul", "findings", findings.into_iter().map(item).collect::<Vec<_>>())])
 }
 
-/// Lists health problems: brokers that are down, offline partitions and under-replicated
-/// partitions. The last are left out if `is_only_moving` says that they are only being reassigned.
+/// Lists the cluster's health problems: brokers that are down, offline partitions and
+/// under-replicated partitions. Under-replication is not listed if `is_only_moving`, which means
+/// that it is due only to reassignments.
 pub(super) fn partition_findings(cluster: &Cluster, is_only_moving: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for id in cluster.missing_brokers() {

@@ -79,9 +79,9 @@ async fn ask(part: Part, path: String, body: Option<Json>) -> Outcome<Json> {
 }
 
 impl LoadedFlow {
-    /// Selects the nodes to draw around the topic `centre`. Without one, a small graph is shown
-    /// whole, and a large one around the topic of its least healthy reader. Returns the centre
-    /// used, or `None` if all nodes are shown.
+    /// Selects which nodes of the data flow graph to draw, around the topic node `centre`. If
+    /// `centre` is `None`, a small graph is shown whole, and a large one is centred on the topic
+    /// with the least healthy reader. Returns the centre used, or `None` if all nodes are shown.
     fn choose(&mut self, centre: Option<usize>) -> Option<usize> {
         let Flow { nodes, edges, .. } = &self.flow;
         let worst = || {
@@ -97,7 +97,8 @@ impl LoadedFlow {
         centre
     }
 
-    /// Returns the value or, on failure, the default, adding a note that the picture lacks `what`.
+    /// Returns the value in `outcome`. On an error it returns the default instead, and adds a note
+    /// for the user that the flow diagram lacks `what`.
     fn or_note<T: Default>(&mut self, what: &str, outcome: Outcome<T>) -> T {
         outcome.unwrap_or_else(|problem| {
             let note = t!("그림에 빠진 것: {what}. {problem}", "The picture lacks {what}. {problem}");

@@ -67,7 +67,8 @@ impl GroupId {
         Self { id: group.group.clone(), kind }
     }
 
-    /// Returns the start of a command for this group, using Kafka's script for its type.
+    /// Starts a command line with the Kafka script for this group's type, such as
+    /// `kafka-consumer-groups.sh`, and the `--group` option.
     pub(super) fn tool(&self) -> Command {
         let script = match self.kind {
             Kind::Classic | Kind::Consumer => "kafka-consumer-groups.sh",
@@ -106,6 +107,8 @@ pub(super) fn active_group_message() -> String {
     )
 }
 
+/// Fetches the members of a classic, consumer, streams or share group from its coordinator, with
+/// their assignments.
 pub(super) async fn members(group: GroupId) -> Outcome<Vec<Member>> {
     let (to, group_ids) = (kafka::coordinator(&group.id).await?, vec![group.name()]);
     let mut members = Vec::new();

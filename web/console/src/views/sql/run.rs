@@ -89,7 +89,8 @@ impl Run {
         self.redraw.force_update();
     }
 
-    /// Sends one statement and collects its results until they end or the table is full.
+    /// Sends one SQL statement to the server, and collects its results until they end or the
+    /// console's result table is full.
     async fn run_statement(self: &Rc<Self>, kind: Kind, path: &str, body: &Json) -> Outcome<()> {
         if kind == Kind::Other {
             let entities = http::send(Part::Sql, "POST", path, Some(body)).await?;

@@ -44,7 +44,8 @@ impl ProduceResult {
     }
 }
 
-/// The way in which a produced record's partition is chosen: by its key, or as its row specifies.
+/// The way in which the console chooses a produced record's partition: from its key, or from the
+/// partition number given with the record.
 #[derive(Clone, Copy)]
 enum Partitioning {
     /// Records without a key take the partition of their row.

@@ -70,7 +70,8 @@ impl HuffmanTable {
         (cells.len() == size).then_some(Self { cells, code_bits })
     }
 
-    /// Appends `count` symbols, which must be all that the stream holds.
+    /// Decodes `count` symbols from a Huffman-coded `stream`, and appends them to `into`. Returns
+    /// `None` unless they use up the stream exactly.
     pub fn decode(&self, stream: &[u8], count: usize, into: &mut Vec<u8>) -> Option<()> {
         let mut bits = ReverseBits::new(stream)?;
         for _ in 0..count {

@@ -57,7 +57,9 @@ impl LiteralsDecoder {
         Some(rest)
     }
 
-    /// Decodes `size` Huffman-coded literals from one stream or four; `None` if they are corrupt.
+    /// Decodes `size` Huffman-coded literals, from one bit stream if `is_single` and otherwise from
+    /// four. `has_table` says that `content` begins with a new Huffman table. Returns `None` if the
+    /// data is corrupt.
     fn decode(&mut self, content: &[u8], has_table: bool, is_single: bool, size: usize) -> Option<()> {
         let mut streams = content;
         if has_table {

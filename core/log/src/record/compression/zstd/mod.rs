@@ -30,10 +30,14 @@ const FLAG_CHECKSUM: u8 = 0b100;
 /// No block is larger, compressed or not.
 const BLOCK_BYTES_MAX: usize = 128 << 10;
 
+/// Appends `input` to `output`, compressed with zstd. This implementation ignores the requested
+/// level and always uses the fastest.
 pub(super) fn compress(input: &[u8], _level: Option<i32>, output: &mut Vec<u8>) {
     output.extend_from_slice(&compress_to_vec(input, CompressionLevel::Fastest));
 }
 
+/// Decompresses all zstd frames in `input`, and appends the result to `output`. Fails if that would
+/// add more than `output_max` bytes.
 pub(super) fn decompress(
     input: &[u8],
     output_max: usize,
@@ -139,6 +143,7 @@ fn window_size(descriptor: u8) -> u64 {
     base.saturating_add((base >> 3).saturating_mul(u64::from(descriptor & 7)))
 }
 
+/// Decodes up to eight bytes as a little-endian integer.
 fn little_endian(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |value, &byte| value << 8 | u64::from(byte))
 }

@@ -234,9 +234,9 @@ fn decode_length(
     }
 }
 
-/// Converts a sequence's offset value to a match distance, and updates the three `recent`
-/// distances. The values 1 to 3 repeat the first, second or third of them. In a sequence without
-/// literals they mean the second, the third, and the first minus 1.
+/// Converts a zstd sequence's offset value to a match distance, and updates `recent`, the last
+/// three distances used. The values 1, 2 and 3 select `recent[0]`, `recent[1]` and `recent[2]`. In
+/// a sequence without literals, they select `recent[1]`, `recent[2]` and `recent[0] - 1`.
 #[inline]
 fn resolve_distance(recent: &mut [usize; 3], value: usize, is_without_literals: bool) -> Option<usize> {
     let [first, second, third] = *recent;

@@ -125,8 +125,8 @@ pub fn begin<S: LogStore>(
     Waiting::Delivery(delivery).wait()
 }
 
-/// Extracts the group and member ids. Fails if they are invalid, or if a renewal also asks for
-/// records.
+/// Extracts the group and member ids from a ShareFetch request. Fails if they are invalid, or if a
+/// request that renews acquisition locks also asks for records.
 fn member_of(asked: &ShareFetchRequest) -> Result<ShareMember, ErrorCode> {
     let wants_records = [asked.max_bytes, asked.min_bytes, asked.max_records, asked.max_wait_ms] != [0; 4];
     match (&asked.group_id, &asked.member_id) {
@@ -223,9 +223,10 @@ impl<S: LogStore> Delivery<S> {
         self.stage = Stage::Acknowledging { waiting };
     }
 
-    /// Asks the shard at index `next` to acquire records for the member. After the last shard, it
-    /// responds if there are results or the deadline has passed. Otherwise it waits, or starts over
-    /// if a partition has changed meanwhile.
+    /// Continues a ShareFetch request by asking the shard at index `next` to acquire records for
+    /// the member. After the last shard, responds if there are results or the deadline has passed.
+    /// Otherwise the request waits, or starts again at the first shard if a partition has changed
+    /// meanwhile.
     fn acquire(mut self, env: &mut Env<'_, '_, S>, request: &Request, next: usize) -> Outcome<S> {
         let is_late = env.cx.now.monotonic >= self.until;
         if next == 0 && is_late {

@@ -117,7 +117,8 @@ impl Job {
         }
     }
 
-    /// Adds partitions of a topic to the job, without start offsets.
+    /// Adds partitions of a topic to those whose share group state this job acts on. Their start
+    /// offset is -1, meaning none.
     pub fn add(&mut self, topic_id: Uuid, partitions: impl IntoIterator<Item = i32>) {
         self.partitions
             .extend(partitions.into_iter().map(|partition| (TopicIdPartition { topic_id, partition }, -1)));
@@ -172,9 +173,9 @@ impl Job {
         }
     }
 
-    /// Runs the job's last stage, after the share coordinators have responded. An initialisation or
-    /// deletion is reported to the group coordinator. Any other operation requests the partitions'
-    /// high watermarks.
+    /// Finishes an operation on a share group's state, after the share coordinators have responded.
+    /// For an initialisation or deletion, it reports the result to the group coordinator. For any
+    /// other operation, it requests the partitions' high watermarks.
     fn run_final_stage<S: LogStore>(&mut self, env: &mut Env<'_, '_, S>, request: &Request) {
         let done: Vec<_> = self.states.iter().filter(|(_, state)| state.is_ok()).map(|(id, _)| *id).collect();
         let topics = share_topics(env.image(), &done);

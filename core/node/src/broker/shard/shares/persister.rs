@@ -36,7 +36,8 @@ impl<S: LogStore> Shard<S> {
         );
     }
 
-    /// Sends the request once to its current share coordinator, local or remote.
+    /// Makes one attempt at a request about a share-partition's stored state. It is sent to the
+    /// current share coordinator, on this broker or another.
     pub(super) fn attempt_state_request(&mut self, cx: &mut Cx<'_, S>, persisting: PendingStateRequest) {
         let request = persisting.request.clone();
         let token = self.internal_requests.begin(InternalRequest::Persist(persisting));

@@ -25,8 +25,8 @@ impl SessionStep {
     pub const CLOSE: i32 = -1;
 }
 
-/// The node's share sessions. One shard holds them all, since a member may acknowledge on another
-/// connection.
+/// The node's share sessions, by share group member. They are all kept on one shard, since a member
+/// may acknowledge records on a different connection from the one on which it fetched them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions(BTreeMap<ShareMember, Session>);
 

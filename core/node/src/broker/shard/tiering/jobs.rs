@@ -96,8 +96,9 @@ impl<S: LogStore> Jobs<S> {
         self.queues.iter_mut().filter(|queue| !queue.contains(&id)).for_each(|queue| queue.push_back(id));
     }
 
-    /// Takes the next queued partition that has no running job of this kind. Returns `None` if
-    /// there is none, or if `running_max` such jobs run.
+    /// Dequeues the next partition for a tiered storage job of this kind, skipping partitions that
+    /// already run one. Returns `None` if no partition is left, or if `running_max` such jobs are
+    /// running.
     fn next(&mut self, kind: Kind, running_max: usize) -> Option<TopicIdPartition> {
         let running = self.running.values().filter(|job| job.kind == kind);
         let has_room = running.clone().count() < running_max;

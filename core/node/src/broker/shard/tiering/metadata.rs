@@ -70,7 +70,7 @@ impl MetadataReader {
         self.cursors.entry(self.index_of(id)).or_default().waiting.insert(waiter);
     }
 
-    /// Requests a read of each partition of the remote log metadata topic that `broker` leads.
+    /// Requests a read of those partitions of `__remote_log_metadata` whose leader is `broker`.
     pub fn wait_for_led(&mut self, image: &MetadataImage, broker: i32) {
         let partitions = image.topic(METADATA_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
         for (index, _) in partitions.filter(|(_, partition)| partition.leader == broker) {
@@ -138,8 +138,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Sends the next offset lookup or fetch for a partition of `__remote_log_metadata`, or resumes
-    /// its waiters if it has been read to the end.
+    /// Continues reading a partition of `__remote_log_metadata`, with the next offset lookup or
+    /// fetch. At the partition's end, resumes the operations that were waiting for the read.
     fn continue_metadata_read(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let cursor = self.tiering.metadata.cursors.entry(id.partition).or_default();
         let (offset, end) = (cursor.offset, cursor.end);

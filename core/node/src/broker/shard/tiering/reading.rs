@@ -59,6 +59,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
+    /// Starts looking up this shard's partitions of a ListOffsets request. A lookup that needs
+    /// remote storage may wait up to `remote.list.offsets.request.timeout.ms`.
     pub(in crate::broker::shard) fn list_offsets(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -96,8 +98,8 @@ impl<S: LogStore> Shard<S> {
     }
 
     /// Schedules a reset of a follower's log, so that the log starts at the end of the remote
-    /// segment that holds `offset`. A reset that is already under way keeps its original offset.
-    /// Otherwise, with a slow remote store, it might follow an advancing offset and never finish.
+    /// segment that holds `offset`. A reset that is already under way keeps its original offset. If
+    /// it followed each new offset, it might never finish with a slow remote store.
     pub(in crate::broker::shard) fn begin_restore(
         &mut self,
         cx: &Cx<'_, S>,
@@ -111,8 +113,8 @@ impl<S: LogStore> Shard<S> {
         self.tiering.schedule(cx.now.monotonic, id);
     }
 
-    /// Restores a follower's log from a remote segment, picked at random among those that hold the
-    /// restore's offset. After an unclean election, that segment's records may differ from the
+    /// Restores a follower's log from a remote segment, picked at random among those that contain
+    /// the needed offset. After an unclean election, that segment's records may differ from the
     /// leader's. The next fetch then reports a divergence, and the follower picks again.
     pub(super) fn choose_restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, log)) = self.tiering.restores.get_mut(&id).zip(self.tiering.logs.get(&id)) else {

@@ -61,7 +61,9 @@ impl Draft {
         Ok(())
     }
 
-    /// Adds a classic member with its assignment. The error is the reason why the upgrade fails.
+    /// Adds a classic group's member, with its assignment, while the group is upgraded to the
+    /// consumer protocol. Returns the reason as an error if the member's data is malformed or comes
+    /// from a custom assignor.
     fn add_classic_member(&mut self, member: &ClassicGroupMember, epoch: i32) -> Result<(), &'static str> {
         let assignment = match member.assignment.is_empty() {
             true => ConsumerProtocolAssignment::default(),
@@ -136,7 +138,8 @@ impl Draft {
         assignment.encode(&mut encoder, version).and_then(|()| encoder.into_bytes()).unwrap_or_default()
     }
 
-    /// Tells whether only classic members are left and the settings allow a downgrade.
+    /// Tells whether this consumer group may be converted back to a classic group. All its members
+    /// must use the classic protocol, and the broker's settings must allow it.
     pub(crate) fn may_downgrade(&self) -> bool {
         let (members, broker) = (&self.group.members, &self.cluster.broker);
         (1..=usize::try_from(broker.group_max_size).unwrap_or(0)).contains(&members.size())

@@ -39,8 +39,8 @@ impl Draft {
         Ok(has_changed)
     }
 
-    /// Returns the matching topics that the sender may describe. The ACL check is here because the
-    /// request does not name these topics.
+    /// Returns the topics that match a subscription's `pattern` and that the requesting client may
+    /// describe. The ACLs are checked here, because the request does not name these topics.
     fn matching_topics(&self, context: &RequestContext, pattern: &Re2Pattern) -> Vec<Str> {
         let access = Access { config: &self.cluster.broker, image: self.image(), context };
         let is_visible = |name: &str| access.allows(Operation::Describe, Resource::Topic(name));

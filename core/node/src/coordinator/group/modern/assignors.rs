@@ -134,16 +134,16 @@ impl Pool {
         is_taken
     }
 
-    /// Adds to each member's entry in `loads` the number of partitions that it holds from this
-    /// pool.
+    /// Adds to each member's entry in `loads` the number of partitions that the member is assigned
+    /// from this set of topics.
     fn count(&self, loads: &mut [usize]) {
         for (member, held) in &self.held {
             loads[*member] += held.len();
         }
     }
 
-    /// Returns the members that subscribe to this pool's topics as `(load, member)` pairs, least
-    /// loaded first.
+    /// Returns the members that subscribe to this set of topics as `(load, member index)` pairs,
+    /// least loaded first. `loads` gives each member's number of assigned partitions.
     fn by_load(&self, loads: &[usize]) -> BTreeSet<(usize, usize)> {
         self.held.keys().map(|member| (loads[*member], *member)).collect()
     }
@@ -184,7 +184,8 @@ impl Pool {
     }
 }
 
-/// Changes a member's load by `step`, keeping `by_load` in order.
+/// Adds `step` to the number of partitions assigned to `member` in `loads`. Also updates `by_load`,
+/// which orders the members by that number.
 fn adjust_load(by_load: &mut BTreeSet<(usize, usize)>, loads: &mut [usize], member: usize, step: isize) {
     by_load.remove(&(loads[member], member));
     loads[member] = loads[member].saturating_add_signed(step);

@@ -11,7 +11,7 @@ use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::{GroupCoordinator, GroupDecision, GroupState, Undo};
 
 impl Draft {
-    /// Begins a member's session anew.
+    /// Restarts a group member's session timeout.
     pub fn extend_session(&mut self, member_id: &Str) {
         let classic = self.group.members.get(member_id).and_then(|member| member.metadata.classic.as_ref());
         let timeout_ms =

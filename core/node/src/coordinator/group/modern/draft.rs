@@ -183,6 +183,7 @@ impl ModernGroup {
 }
 
 impl Draft {
+    /// Returns the cluster metadata that the group coordinator currently sees.
     pub fn image(&self) -> &MetadataImage {
         &self.cluster.published.image
     }
@@ -235,9 +236,10 @@ impl Draft {
         true
     }
 
-    /// Rewrites the member's record if its join produced no record, so that the response has to
-    /// wait for a commit. A coordinator that was replaced without noticing cannot commit. This
-    /// stops it from admitting the member and serving it stale offsets.
+    /// Ensures that a member's join writes to the log, by repeating its metadata record if there is
+    /// no other record. The response then has to wait for a commit. A coordinator that has been
+    /// replaced without noticing cannot commit, so it cannot admit the member and serve stale
+    /// offsets.
     pub fn confirm_join(&mut self, member_id: &Str, member_epoch: i32) {
         if member_epoch == JOIN_EPOCH && self.records.is_empty() {
             let metadata = self.group.members.get(member_id).map(|member| member.metadata.clone());
@@ -251,8 +253,8 @@ impl Draft {
     }
 
     /// Removes members, which frees their partitions or tasks at once, and raises the group epoch.
-    /// If only classic members remain and the settings allow it, the group is marked for a
-    /// downgrade instead.
+    /// If only classic members remain and the settings allow it, the epoch is not raised, and the
+    /// group is marked for conversion to a classic group.
     pub fn remove(&mut self, member_ids: &[Str]) {
         for member_id in member_ids {
             let Ok(member) = self.member(member_id) else { continue };
@@ -273,7 +275,8 @@ impl Draft {
         }
     }
 
-    /// Writes a tombstone for a resolved regular expression if no member subscribes to it any more.
+    /// Removes a subscription regex and its matched topics from the group by writing a tombstone.
+    /// Does nothing while a member still subscribes with that regex.
     fn release_regex(&mut self, regex: &Str) {
         if self.group.regexes.contains_key(regex) && !self.group.uses_regex(regex) {
             self.write(Change::Regex(regex.clone(), None));
@@ -286,9 +289,9 @@ impl Draft {
         self.update_epoch_to(self.group.epoch, have_changed);
     }
 
-    /// Increments the group epoch if the members changed (`have_changed`) or the subscribed topics
-    /// did. `facts` holds the topology epoch and the number of standby replicas to store with the
-    /// epoch. A change in either also increments it.
+    /// Increments the group epoch if the members (`have_changed`), the subscribed topics' metadata
+    /// or the values in `facts` have changed. `facts` holds the Streams topology epoch and the
+    /// number of standby replicas, which are stored with the group epoch.
     pub fn update_epoch_to(&mut self, mut facts: GroupEpoch, have_changed: bool) {
         let offset = Some(self.cluster.published.offset);
         if have_changed || self.notes.hashed_at != offset {

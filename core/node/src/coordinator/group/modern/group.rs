@@ -60,7 +60,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Tells whether the record has no value.
+    /// Tells whether this change deletes something, and so is stored as a record without a value.
     pub fn is_tombstone(&self) -> bool {
         matches!(
             self,
@@ -216,6 +216,7 @@ impl ModernGroup {
         self.index.topics.keys().chain(matched).chain(inputs).collect()
     }
 
+    /// Tells whether any member of the group subscribes by this regular expression.
     pub(super) fn uses_regex(&self, regex: &Str) -> bool {
         self.index.regexes.contains_key(regex)
     }
@@ -226,7 +227,8 @@ impl ModernGroup {
         self.index.endpoints_digest
     }
 
-    /// Returns the records that end the group, in an order that Apache Kafka's replay accepts.
+    /// Returns the tombstones that delete this group from `__consumer_offsets`, in an order that
+    /// Apache Kafka's coordinator can replay.
     pub(crate) fn tombstones(&self, id: &Str) -> Vec<GroupRecord> {
         let record = |change| GroupRecord::Modern { group: id.clone(), kind: self.kind, change };
         let of_members = self.members.keys().flat_map(member_tombstones);
@@ -277,7 +279,8 @@ impl ModernGroup {
 }
 
 impl Index {
-    /// Replaces the index entries of a member's old state with those of its new state.
+    /// Updates the group's lookup tables, such as partition owners and subscribed topics, after the
+    /// member `id` has changed from `old` to `new`.
     fn update(&mut self, id: &Str, old: &Member, new: &Member) {
         let stays = |unit| old.current.assigned.contains_key(unit) && new.current.assigned.contains_key(unit);
         for (member, step) in [(old, -1), (new, 1)] {

@@ -74,7 +74,8 @@ impl Source {
         partitions.iter().map(move |partition| self.unit(*partition))
     }
 
-    /// Returns this topic's partition, or this subtopology's task, with the given partition number.
+    /// Returns the assignable unit with the number `partition`: a topic partition if `self` is a
+    /// topic, or a Streams task if it is a subtopology.
     pub fn unit(&self, partition: i32) -> Unit {
         Unit { source: self.clone(), partition }
     }

@@ -188,7 +188,8 @@ impl Draft {
 }
 
 impl SharePartitions {
-    /// Marks the partitions as initialising, and their topics as no longer being deleted.
+    /// Records that a share group's state is being initialised for the partitions in `topics`. Also
+    /// removes those topics from the set whose share state is being deleted.
     fn begin(&mut self, topics: &ShareTopics) {
         for (id, topic) in topics {
             add(&mut self.initializing, *id, &topic.name, topic.partitions.iter().copied());

@@ -72,8 +72,8 @@ impl<'a> Plan<'a> {
         plan
     }
 
-    /// Assigns the tasks in this role: to their previous holders up to an even share, and then to
-    /// the least loaded members.
+    /// Assigns `tasks` to members in `role`, such as active or standby. Members first get back
+    /// tasks that they held before, up to an even share. The rest go to the least loaded members.
     fn assign_tasks(&mut self, role: Role, mut tasks: Vec<Task<'a>>) {
         let (total, members) = (self.placed.len() + tasks.len(), self.seats.len().max(1));
         let quota = total / members;

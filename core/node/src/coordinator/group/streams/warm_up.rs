@@ -114,8 +114,8 @@ impl Reports {
         }
     }
 
-    /// Returns whether the task must stay with `owner` because `next` has not caught up on its
-    /// state.
+    /// Returns whether a task must stay with the member `owner` for now, because its future owner
+    /// `next` has not yet caught up on the task's changelogs.
     fn has_to_wait(&self, group: &ModernGroup, task: Task<'_>, owner: &Str, next: &Str) -> bool {
         let end = self.0.get(owner).and_then(|report| report.ends.get(&(task.0.clone(), task.1))).copied();
         let is_warming_up = || group.target(next).contains(&unit(Role::Warmup, task));
@@ -124,9 +124,9 @@ impl Reports {
             && self.is_behind(group, next, task, end).unwrap_or_else(is_warming_up)
     }
 
-    /// Tells whether member `id`'s state for `task` lags further behind the changelogs than is
-    /// acceptable. Their end offset comes from the member's report, or else from `end`. Returns
-    /// `None` if the member or that offset is unknown.
+    /// Tells whether the member `id` lags too far behind the changelogs of `task`, measured against
+    /// its acceptable lag. The changelogs' end offset is taken from the member's report, or else
+    /// from `end`. Returns `None` if the member or that offset is unknown.
     fn is_behind(&self, group: &ModernGroup, id: &Str, task: Task<'_>, end: Option<i64>) -> Option<bool> {
         let Some(acceptable) = acceptable_lag(&group.members.get(id)?.metadata) else { return Some(false) };
         let (report, task) = (self.0.get(id), (task.0.clone(), task.1));

@@ -21,6 +21,7 @@ pub struct Begin {
     pub voter: Option<ReplicaKey>,
 }
 
+/// Builds the BeginQuorumEpoch request that tells `voter` that this node is the leader of `epoch`.
 pub fn request(config: &QuorumConfig, epoch: i32, voter: ReplicaKey) -> BeginQuorumEpochRequest {
     let partition = PartitionData {
         partition_index: 0,

@@ -39,6 +39,8 @@ pub fn is_valid(config: &QuorumConfig, request: &DescribeQuorumRequest) -> bool 
     })
 }
 
+/// Builds the leader's DescribeQuorum response, with the progress of each voter and observer, and
+/// the voters' listeners.
 pub fn response<'a>(
     config: &QuorumConfig,
     description: &Description,

@@ -70,6 +70,7 @@ pub fn read(config: &QuorumConfig, request: &EndQuorumEpochRequest) -> Result<En
     Ok(End { leader, preferred })
 }
 
+/// Builds an EndQuorumEpoch response that carries only a top-level error.
 pub fn refusal(error: ErrorCode) -> EndQuorumEpochResponse {
     EndQuorumEpochResponse { error_code: error.code(), ..EndQuorumEpochResponse::default() }
 }

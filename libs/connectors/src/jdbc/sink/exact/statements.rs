@@ -63,8 +63,9 @@ pub(super) fn create_schema(name: &str, driver: &mut dyn Driver) -> Result<()> {
 }
 
 impl Table {
-    /// Creates the empty staging table `gathered` for the rows of a new copy, and returns the
-    /// target table's definition. A type that the database lacks becomes `text`.
+    /// Creates the empty staging table named `gathered`, which collects the rows of a new full copy
+    /// of the source table `definition`. Returns the target table's definition. A column type that
+    /// the target database lacks becomes `text`.
     pub(super) fn begin_copy(
         definition: &Definition,
         gathered: &str,
@@ -134,9 +135,10 @@ impl Table {
         DatabaseError::new(Cause::Other, format!("The table {} {reason}", self.quoted()))
     }
 
-    /// Replaces the table's columns, key and rows with those of the new copy in the staging table
-    /// `gathered`. `earlier` holds the previous copy's columns. The table is altered in place, so
-    /// it keeps its grants, and the indexes and views of the columns that stay.
+    /// Finishes a full copy of the source table, by replacing this table's columns, key and rows
+    /// with those in the staging table `gathered`. `earlier` holds the previous copy's columns. The
+    /// table is altered in place, so its grants survive, as do the indexes and views on the
+    /// remaining columns.
     pub(super) fn end_copy(&self, gathered: &str, earlier: &[Column], driver: &mut dyn Driver) -> Result<()> {
         let table = self.quoted();
         driver.run(&format!("TRUNCATE {table}"))?;
@@ -176,6 +178,7 @@ impl Table {
         format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name))
     }
 
+    /// Tells whether the target table has any key columns.
     pub(super) fn has_key(&self) -> bool {
         !self.key.is_empty()
     }

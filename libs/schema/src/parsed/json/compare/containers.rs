@@ -266,7 +266,9 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
-    /// Compares the schemas for additional and unevaluated properties or items.
+    /// Compares the reader's and the writer's schemas for additional and unevaluated properties or
+    /// items, and adds incompatibilities to `found`. `words` gives the paths and rules to report
+    /// for an object or an array.
     fn compare_additional(
         &mut self,
         words: &ContainerRules,

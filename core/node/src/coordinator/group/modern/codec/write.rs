@@ -218,7 +218,8 @@ fn held_tasks(held: &BTreeMap<Unit, i32>, role: Role) -> Vec<HeldTasks> {
     })
 }
 
-/// Returns the assignment epochs of the given partitions of a topic or subtopology.
+/// Looks up in `held` the epoch in which each of `partitions` was assigned to a member. `source` is
+/// their topic or subtopology.
 fn epochs(held: &BTreeMap<Unit, i32>, source: Source, partitions: &[i32]) -> Vec<i32> {
     source.units(partitions).filter_map(|unit| held.get(&unit).copied()).collect()
 }
