@@ -160,6 +160,13 @@ impl OpenFiles {
     /// Adds a newly opened file to the eviction queue, and shrinks the cache to its limit.
     fn track_opened(&self, file: &Arc<Inner>) {
         let mut clock = self.clock();
+        // The hand moves only in a full cache, and an entry keeps its dropped file's allocation.
+        if clock.len() == clock.capacity() {
+            clock.retain(|entry| entry.strong_count() > 0);
+            // Room for as many again keeps the average cost of these sweeps constant.
+            let live_count = clock.len();
+            clock.reserve(live_count);
+        }
         clock.push_back(Arc::downgrade(file));
         shrink_to(&mut clock, self.max);
     }
@@ -202,4 +209,21 @@ fn unlinked_copy(path: &str, bytes: &Range<u64>) -> io::Result<FileDescriptor> {
     copy.seek(SeekFrom::Start(bytes.start))?;
     io::copy(&mut original.take(bytes.end - bytes.start), &mut copy)?;
     FileDescriptor::new(copy, Arc::default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropped_files_are_forgotten_before_the_cache_is_full() {
+        let files = OpenFiles::new(100_000, true);
+        let segment = Arc::new(Inner::new("segment".to_owned(), 0));
+        files.track_opened(&segment);
+        for _ in 0..1_000 {
+            files.track_opened(&Arc::new(Inner::new("checkpoint".to_owned(), 0)));
+        }
+        assert!(files.clock().len() < 20);
+        assert_eq!(Arc::weak_count(&segment), 1);
+    }
 }
