@@ -441,6 +441,9 @@ fn print_startup_summary(
     if page::is_there() && config.process_roles.broker {
         line("console", &pages.iter().map(|page| format!("{page}console/")).collect::<Vec<_>>());
     }
+    if page::has_manual() {
+        line("manual", &pages.iter().map(|page| format!("{page}docs/")).collect::<Vec<_>>());
+    }
     parts.started().for_each(|(name, url)| line(name, std::slice::from_ref(url)));
     line("data", &config.log_dirs);
     line("ready", &[format!("after {} ms", started.elapsed().as_millis())]);

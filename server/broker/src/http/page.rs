@@ -212,6 +212,14 @@ pub fn is_there() -> bool {
     !EMBEDDED.is_empty() || FOLDER.is_some()
 }
 
+/// Tells whether the manual is among the web files that are served.
+pub(crate) fn has_manual() -> bool {
+    if EMBEDDED.is_empty() {
+        return FOLDER.as_ref().is_some_and(|folder| folder.join(MANUAL_INDEX).is_file());
+    }
+    EMBEDDED.contains_key(MANUAL_INDEX)
+}
+
 #[cfg(test)]
 mod tests {
     use axum::body::to_bytes;
