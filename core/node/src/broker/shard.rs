@@ -36,6 +36,8 @@ use ottla_protocol::Str;
 use self::cold_reads::ColdReads;
 use self::internal_requests::InternalRequests;
 use self::moving::Moves;
+#[doc(hidden)]
+pub use self::producing::SHARED_BYTES_MAX;
 use self::replicas::ReplicationState;
 use self::shares::Shares;
 pub use self::shares::{SessionStep, ShareMember, ShareRequest};

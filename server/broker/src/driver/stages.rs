@@ -8,7 +8,7 @@ use ottla_base::ids::ConnectionId;
 use ottla_base::time::Instant;
 use ottla_client::network::{LinkEvent, LinkId};
 use ottla_node::broker::data::{DataRequest, DataResponse, ProducePart};
-use ottla_node::broker::shard::Content;
+use ottla_node::broker::shard::{Content, SHARED_BYTES_MAX};
 use ottla_node::broker::stall::PAUSE_MIN_MS;
 use ottla_node::broker::{ConnectionEvent, Message, Shard, ShardEvent};
 use ottla_node::coordinator::Token;
@@ -22,8 +22,6 @@ use crate::store::Durable;
 
 /// The size from which a Produce request or a Fetch response is overtaken by shorter events.
 const LONG_BYTES: usize = 64 << 10;
-/// A shard combines batches up to this size into one write.
-const SMALL_BATCH_BYTES: usize = 16 << 10;
 /// The most events that are inserted directly before one long event, so that it cannot starve.
 const OVERTAKEN_MAX: u8 = 32;
 /// An event moves ahead by at most so many places, which bounds the cost of a long queue.
@@ -152,7 +150,7 @@ impl QueuedEvent {
             _ => parts(&mut event).iter().map(|part| part.records.len()).sum(),
         };
         Self {
-            has_small_batch: parts(&mut event).iter().any(|part| part.records.len() <= SMALL_BATCH_BYTES),
+            has_small_batch: parts(&mut event).iter().any(|part| part.records.len() <= SHARED_BYTES_MAX),
             event,
             produces: Vec::from_iter(token.map(|token| (token, clock.monotonic()))),
             validations,

@@ -9,7 +9,7 @@ use crate::partition::api::{Acks, DataRequest};
 
 /// The largest batch that shares a write. Larger ones gain nothing, and would make segments roll
 /// early.
-const SHARED_BYTES_MAX: usize = 16 << 10;
+pub const SHARED_BYTES_MAX: usize = 16 << 10;
 
 impl<S: LogStore> Shard<S> {
     /// Handles several Produce requests, combining their small batches for one partition into one
