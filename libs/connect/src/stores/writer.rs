@@ -9,9 +9,6 @@ use super::Entry;
 use crate::clients::{ClientKeys, delivery_error, setting_error, transaction_error};
 use crate::io::{Client, Id, Io};
 
-/// The message of a write that has failed only because the leader was idle for too long.
-pub(crate) const ID_EXPIRED: &str = "The leader's transactional id has expired.";
-
 /// A producer for internal topics, which writes entries in call order.
 #[derive(Clone)]
 pub(crate) struct Writer {
@@ -103,7 +100,8 @@ impl LeaderWriter {
 
     /// Drives the leader's transactional producer, and returns whether it is ready for another
     /// write. It is ready once it has its epoch and has committed its last write. After an error
-    /// the writer must be replaced.
+    /// the writer must be replaced. The error is retriable only if the leader was idle for too
+    /// long, in which case nothing was committed.
     pub(crate) fn poll(&mut self, io: &mut Io, topic: &str) -> Result<bool> {
         self.producer.receive(io);
         self.producer.transmit(io);
@@ -114,7 +112,7 @@ impl LeaderWriter {
                 | TransactionStatus::Ready(Some(TransactionOutcome::Aborted(Some(DeliveryError::Refused(
                     ErrorCode::InvalidProducerIdMapping,
                 ))))),
-            ) => Err(Error::failed(ID_EXPIRED)),
+            ) => Err(Error::retriable("The leader's transactional id has expired.")),
             Some(TransactionStatus::Failed(error)) => Err(transaction_error(&self.transactional_id, error)),
             Some(TransactionStatus::Ready(Some(TransactionOutcome::Aborted(Some(error))))) => {
                 Err(delivery_error(topic, &error))

@@ -4,7 +4,7 @@
 
 use ottla_auth::NEEDS_PERMISSION;
 use ottla_base::time::Instant;
-use ottla_connect_api::Properties;
+use ottla_connect_api::{ErrorKind, Properties};
 
 use super::fencing::Fencing;
 use super::offsets::OffsetsCall;
@@ -14,7 +14,6 @@ use crate::group::{Group, Leader};
 use crate::io::Id;
 use crate::job::Job;
 use crate::rest::{Algorithm, Operation, Query, Request, Response, RestError, Route, connector_path, route};
-use crate::stores::writer::ID_EXPIRED;
 use crate::stores::{ENTRY_BYTES_MAX, Entry, Store, Ticket, status};
 
 /// The maximum number of callers' requests in progress.
@@ -302,7 +301,7 @@ impl Worker {
                 None => Ok(StepOutcome::Wait),
                 Some(Ok(())) => Ok(StepOutcome::Step(Step::Ending(ending.clone()))),
                 // The request is decided again once a new producer has its epoch.
-                Some(Err(error)) if error.message == ID_EXPIRED => Ok(StepOutcome::Step(Step::Begin)),
+                Some(Err(error)) if error.kind == ErrorKind::Retriable => Ok(StepOutcome::Step(Step::Begin)),
                 Some(Err(error)) => Err(RestError::new(
                     500,
                     format!("Failed to write to config topic; the request can be safely retried. {error}"),
