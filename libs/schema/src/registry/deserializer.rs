@@ -117,8 +117,13 @@ impl Deserializer {
             .map_err(|error| error.after(format_args!("The record's schema {id} cannot be fetched")))?;
         if self.is_restricted || registry.is_restricted() {
             let subject = settings.subject(topic, None)?;
-            let foreign = format!("The record's schema {id} is not among those of {subject}");
-            registry.lookup(&subject, &definition, false).map_err(|error| error.after(foreign))?;
+            registry.lookup(&subject, &definition, false).map_err(|error| {
+                let problem = match error.kind {
+                    ErrorKind::NotFound => "is not among those of",
+                    _ => "cannot be looked up in",
+                };
+                error.after(format_args!("The record's schema {id} {problem} {subject}"))
+            })?;
         }
         let mut codec = Codec::of_indexes(&registry.parse(&definition)?, indexes, settings.options)?;
         let subject = settings.subject(topic, codec.name());
