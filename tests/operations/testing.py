@@ -314,6 +314,16 @@ class Up(InFolder):
         node.get("/console/api/connect/connectors").raise_for_status()
         node.stop()
 
+    def test_the_summary_names_the_manual(self) -> None:
+        (self.place.path / "docs").mkdir()
+        (self.place.path / "docs/index.html").write_text("the manual")
+        with mock.patch.dict(os.environ, OTTLA_PAGE=str(self.place.path)):
+            Node(self.place, 1).configure().start()
+        until("it is ready", lambda: "Kafka Server started" in self.place.log())
+        url = self.place.log().split("\n  manual ")[1].split()[0]
+        has(url, "/docs/")
+        requests.get(url).raise_for_status()
+
     def test_nodes_on_port_0_form_a_cluster(self) -> None:
         zero = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"
         _, second = Node(self.place, 1).configure(zero).start(), Node(self.place, 2).configure(zero)

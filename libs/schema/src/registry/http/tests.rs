@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 
 use super::HttpRegistry;
 use crate::Format;
-use crate::registry::{Definition, ErrorKind, Registry, SchemaSerde};
+use crate::registry::{Definition, Deserializer, ErrorKind, Registry, SchemaSerde, Settings};
 use crate::wire::SchemaId;
 
 const STRING: (u16, &str) = (200, r#"{"schema": "\"string\""}"#);
@@ -94,4 +94,16 @@ fn an_old_registry_serves_async_code() {
         assert_eq!(serde.deserialize_async("t", &bytes, None).await.unwrap(), "a");
     });
     assert!(requests.join().unwrap()[0].ends_with(r#"{"schema":"\"string\""}"#));
+}
+
+#[test]
+fn a_failed_lookup_does_not_call_the_schema_foreign() {
+    let unknown = (404, r#"{"error_code": 40403, "message": "Schema not found"}"#);
+    let (address, _) = server(&[STRING, (401, ""), unknown]);
+    let registry = Arc::new(client(&format!("http://{address}"), &[]));
+    let deserializer = Deserializer::new(registry, Settings::default()).only_of_topics(true);
+    for expected in ["cannot be looked up in t-value", "is not among those of t-value"] {
+        let error = deserializer.deserialize("t", b"\0\0\0\0\x01\x02a", None).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
 }
