@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fjall::compaction::Leveled;
@@ -20,6 +21,8 @@ const TAKES_TABLES: &[u8] = &[0, 0];
 /// The first byte of every entry's key, since the database takes no empty key.
 pub(super) const ENTRY: &[u8] = &[1];
 const MEMTABLE_BYTES: u64 = 4 << 20;
+/// A memtable keeps overwritten values too, so that of a store with few keys is flushed by its age.
+const MEMTABLE_AGE_MAX: Duration = Duration::from_mins(1);
 /// The number of writes from which a table of their own costs less than the journal and memtable.
 pub(super) const TABLE_WRITES_MIN: usize = 4_096;
 /// The number of new tables that are compacted together.
@@ -46,6 +49,8 @@ struct Contents {
     table: Option<PendingTable>,
     /// The error of a lost write, if any. No later checkpoint would be true, so it persists.
     health: Result,
+    /// When the memtable is next flushed for its age.
+    flush_at: Instant,
 }
 
 impl KeyspaceBackend {
@@ -53,7 +58,8 @@ impl KeyspaceBackend {
     /// `lease` marks the store as in use until the backend is dropped.
     pub fn open(database: &Database, name: &str, rows: RowCache, lease: Arc<()>) -> Result<Self> {
         let keyspace = open_keyspace(database, name).map_err(Error::state)?;
-        let contents = Mutex::new(Contents { keyspace, rows, table: None, health: Ok(()) });
+        let flush_at = Instant::now() + MEMTABLE_AGE_MAX;
+        let contents = Mutex::new(Contents { keyspace, rows, table: None, health: Ok(()), flush_at });
         Ok(Self { database: database.clone(), contents, _lease: lease })
     }
 
@@ -114,7 +120,11 @@ impl Backend for KeyspaceBackend {
             let sentence = format!("a key of {} bytes is too long for a store on disk", key.len());
             return Err(Error::state(sentence));
         }
-        let Contents { keyspace, rows, table, health } = &mut *self.lock_after_writes()?;
+        let Contents { keyspace, rows, table, health, flush_at } = &mut *self.lock_after_writes()?;
+        if *flush_at <= Instant::now() {
+            *flush_at = Instant::now() + MEMTABLE_AGE_MAX;
+            keyspace.rotate_memtable().map_err(Error::state)?;
+        }
         let is_table = writes.len() >= TABLE_WRITES_MIN
             && keyspace.l0_table_count() < NEW_TABLES_MAX
             && keyspace.contains_key(TAKES_TABLES).map_err(Error::state)?;
@@ -203,4 +213,26 @@ fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
 /// Returns whether the key, with its prefix, is within the database's length limit.
 fn key_fits(key: &[u8]) -> bool {
     ENTRY.len() + key.len() < u16::MAX.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::native::rows::CacheBudget;
+
+    #[test]
+    fn an_old_memtable_is_flushed_although_it_is_small() {
+        let directory = tempfile::tempdir().unwrap();
+        let database = Database::builder(directory.path()).open().unwrap();
+        let rows = RowCache::new(CacheBudget::new(0));
+        let backend = KeyspaceBackend::open(&database, "store", rows, Arc::default()).unwrap();
+        let write = |key: &[u8]| backend.write(Batch::from_iter([(key, Some(key))]), Bytes::new()).unwrap();
+        write(b"a");
+        backend.contents().flush_at = Instant::now();
+        write(b"b");
+
+        let keyspace = backend.contents().keyspace.clone();
+        assert!(keyspace.sealed_memtable_count() + keyspace.table_count() > 0);
+        assert_eq!(backend.range((Bound::Unbounded, Bound::Unbounded)).count(), 2);
+    }
 }
