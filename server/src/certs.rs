@@ -143,8 +143,8 @@ impl Folder {
         self.write(file, &(pem("PRIVATE KEY", key.serialized_der()) + &certificate), SECRET)
     }
 
-    /// Writes `admin.password` and `admin.properties`, with which tools log in as the
-    /// administrator. Returns the TLS and SASL settings to add to `server.properties`.
+    /// Writes the administrator's login files, `admin.password` and `admin.properties`, for use by
+    /// tools. Returns the matching TLS and SASL settings to add to `server.properties`.
     fn settings(&self, host: &str) -> Outcome<String> {
         const MODULES: &str = "org.apache.kafka.common.security";
         let password = self.read("admin.password")?.map_or_else(nonce, |text| Ok(text.trim().to_owned()))?;

@@ -52,8 +52,9 @@ impl Launcher {
         Ok(Self { binary, process_group: 0, directory: None })
     }
 
-    /// Starts a child process with a socket as its standard input. If the launcher has a log
-    /// directory, the child's output goes to `{name}.log` there.
+    /// Starts a child process. Its standard input is a socket to this parent, so that it can
+    /// receive settings and exit when the parent dies. If the launcher has a log directory, the
+    /// child's output goes to `{name}.log` there.
     pub(crate) fn spawn(&self, name: &str, arguments: &[&str]) -> io::Result<Child> {
         let (socket, input) = UnixStream::pair()?;
         let mut command = Command::new(&self.binary);
@@ -90,9 +91,9 @@ pub(crate) fn is_child() -> bool {
     std::env::var_os(IS_CHILD).is_some()
 }
 
-/// Sets this process up as a child service of `ottla up` or `ottla test`: it reads its settings
-/// from standard input, and stops when that closes. Returns `None` if the parent has sent no
-/// settings.
+/// Sets this process up as a child service of `ottla up` or `ottla test`. The child reads any
+/// settings from standard input, and stops when that input closes. Returns `None` if the process is
+/// no such child, or its settings cannot be read.
 pub(crate) fn become_part() -> Option<()> {
     if std::env::var_os(IS_CHILD)? == HAS_SETTINGS {
         let (settings, routes): InheritedSettings =

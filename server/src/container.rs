@@ -147,8 +147,9 @@ fn user_config_file<'a>(
     Ok(None)
 }
 
-/// Prepares the data directory and runs the server. For a broker, it also creates the requested
-/// topics in the background.
+/// Prepares the container's data directory, and runs a broker or, if `is_zookeeper`, a ZooKeeper
+/// server. `path` is the properties file, and `rest` the remaining arguments. A broker also creates
+/// the topics that `variables` requests, in the background.
 fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool) -> ExitCode {
     let file = path.to_string_lossy().into_owned();
     // Wrong arguments are refused when the server starts.
@@ -225,8 +226,9 @@ fn create_topics(mut topics: Vec<Vec<String>>, servers: &str, dialer: &Dialer) {
     }
 }
 
-/// Returns this broker's inter-broker address, and a dialer that connects to it with a broker's
-/// credentials. Returns `None` if no listener has TLS or SASL, or if the configuration is unusable.
+/// Prepares to connect to this broker as another broker would. Returns its inter-broker address,
+/// and a dialer with the credentials from its configuration `file`. Returns `None` if no listener
+/// has TLS or SASL, or if the configuration is unusable.
 fn as_a_broker(file: &Path, overrides: &[String]) -> Option<(String, Dialer)> {
     let config = serve::configuration(Some(file), overrides).ok()?.config;
     config.listeners.iter().find(|listener| listener.security_protocol != SecurityProtocol::Plaintext)?;
@@ -264,7 +266,8 @@ fn write(beside: Option<&Path>, properties: &str) -> Result<PathBuf, String> {
     Err(failure)
 }
 
-/// Replaces this process with `command`. Kafka's tools are found by their names.
+/// Replaces this process with `command`, whose program is looked up on `PATH`. Returns only if that
+/// fails.
 fn execute(command: &[String]) -> ExitCode {
     let Some((program, arguments)) = command.split_first() else {
         return print_failure("USAGE: ottla entrypoint COMMAND...");

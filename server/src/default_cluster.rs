@@ -11,8 +11,9 @@ const BOOTSTRAP: &str = "bootstrap.servers";
 const REGISTRY: &str = "schema.registry.url";
 const CONFIG_OPTION: &str = "--command-config";
 
-/// Adds the address and client properties of the `OTTLA_CONFIG` cluster to a Kafka tool's
-/// arguments, unless they name a cluster already.
+/// Points a Kafka tool at the default cluster, which `OTTLA_CONFIG` describes, by adding that
+/// cluster's address and client properties to `arguments`. Arguments that already name a cluster
+/// are left unchanged.
 pub(crate) fn tool_arguments(tool: &str, arguments: &[String]) -> Result<Vec<String>, String> {
     let mut addresses =
         vec!["bootstrap-server", "bootstrap-controller", "zookeeper", "authorizer-properties"];
@@ -34,9 +35,9 @@ pub(crate) fn tool_arguments(tool: &str, arguments: &[String]) -> Result<Vec<Str
     Ok(if tool == "kafka-cluster" { [arguments, &added].concat() } else { [&added, arguments].concat() })
 }
 
-/// Adds the default cluster's address and client properties to the arguments of a command such as
-/// `ottla lag` or `ottla sql`. The default cluster is configured through `OTTLA_CONFIG`. A command
-/// that starts a server keeps its arguments unchanged.
+/// Adds the address and client properties of the default cluster, which `OTTLA_CONFIG` sets, to the
+/// arguments of a command such as `ottla lag` or `ottla sql`. A command that starts a server keeps
+/// its arguments unchanged.
 pub(crate) fn part_arguments(command: &str, arguments: &[String]) -> Result<Vec<String>, String> {
     Ok(match (command, arguments) {
         ("console" | "ksql", _) if has_positional(arguments) => arguments.to_vec(),
@@ -53,8 +54,9 @@ pub(crate) fn part_arguments(command: &str, arguments: &[String]) -> Result<Vec<
     })
 }
 
-/// Returns the options that point a tool at the default cluster, or none if its arguments already
-/// name a cluster.
+/// Returns the extra arguments, such as `--bootstrap-server`, that point `tool` at the user's
+/// default cluster. Returns none if `arguments` already name a cluster. `addresses` and `files`
+/// name the tool's options for a cluster address and for a client properties file.
 fn options_for_brokers(
     tool: &str,
     arguments: &[String],
@@ -94,9 +96,9 @@ fn options_for_brokers(
     Ok(added)
 }
 
-/// Prepends two options to the arguments, unless they already give a URL. `file_option` names the
-/// default cluster's configuration file, and `url_option` gives the URL that this file has under
-/// `key`.
+/// Points a command at the default cluster, unless its arguments already give a URL. The URL is
+/// read from the property `key` of that cluster's configuration file, and is prepended as
+/// `url_option`. The file's path is prepended as `file_option`.
 fn with_url(
     key: &str,
     url_option: &str,
@@ -116,9 +118,9 @@ fn with_url(
     }
 }
 
-/// Returns the path of the properties file that gives the default cluster's addresses, or `None` if
-/// `OTTLA_CONFIG` is unset or empty. The path is normally that variable's value. `own_file` takes
-/// precedence if it sets a bootstrap address or a service URL.
+/// Returns the path of the properties file with the addresses of the tools' default cluster. That
+/// is the value of `OTTLA_CONFIG`, unless the tool's own properties file, `own_file`, sets a
+/// bootstrap address or service URL. Always returns `None` if `OTTLA_CONFIG` is unset or empty.
 fn path(own_file: Option<&str>) -> Option<String> {
     let default = std::env::var_os(VARIABLE).filter(|path| !path.is_empty())?;
     let is_address = |key: &str| key == BOOTSTRAP || key.starts_with("ottla.") && key.ends_with(".url");
@@ -127,8 +129,9 @@ fn path(own_file: Option<&str>) -> Option<String> {
     Some(own_file.map_or_else(|| default.to_string_lossy().into_owned(), str::to_owned))
 }
 
-/// Reads the address under `key` from the properties file at `path`. Fails if the file lacks the
-/// key: the usual default would be the address of another cluster.
+/// Reads a service's address from the setting `key` in the properties file at `path`, which
+/// describes the user's default cluster. A missing key is an error, since falling back on the
+/// built-in address would reach a different cluster.
 fn address(path: &str, key: &str) -> Result<String, String> {
     let keys = read_keys(path).map_err(|error| format!("{VARIABLE}={error}"))?;
     keys.get(key)

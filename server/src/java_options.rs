@@ -10,8 +10,8 @@ const HEEDED: [&str; 4] =
 /// Keys that offer a login, and keep no client out at Apache ZooKeeper either.
 const LOGINS: [&str; 2] = ["authProvider", "requireClientAuthScheme"];
 
-/// Inserts the supported `-Dzookeeper.*` options from the environment at the front of `settings`.
-/// The configuration file thus overrides them, as in Apache ZooKeeper.
+/// Adds the supported `-Dzookeeper.*` Java options from the environment to `settings`, as defaults.
+/// They go first, so that the configuration file overrides them, as in Apache ZooKeeper.
 pub fn lay_beneath(settings: &mut Vec<(String, Setting)>) {
     // Without that port the stores are meant for tools that share the variable.
     let has_tls = settings.iter().any(|(key, _)| key == "secureClientPort");

@@ -28,9 +28,9 @@ const FIRST_PORT: u16 = 9092;
 const LOOPBACK_ADVICE: &str = "Start that node with an address that other machines reach, such as \
     --override listeners=PLAINTEXT://HOST:9092";
 
-/// Adds to `given` the settings that were saved when the node joined its cluster. If `--join` has
-/// supplied `addresses`, a new node then joins the cluster at those addresses. An already formatted
-/// node is checked against that cluster instead.
+/// Prepares a node to start as a member of an existing cluster. Settings saved by an earlier join
+/// are added to `given`. With the `addresses` of `--join`, a new node joins that cluster, and a
+/// formatted node is checked against it.
 pub(crate) fn prepare(given: &mut GivenSettings, addresses: Option<&str>) -> Result<(), String> {
     if addresses.is_some() && !is_given(given, &["log.dirs", "log.dir"]) {
         choose_directory(given)?;
@@ -49,9 +49,9 @@ pub(crate) fn prepare(given: &mut GivenSettings, addresses: Option<&str>) -> Res
     joined.map_err(|sentence| format!("--join {addresses}: {sentence}"))
 }
 
-/// Checks that a formatted node belongs to the cluster that `--join` names. The check passes if no
-/// broker responds, since the whole cluster may be restarting. The node then finds the voters in
-/// its own metadata log.
+/// Handles `--join` for an already formatted node, and fails if it belongs to another cluster. Adds
+/// the cluster's voters to `given` if none are configured. If no broker responds, the whole cluster
+/// may be restarting, so the node goes on with the voters in its own metadata log.
 fn rejoin(
     given: &mut GivenSettings,
     broker: &mut BrokerClient,

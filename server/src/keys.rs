@@ -102,7 +102,8 @@ fn entries() -> impl Iterator<Item = Entry> {
 }
 
 impl Entry {
-    /// Describes one of the node's own configuration keys.
+    /// Builds the help entry for a Kafka configuration key, with its meaning, allowed values and
+    /// default.
     fn from_node_key(scope: &'static str, key: &ConfigKey) -> Self {
         Self {
             scope,
@@ -116,8 +117,8 @@ impl Entry {
         }
     }
 
-    /// Describes a configuration key of a service, such as the registry, from its row in the
-    /// service's table.
+    /// Builds the reference entry for one configuration key of a service, such as the schema
+    /// registry. `table` is that service's list of keys.
     fn from_part_key(table: &Table, Row { name, support, meaning, takes, default, .. }: Row) -> Self {
         let name = if name.ends_with('.') { format!("{name}*") } else { name.to_owned() };
         let (status, changes) = match support {

@@ -112,8 +112,8 @@ fn serve_console(arguments: &[String]) -> Result<(), String> {
     console::run(settings.keys, connection)
 }
 
-/// Reads the lag monitor's bootstrap servers, TLS and login from client properties. It does not
-/// connect yet.
+/// Builds the lag monitor's connection to Kafka from the bootstrap, TLS and SASL client properties
+/// in `keys`. No socket is opened yet.
 fn connection(keys: &Keys) -> Result<Connection, String> {
     let bootstrap = Target::parse_list(BOOTSTRAP_SERVERS.get(keys))?;
     Ok(Connection::new(bootstrap, Dialer::of_program(keys)?))

@@ -182,8 +182,9 @@ impl S3 {
         })
     }
 
-    /// Classifies an S3 error about the object `key` as a refusal or an outage. An outage's message
-    /// omits the object's name, so that repeats are identical and logged only once.
+    /// Classifies an S3 error about the object `key` as a refusal, such as bad credentials, or as
+    /// an outage. An outage's message omits `key`, so that repeats are identical and logged only
+    /// once.
     fn failure(&self, key: &str, error: &Error) -> StoreFailure {
         let causes = || std::iter::successors(error.source(), |cause| (*cause).source());
         let status = causes().find_map(|cause| cause.downcast_ref::<RetryError>()?.status());

@@ -94,7 +94,8 @@ fn start(name: &str, arguments: &[String]) -> ExitCode {
     }
 }
 
-/// Runs a script in the background, with its output in the file that Kafka's scripts use.
+/// Implements the `-daemon` option: starts the script `name` in the background. Its output goes to
+/// the same file as in Kafka, such as `logs/kafkaServer.out`.
 fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
     let logs = std::env::var_os("LOG_DIR").map_or_else(|| installation(name).join("logs"), PathBuf::from);
     let out = logs.join(match name {
@@ -116,9 +117,8 @@ fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the installation directory, which is the parent of the `bin` directory that holds the
-/// script `name`. If the program was not invoked under that name, returns an empty path, meaning
-/// the working directory.
+/// Returns the installation directory `DIR` if the program was invoked as `DIR/bin/{name}`. If it
+/// was invoked under another name, returns an empty path, meaning the working directory.
 fn installation(name: &str) -> PathBuf {
     let called = called();
     let is_script = called.file_stem().is_some_and(|stem| stem == name);
@@ -204,7 +204,8 @@ fn jps(arguments: &[String]) -> ExitCode {
     print_success(&text)
 }
 
-/// Tells every node of this kind to stop, or the one of `--node-id=` (KIP-979).
+/// Sends SIGTERM to this machine's Kafka or ZooKeeper servers, as `kind` selects. A `--node-id`
+/// argument limits this to one node (KIP-979).
 fn stop(kind: Kind, arguments: &[String]) -> ExitCode {
     let mut after = arguments.iter().skip_while(|argument| *argument != "--node-id");
     let joined = || arguments.iter().find_map(|argument| argument.strip_prefix("--node-id="));
@@ -229,7 +230,8 @@ fn stop(kind: Kind, arguments: &[String]) -> ExitCode {
     code
 }
 
-/// Returns a running node's id, as its file and overrides set it.
+/// Finds a running node's `node.id` by reading the properties file and `--override` options on its
+/// command line.
 fn node_id(node: &Node) -> Option<String> {
     let arguments = serve::parse_server(&node.arguments).ok()?;
     let directory = system::working_directory(node.pid)?;

@@ -55,8 +55,8 @@ pub(crate) fn to_exit_code(outcome: Result<(), String>) -> ExitCode {
     outcome.map_or_else(|sentence| print_failure(&sentence), |()| ExitCode::SUCCESS)
 }
 
-/// Tells whether a notice reports a `config.providers.*` key as unknown. Such keys are valid, but
-/// missing from the node's table of configuration keys.
+/// Tells whether a notice is a false "unknown key" warning about a `config.providers.*` key. Such
+/// keys are valid, although the node's table of keys does not list them.
 pub fn is_of_a_provider(notice: &Notice) -> bool {
     matches!(notice, Notice::UnknownKey { name, .. } if name.starts_with("config.providers."))
 }
@@ -111,9 +111,9 @@ impl GivenSettings {
         Ok(Self { file: file.map(Path::to_owned), settings })
     }
 
-    /// Resolves the settings into the node's configuration, and logs any warnings. A broker with
-    /// `zookeeper.connect` is also checked against ZooKeeper, which may refuse the broker or
-    /// generate its id. `is_zookeeper` says that the settings are a ZooKeeper server's.
+    /// Resolves the settings into the configuration with which the node starts, and logs any
+    /// warnings. A broker with `zookeeper.connect` also consults ZooKeeper, and may be refused or
+    /// given a generated id. With `is_zookeeper`, the settings are read as a ZooKeeper server's.
     pub(crate) fn admit(&mut self, is_zookeeper: bool) -> Result<BrokerConfig, String> {
         let Resolved { config, notices } = self.resolve(is_zookeeper)?;
         for notice in notices.iter().filter(|notice| !is_of_a_provider(notice)) {

@@ -39,8 +39,8 @@ use crate::up::children::{Children, Event};
 const NODE: &str = "node";
 const CLEANUP: &str = "cleanup";
 
-/// Runs `ottla test`, which starts a temporary cluster. In a child process it runs one of that
-/// cluster's nodes, or its cleanup.
+/// Runs `ottla test`, which starts a temporary cluster. The command runs itself in child processes,
+/// each of which acts as one node or cleans up afterwards.
 pub(crate) fn run(arguments: &[String]) -> ExitCode {
     let mut own = arguments.iter().take_while(|argument| *argument != "--");
     if own.any(|argument| argument == "--help" || argument == "-h") {
@@ -56,6 +56,7 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
     outcome.unwrap_or_else(|sentence| print_failure(&sentence))
 }
 
+/// Runs an async command to completion on a new single-threaded Tokio runtime.
 fn block_on(work: impl Future<Output = Result<ExitCode, String>>) -> Result<ExitCode, String> {
     ottla_part::process::runtime(&mut tokio::runtime::Builder::new_current_thread())?.block_on(work)
 }

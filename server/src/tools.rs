@@ -110,8 +110,8 @@ pub(crate) fn run_with_dialer(name: &str, arguments: &[String], dialer: Option<D
         .unwrap_or_else(|sentence| crate::output::print_failure(&sentence))
 }
 
-/// Runs a Kafka tool that talks to a cluster, letting `prepare` adjust it first. Without a
-/// `dialer`, the TLS and login come from the arguments.
+/// Runs the Kafka command-line tool `name` against a cluster. `prepare` may adjust the tool before
+/// it runs. `dialer` supplies the TLS and login settings; without it, they come from `arguments`.
 fn try_run(
     name: &str,
     arguments: &[String],
@@ -187,7 +187,8 @@ pub fn check(arguments: &[String]) -> ExitCode {
 struct BufferedOutput(Output);
 
 impl BufferedOutput {
-    /// Buffers output, and flushes it beyond 64 KiB or if any is for standard error.
+    /// Adds a tool's output to the buffer. Flushes once standard output exceeds 64 KiB, or at once
+    /// if there is text for standard error.
     fn say(&mut self, output: Output) {
         self.0.stdout.push_str(&output.stdout);
         self.0.stderr.push_str(&output.stderr);
@@ -228,10 +229,10 @@ fn environment(arguments: &[String]) -> Result<Environment, String> {
     Ok(Environment { files, current_directory, waiting_max: None, takes_bytes: true })
 }
 
-/// Reads the file at `path` into `files`, for a command-line tool. If it is a client configuration
-/// (`is_of_client`), its config provider references are resolved. If it configures a metadata
-/// directory, that directory's `meta.properties` is read too. A missing file is left for the tool
-/// to report.
+/// Loads a file that a command-line tool needs into `files`, keyed by its path. `is_of_client`
+/// marks a client configuration, whose config provider references are resolved. If the file names a
+/// metadata directory, that directory's `meta.properties` is loaded too. A missing file is left for
+/// the tool to report.
 fn read_into(files: &mut BTreeMap<String, String>, path: String, is_of_client: bool) -> Result<(), String> {
     let Ok(mut text) = text::read(&path) else { return Ok(()) };
     if is_of_client {
@@ -255,7 +256,8 @@ impl From<LinkEvent> for Event {
     }
 }
 
-/// Runs the tool's event loop until it ends, and returns its exit code.
+/// Runs a command-line tool until it ends, and returns its exit code. `asks_zookeeper` says that it
+/// connects to a ZooKeeper port, which adds a hint about TLS to a connection error.
 fn drive(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
     let (events, inbox) = channel();
     let mut links = Links::secured(events.clone(), dialer);
@@ -321,8 +323,8 @@ fn next(inbox: &Receiver<Event>, deadline: Option<Instant>, now: Instant) -> Too
     }
 }
 
-/// Sends each line of standard input as an event. The bounded channel `tokens` limits how far it
-/// reads ahead.
+/// Sends each line of standard input to `events`. For back-pressure, it first puts a token into the
+/// bounded channel `tokens`, which blocks while too many lines are unhandled.
 fn read_lines(events: &Sender<Event>, tokens: &SyncSender<()>) {
     let mut input = io::stdin().lock();
     let mut read = Vec::new();

@@ -108,7 +108,8 @@ fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
     }
 }
 
-/// Returns the node's settings, and the services to run beside it with their own settings.
+/// Loads the settings for `ottla up` from its arguments and configuration file. Returns the node's
+/// settings, and the services to start beside the node, each with its own settings.
 fn read(
     Arguments { without, overrides, file, join, .. }: &Arguments,
 ) -> Result<(GivenSettings, Vec<PlannedPart>), String> {
@@ -127,8 +128,9 @@ fn read(
     Ok((given, wanted))
 }
 
-/// Returns all services, such as the registry and Connect, and moves each setting prefixed with a
-/// service's name from `given` to that service.
+/// Distributes the settings of `ottla up` among its services, such as the registry and Connect.
+/// Returns every service with the settings prefixed by its name. The broker's settings stay in
+/// `given`.
 pub(crate) fn take_parts(given: &mut GivenSettings) -> Vec<PlannedPart> {
     let mut wanted = Vec::from(PARTS.map(|part| PlannedPart { part, keys: Keys::default(), login: None }));
     for (name, setting) in std::mem::take(&mut given.settings) {

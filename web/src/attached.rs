@@ -54,7 +54,8 @@ pub fn run() -> bool {
     true
 }
 
-/// The web worker's state for showing a real cluster, with its WebSockets to the server.
+/// The state of the web worker that feeds the page from a real cluster instead of a simulation. It
+/// owns the WebSockets to the server.
 struct Driver {
     me: Weak<RefCell<Driver>>,
     scope: DedicatedWorkerGlobalScope,
@@ -72,7 +73,8 @@ struct Driver {
 }
 
 impl Driver {
-    /// Opens a WebSocket whose events go to `take`.
+    /// Opens a WebSocket to `path` on the server that the page came from. The callback `take`
+    /// handles each of the socket's events. Returns `None` if the socket cannot be created.
     fn open(&self, path: &str, take: impl Fn(&mut Self, Heard) + Clone + 'static) -> Option<Socket> {
         let me = self.me.clone();
         let hear = move |heard: Heard| {
@@ -110,8 +112,8 @@ impl Driver {
         }
     }
 
-    /// Handles a batch of events streamed by the real node that served the page. The stream's
-    /// opening event gives the node's id, and attaches the playground to that node.
+    /// Handles events streamed from the real node that serves this page. The stream's first event
+    /// makes the playground start showing that node's cluster.
     fn hear(&mut self, news: Vec<Feed>) {
         match (&mut self.attached, news.first()) {
             (Some(attached), _) => attached.hear(news),
@@ -155,7 +157,8 @@ impl Driver {
         }
     }
 
-    /// Passes a WebSocket event on as an event of the Kafka connection that it carries.
+    /// Reports to the browser's Kafka client that a WebSocket has opened, closed or received a
+    /// message. `line` identifies the Kafka connection that the socket carries.
     fn handle_socket_event(&mut self, line: Line, heard: Heard) {
         let event = match heard {
             Heard::Opened => LinkEvent::Opened(line.1),

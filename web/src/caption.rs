@@ -17,8 +17,9 @@ pub struct Caption {
     pub numbers: String,
 }
 
-/// Chooses the timeline event that the caption describes, among those from `since_us` to `now_us`.
-/// An important event is not replaced by a lesser one that follows soon after.
+/// Chooses which event between `since_us` and `now_us` the playground's caption describes. A later
+/// event normally wins, but an important event is not replaced by a minor event that follows soon
+/// after.
 pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
     let mut told: Option<(u64, &Event)> = None;
     for moment in moments.iter().filter(|moment| (since_us..=now_us).contains(&moment.at_us)) {
@@ -43,7 +44,8 @@ pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
     told.map(|(_, event)| event)
 }
 
-/// Returns an event's priority for the caption: the lower, the more important.
+/// Ranks a cluster event for choosing which one the diagram's caption describes. A lower number is
+/// more important.
 fn rank(event: &Event) -> u8 {
     match event {
         Event::Lost(_) | Event::Notice(_) => 0,
@@ -68,8 +70,8 @@ impl Caption {
         Self::about(lang, view, event, None)
     }
 
-    /// Builds the cluster diagram's caption. It reports a lost quorum if there is one, or else
-    /// `event`, or else the state of `topic`, which the user used last.
+    /// Builds the cluster diagram's caption. In order of priority, it describes a lost controller
+    /// quorum, the `event`, or the state of `topic`, the topic that the user last worked with.
     #[doc(hidden)]
     pub fn about(lang: Lang, view: &View, event: Option<&Event>, topic: Option<&str>) -> Self {
         let (sentence, numbers) = match (quorum::lost(view), event) {
@@ -83,7 +85,8 @@ impl Caption {
     }
 }
 
-/// Returns the caption's sentence and detail line for an event.
+/// Returns the sentence and detail line that describe `event` above the cluster diagram. `used` is
+/// the user's most recent topic, which may be described instead if the event is not worth showing.
 fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> (String, String) {
     let name = |topic: &str, index: i32| match own_topics(view).count() {
         1 => format!("P{index}"),
@@ -166,8 +169,9 @@ fn event_caption(lang: Lang, view: &View, event: &Event, used: Option<&str>) -> 
     }
 }
 
-/// Returns the caption to show when there is no event to describe. It gives the state of a
-/// transaction, a consumer or a topic. Among topics, the one named by `used` is preferred.
+/// Returns the headline and detail that the playground shows when there is no event to describe.
+/// They give the state of a transaction, or else a consumer, or else a topic, preferably the topic
+/// `used`.
 fn idle_caption(lang: Lang, view: &View, used: Option<&str>) -> (String, String) {
     if let Some(sentences) = transaction_caption(lang, view).or_else(|| consumer_caption(lang, view)) {
         return sentences;
@@ -198,9 +202,9 @@ fn idle_caption(lang: Lang, view: &View, used: Option<&str>) -> (String, String)
     (lang.fill(text, &[&name, &held]), start.unwrap_or_default())
 }
 
-/// Returns the cluster diagram's caption if a partition's log ends with a transaction, saying
-/// whether that is open, committed or aborted. The caption gives no record count, since offsets
-/// include transaction markers.
+/// Returns a caption for the cluster diagram, saying whether the transaction at the end of a
+/// partition's log is open, committed or aborted. Returns `None` if no log ends with a transaction.
+/// The caption's two lines give no record count, since markers take up offsets too.
 fn transaction_caption(lang: Lang, view: &View) -> Option<(String, String)> {
     partitions(view).filter_map(|(_, partition)| partition.led()).find_map(|log| {
         let (sentence, numbers) = match log.fate(log.cells.last()?)? {
@@ -248,8 +252,8 @@ pub fn own_topics(view: &View) -> impl Iterator<Item = &TopicView> {
     view.topics.iter().filter(|topic| !topic.internal)
 }
 
-/// Sums the log end offsets of a topic's partitions at their leaders, as a count of the records
-/// ever written.
+/// Counts the records ever written to a topic, as the sum of its partition leaders' log end
+/// offsets.
 pub fn written(topic: &TopicView) -> i64 {
     topic.partitions.iter().filter_map(|partition| Some(partition.led()?.log_end_offset)).sum()
 }

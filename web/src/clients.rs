@@ -4,14 +4,14 @@ use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
 use crate::playground::{ClientView, View};
 
-/// Tells whether the client writes records: it is a Streams instance, or its program's name
+/// Tells whether the client produces records: it is a Streams instance, or its program's name
 /// contains `producer`.
 pub fn writes(client: &ClientView) -> bool {
     client.instance.is_some() || client.program.contains("producer")
 }
 
-/// Tells whether the client is a consumer, judging by its program's name. Producers and
-/// `kafka-consumer-groups` do not count.
+/// Tells whether the client is a consumer, judging by its program's name. The admin tool
+/// `kafka-consumer-groups` does not count.
 pub fn reads(client: &ClientView) -> bool {
     !writes(client) && client.program.contains("consumer") && client.program != "kafka-consumer-groups"
 }

@@ -81,7 +81,8 @@ impl Labels {
         Self { width, taken: Vec::new() }
     }
 
-    /// Reserves the range from `from` to `to`, so that no label is placed there.
+    /// Marks the drawing's coordinates from `from` to `to` as occupied, so that no label is placed
+    /// there.
     pub fn block(&mut self, from: f64, to: f64) {
         self.taken.push((from, to));
     }
@@ -100,8 +101,8 @@ impl Labels {
     }
 }
 
-/// The colours of record keys, assigned in order of first appearance. They repeat after seven keys,
-/// which then differ only by their letters.
+/// The colours in which record keys are drawn, assigned in order of first appearance. There are
+/// seven, so further keys share a colour and are told apart by their labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hues {
     keys: Vec<String>,
@@ -134,9 +135,9 @@ impl Hues {
     }
 }
 
-/// Tells whether a record's cell shows its value rather than its key. It does if the record has no
-/// key. It also does for a transactional record whose value begins with its key, such as `M-30` for
-/// `M`.
+/// Tells whether the diagram labels a record with its value rather than its key. That applies to a
+/// record without a key. It also applies to a transactional record whose value already starts with
+/// the key, such as value `M-30` with key `M`.
 pub fn shows_value(cell: &CellView) -> bool {
     cell.key.as_ref().is_none_or(|key| cell.transactional.is_some() && cell.value.starts_with(key.as_str()))
 }
@@ -249,14 +250,14 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// Computes where each offset of a partition is drawn in a row `width` wide, leaving room for
-    /// its lost records.
+    /// Creates the mapping from a partition's offsets to horizontal positions in a drawing of its
+    /// log, `width` wide. It leaves room to draw `losses`, the records that the partition has lost.
     pub fn new(partition: &PartitionView, losses: &[LossView], width: f64) -> Self {
         Self::annotated(partition, losses, width, &LogAnnotation::default())
     }
 
-    /// Computes the x positions of a partition's offsets, for logs drawn `width` wide. It leaves
-    /// room for lost records, and for the offset gaps listed in `log`.
+    /// Creates the scale that maps a partition's offsets to x positions in a drawing `width` wide.
+    /// It leaves room to draw the lost records in `losses` and the offset gaps in `log`.
     pub(crate) fn annotated(
         partition: &PartitionView,
         losses: &[LossView],
@@ -308,7 +309,8 @@ impl Scale {
         Self { cell, losses: losses.to_vec(), origin, start, first, end, has_strip, shows_pairs, offsets }
     }
 
-    /// Tells whether `offset` is recent enough for its record to be drawn as a cell of its own.
+    /// Tells whether the record at `offset` is among the newest, which the log diagram draws
+    /// individually.
     #[doc(hidden)]
     pub fn shows(&self, offset: i64) -> bool {
         offset >= self.first
@@ -382,8 +384,8 @@ impl Lane {
     }
 }
 
-/// Builds a compact drawing of the replica's older records, those before offset `first`. It has at
-/// most `BARS_MAX` bars, coloured by record key.
+/// Summarises the replica's records before offset `first` as a row of at most `BARS_MAX` bars in
+/// the diagram, coloured by record key.
 fn strip(replica: &ReplicaView, first: i64, hues: &Hues) -> Strip {
     let (start, end) = (replica.log_start_offset, first.min(replica.log_end_offset));
     let count = (end - start).clamp(1, BARS_MAX);

@@ -46,8 +46,8 @@ pub fn run() {
     serve(&scope, Rc::new(RefCell::new(Engine::new(scope.clone()))));
 }
 
-/// Starts the larger build of the simulation engine, which includes Connect and SQL. It takes over
-/// the session of the smaller build that was loaded first.
+/// Starts the full simulation engine, with Connect and SQL supplied in `parts`. The page first
+/// loads a smaller engine without them, whose session this engine takes over.
 #[doc(hidden)]
 pub fn run_with(parts: Box<dyn Parts>) {
     let scope = scope();

@@ -126,7 +126,8 @@ impl Layout {
         layout
     }
 
-    /// Lays out the heading and partition rows of the topic at index `at`, below the rows so far.
+    /// Adds the topic `view.topics[at]` to the bottom of the diagram: a heading and one row for
+    /// each partition. `is_folded` makes the rows compact.
     fn add_rows(&mut self, view: &View, at: usize, is_folded: bool) {
         let topic = &view.topics[at];
         let runs = |id: &i32| view.brokers.iter().any(|broker| broker.id == *id && broker.is_running);
@@ -142,8 +143,8 @@ impl Layout {
         }
     }
 
-    /// Adds a column to the cluster diagram for each broker, except those whose ids are in `spare`.
-    /// Also chooses the zoom for the available space.
+    /// Lays out the brokers as columns of the cluster diagram, and zooms it to suit the available
+    /// `room`. `spare` lists the ids of brokers to leave out.
     fn add_columns(&mut self, view: &View, room: &Room, spare: &[i32]) {
         let brokers = || view.brokers.iter().filter(|broker| !spare.contains(&broker.id));
         let topics: Vec<&TopicView> = self.topics.iter().map(|(at, _)| &view.topics[*at]).collect();

@@ -14,8 +14,8 @@ use crate::playground::{
     Recording, Sheet, Subject, TimelineView, View,
 };
 
-/// The extra data that the page asks the engine to report: the message history, the groups, and the
-/// details of a selected item.
+/// The optional details that the page wants in the simulation engine's updates: the message
+/// history, the consumer groups and the selected item.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 pub struct Look {
     pub has_history: bool,
@@ -23,8 +23,8 @@ pub struct Look {
     pub subject: Option<Subject>,
 }
 
-/// The data that the simulation sends to the page only when a [`Look`] asks for it: the message
-/// history, the groups' history and the selected item's details.
+/// The simulation data that the web page gets only on request (a [`Look`]): the message history,
+/// the groups' history and the selected item's details.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 pub struct Looked {
     pub history: HistoryView,

@@ -24,8 +24,8 @@ fn terminal(id: u8) -> TerminalView {
     TerminalView { id, prompt: PROMPT.to_owned(), ..TerminalView::default() }
 }
 
-/// Shows a typed line or a newly opened terminal in the placeholder view, while the input waits for
-/// the engine to load.
+/// Echoes the user's input while the playground's engine is still loading. Adds the typed line or
+/// the new terminal to the placeholder `view`, without running anything.
 pub fn note(view: &mut View, input: &Input) {
     match input {
         Input::Line { terminal: id, text } => {

@@ -8,7 +8,8 @@ use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
 use crate::playground::{GroupView, View};
 
-/// The topic shown at the top of the cluster's picture, and the group that the groups tab opens on.
+/// The topic and consumer group that the web view of a cluster shows first: the topic at the top of
+/// the diagram, and the group in the groups tab.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Front {
     pub topic: Option<String>,
@@ -16,9 +17,9 @@ pub struct Front {
 }
 
 impl Front {
-    /// Sorts a view's topics and groups by lag, with the selected ones first. If no group is
-    /// selected, selects the one with the most lag, if any lags. Topics are compared only by their
-    /// lag's order of magnitude, so that they do not move with every commit.
+    /// Orders the overview's topics and groups: the user's selection first, then by descending lag.
+    /// Topics are ranked by their lag's order of magnitude, so that they do not move with every
+    /// commit. If no group is selected, the most lagging one becomes the selection.
     pub fn arrange(&mut self, view: &mut View) {
         if self.group.is_none() {
             self.group = groups(view).first().filter(|(_, lag)| *lag > 0).map(|(id, _)| (*id).to_owned());

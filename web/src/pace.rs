@@ -40,17 +40,18 @@ pub fn clock(now_us: u64) -> String {
     }
 }
 
-/// The simulated time that the playground still has to run to keep up with real time. A tick drops
-/// what it cannot run, so that a slow machine gets a slow clock instead of a growing backlog.
+/// The simulated time that the playground has yet to run to keep up with real time. Time that a
+/// tick cannot finish is discarded, so a slow machine slows the simulation instead of building a
+/// backlog.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Debt {
     owed_us: f64,
 }
 
 impl Debt {
-    /// Adds the virtual time that corresponds to `real_ms` at `speed`, and returns the whole
-    /// microseconds to run now. `real_ms` is capped at 250, so that a tab that was hidden does not
-    /// try to catch up.
+    /// Returns how many microseconds to advance the simulation after `real_ms` of real time at
+    /// `speed`. Fractions carry over to the next call. `real_ms` is capped at 250, so that a tab
+    /// that was hidden does not try to catch up.
     pub fn accrue(&mut self, real_ms: f64, speed: f64) -> u64 {
         self.owed_us += real_ms.clamp(0.0, 250.0) * 1_000.0 * speed;
         let whole = self.owed_us.floor();
@@ -58,7 +59,8 @@ impl Debt {
         whole as u64
     }
 
-    /// Discards the backlog of virtual time, so that the simulation does not try to catch up.
+    /// Forgets how far the simulation has fallen behind real time, so that it does not try to catch
+    /// up.
     pub fn forgive(&mut self) {
         self.owed_us = 0.0;
     }
@@ -73,7 +75,7 @@ const QUICK_MS: f64 = 35.0;
 /// before the one that shows its result.
 const ATTENTIVE_MS: f64 = 1_000.0;
 
-/// A throttle that delays the page's next redraw after a slow one.
+/// A throttle that delays the page's next redraw after a slow redraw.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rest {
     until_ms: f64,
@@ -81,14 +83,14 @@ pub struct Rest {
 }
 
 impl Rest {
-    /// Suspends the throttling of drawing for `ATTENTIVE_MS`, so that the user sees an action's
+    /// Lets the page redraw at full rate for `ATTENTIVE_MS`, so that the user sees an action's
     /// result at once.
     pub fn disturb(&mut self, now_ms: f64) {
         *self = Self { until_ms: 0.0, attentive_until_ms: now_ms + ATTENTIVE_MS };
     }
 
-    /// Schedules a pause after a redraw that ran from `from_ms` to `to_ms`, in proportion to its
-    /// duration. There is no pause after a quick redraw, or just after a user's action.
+    /// Throttles rendering after a slow redraw, which ran from `from_ms` to `to_ms`. The next
+    /// redraw is delayed in proportion to that duration, unless the user has just acted.
     pub fn drawn(&mut self, from_ms: f64, to_ms: f64) {
         let took_ms = to_ms - from_ms;
         let rests = took_ms > QUICK_MS && from_ms >= self.attentive_until_ms;

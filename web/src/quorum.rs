@@ -2,8 +2,8 @@
 
 use crate::playground::View;
 
-/// Detects that the controller quorum has lost its majority. Returns the numbers of healthy voters
-/// and of all voters if so, and otherwise `None`.
+/// Returns the numbers of healthy voters and of all voters if the controller quorum has lost its
+/// majority, and otherwise `None`.
 pub fn lost(view: &View) -> Option<(usize, usize)> {
     let voters = view.brokers.iter().filter(|broker| broker.is_voter);
     let well = voters.clone().filter(|broker| broker.is_running && !broker.is_paused && !broker.is_cut_off);

@@ -13,7 +13,7 @@ pub struct Reader<'a> {
     pub printed: &'a [i64],
 }
 
-/// The status of one record from a consumer's point of view.
+/// The status of one record for a consumer in the diagram: received, skipped or still awaited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
     Received,
@@ -32,8 +32,8 @@ impl<'a> Reader<'a> {
         Some(Self { client, position, partition, log, printed })
     }
 
-    /// Returns the read progress of each client that consumes exactly one partition, if that
-    /// partition holds transactional records.
+    /// Lists the consumers whose progress through transactional records the page can show. Each
+    /// must read exactly one partition, and that partition must hold transactional records.
     pub fn all(view: &'a View) -> impl Iterator<Item = Self> {
         view.clients.iter().filter_map(|client| Self::of(view, client))
     }
@@ -49,8 +49,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Counts the records of aborted transactions that the consumer has printed. Only the log's
-    /// newest records are examined.
+    /// Counts the records of aborted transactions that the consumer has printed. Only the newest
+    /// records count, since the diagram's view of the log holds no others.
     pub fn aborted(&self) -> usize {
         self.log
             .cells

@@ -31,6 +31,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
+    /// Creates the reporter that sends the simulation's changes from this web worker to the page.
     pub fn new(scope: DedicatedWorkerGlobalScope) -> Self {
         Self {
             scope,
@@ -57,20 +58,22 @@ impl Reporter {
         let _ = self.scope.post_message_with_transfer(&buffer, &js_sys::Array::of1(&buffer));
     }
 
-    /// Reports a fatal error.
+    /// Posts a fatal error's message from the web worker to the page.
     pub fn fail(&self, reason: &str) {
         let _ = self.scope.post_message(&JsValue::from_str(reason));
     }
 
-    /// Reports the timeline if its `revision` has changed.
+    /// Sends the simulation's timeline to the page, unless this `revision` of it was the last one
+    /// sent.
     pub fn report_timeline(&mut self, revision: u32, timeline: impl FnOnce() -> TimelineView) {
         if self.revision.replace(revision) != Some(revision) {
             self.post(&Report::Timeline(timeline()));
         }
     }
 
-    /// Sends the annotations of the cluster view to the page, if they have changed or carry file
-    /// edits. The next view is then sent without delay.
+    /// Sends the page the extra details drawn over the cluster view, such as cut links, along with
+    /// any file edits to save. Does nothing if there is nothing new. Otherwise the next cluster
+    /// view bypasses the rate limit.
     pub fn annotate(&mut self, annotations: Annotations) {
         if self.annotations.as_ref() != Some(&annotations) || !annotations.file_edits.is_empty() {
             (self.annotations, self.reuse_until_ms) = (Some(annotations.clone()), 0.0);
@@ -78,9 +81,9 @@ impl Reporter {
         }
     }
 
-    /// Sends the cluster view to the page. If the view is unchanged, or one was sent very recently,
-    /// only the time and the network traffic are sent. With `is_awaited`, as after a user's action,
-    /// a changed view is always sent in full.
+    /// Sends the simulated cluster's state to the page for drawing. If the state is unchanged or
+    /// was sent very recently, only the clock and the network traffic are sent. `is_awaited` lifts
+    /// that rate limit, for when the user waits for an action's result.
     pub fn show(&mut self, mut view: View, is_awaited: bool) {
         let (now_us, flights, edges) = (view.now_us, take(&mut view.flights), take(&mut view.edges));
         let now_ms = wall_ms(&self.scope);
@@ -97,7 +100,7 @@ impl Reporter {
         }
     }
 
-    /// Sends the page the content of the Connect and SQL tabs, if it has changed.
+    /// Sends `boards`, the content of the Connect and SQL tabs, to the web page if it has changed.
     pub fn draw(&mut self, boards: Boards) {
         if boards != self.boards {
             self.boards = boards.clone();
@@ -105,9 +108,9 @@ impl Reporter {
         }
     }
 
-    /// Sends the web page the playground data that `look` selects: the event history, the consumer
-    /// groups' past states and the details of the inspected item. Sends nothing if neither the data
-    /// nor the inspected item has changed.
+    /// Sends the web page the data for its open panels, if that data or the selected item has
+    /// changed. `look` says which are wanted: the event history, the consumer groups' past states,
+    /// and the selected item's details.
     pub fn look(&mut self, playground: &Playground, look: &Look) {
         let Look { has_history, has_groups, subject } = look;
         let history = if *has_history { playground.history() } else { Default::default() };
@@ -127,9 +130,8 @@ impl Reporter {
         }
     }
 
-    /// Returns the details of the request or response to show until the user selects one. One that
-    /// is already shown is kept. Otherwise it picks the latest Produce request, or else the latest
-    /// frame of any kind.
+    /// Chooses the network frame to show in detail while the user has selected none. It prefers the
+    /// frame already shown, then the latest Produce request, then the latest frame of any kind.
     fn default_frame(&self, playground: &Playground, history: &HistoryView) -> Option<Detail> {
         let flights = history.frames.iter().map(|said| &said.flight);
         let best = flights.max_by_key(|flight| flight.kind == MessageKind::Produce && !flight.is_response)?;
@@ -138,7 +140,8 @@ impl Reporter {
     }
 }
 
-/// Counts the records that a view draws.
+/// Counts the records drawn in the playground's view of the cluster, over all replicas of all
+/// partitions.
 fn record_count(view: &View) -> usize {
     let replicas = view.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.replicas);
     replicas.map(|replica| replica.cells.len()).sum()

@@ -3,7 +3,8 @@
 use crate::i18n::{Lang, Text};
 use crate::playground::View;
 
-/// A ready-made scenario that the playground can simulate. The page opens with the first one.
+/// A ready-made playground scenario, such as a consumer group or a Streams application. The page
+/// opens with the default variant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Setup {
     #[default]
@@ -63,9 +64,9 @@ impl Setup {
         self.lines().iter().map(|line| format!("{line}{}", ending(line))).collect()
     }
 
-    /// Returns the shell lines that set up this playground scenario. As in a lesson, the line `#N`
-    /// switches to terminal N. The commands leave the first terminal free, and do not create the
-    /// topic that the getting-started guide uses.
+    /// Returns the shell commands that set up this playground scenario. A line `#N` switches to
+    /// terminal N. So that a visitor can still follow the getting-started guide, the commands leave
+    /// terminal 1 free and do not create the guide's topic.
     pub fn lines(self) -> &'static [&'static str] {
         match self {
             Setup::Group => &[

@@ -100,8 +100,8 @@ pub fn places(history: &HistoryView, brokers: impl Iterator<Item = i32>) -> Vec<
     writers.into_iter().chain(brokers.map(Place::Broker)).chain(others).collect()
 }
 
-/// Returns the x coordinate of a client's or broker's lifeline, with `places` spread evenly over
-/// `width`, or `None` if it is not among them.
+/// Returns the x coordinate of `place`, a client or broker, in a sequence diagram that spreads
+/// `places` evenly over `width`. Returns `None` if it is not among them.
 pub fn x(places: &[Place], place: Place, width: f64) -> Option<f64> {
     let at = places.iter().position(|own| *own == place)?;
     let pitch = (width - 2.0 * EDGE) / places.len().saturating_sub(1).max(1) as f64;
@@ -113,20 +113,20 @@ const LETTER: (f64, f64) = (7.4, 14.0);
 /// Where along a message its label may stand, its middle first.
 const ALONG: [f64; 4] = [0.5, 0.66, 0.36, 0.8];
 
-/// The positions of the labels already placed in the sequence diagram, kept so that new ones do not
-/// overlap them. Each is a left edge, a right edge and a baseline.
+/// The positions of the labels already placed in the sequence diagram, kept so that new labels do
+/// not overlap them. Each is a left edge, a right edge and a baseline.
 #[derive(Clone, Debug, Default)]
 pub struct Written(Vec<(f64, f64, f64)>);
 
 impl Written {
-    /// Marks the area that `text` covers in the sequence diagram as occupied, even if it overlaps
-    /// another text.
+    /// Reserves the area that the label `text` covers at (`x`, `y`) in the sequence diagram, so
+    /// that later labels can avoid it. Does not check for overlap.
     pub fn write(&mut self, text: &str, x: f64, y: f64) {
         self.0.push((x, x + LETTER.0 * text.chars().count() as f64, y));
     }
 
-    /// Reserves a free place for a label along a line, and returns its centre. Returns `None` if
-    /// there is no room.
+    /// Places the label `text` on the diagram's line between `from` and `to`, where it overlaps no
+    /// earlier label. Returns its centre, or `None` if there is no room.
     pub fn along(&mut self, text: &str, from: (f64, f64), to: (f64, f64)) -> Option<(f64, f64)> {
         let half = LETTER.0 * text.chars().count() as f64 / 2.0;
         let is_free = |&(x, y): &(f64, f64)| {
@@ -142,8 +142,8 @@ impl Written {
     }
 }
 
-/// Returns `number`, the id of a request or response frame, followed by the ids of the earlier
-/// frames that could have influenced it.
+/// Returns the ids of all requests and responses that could have influenced the frame with the id
+/// `number`, by the happened-before relation. The list starts with `number` itself.
 pub fn causes(frames: &[SaidView], number: u64) -> Vec<u64> {
     let Some(chosen) = frames.iter().find(|said| said.flight.number == number) else { return Vec::new() };
     // For each place, the time up to which its events can have had an influence.
@@ -168,9 +168,9 @@ pub fn causes(frames: &[SaidView], number: u64) -> Vec<u64> {
     causes
 }
 
-/// Lists the periods, in µs, in which a condition held, such as a broker leading a partition or
-/// having a fault. `is_so_now` tells whether it holds now. `turns` returns `Some(true)` for an
-/// event that starts it, and `Some(false)` for one that ends it.
+/// Lists the start and end, in µs, of each period in which a condition held, such as a broker
+/// leading a partition. `is_so_now` says whether it still holds. Given an event's kind, broker and
+/// partition, `turns` returns `Some(true)` if the condition starts and `Some(false)` if it ends.
 pub fn stretches(
     history: &HistoryView,
     is_so_now: bool,

@@ -5,8 +5,8 @@ use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
 use crate::playground::{ApplicationView, CellView, SubtopologyView, TaskView, TopicView, View};
 
-/// The newest record that one subtopology has passed to another through a topic. It holds the key,
-/// the writing task's partition and the destination partition.
+/// The latest record to pass between two subtopologies through a topic, as shown in the Streams
+/// diagram: its key, and the partitions that it went from and to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crossing<'a> {
     pub key: &'a str,
@@ -15,6 +15,7 @@ pub struct Crossing<'a> {
     pub to: usize,
 }
 
+/// Finds a topic by name in the playground's view of the cluster.
 pub fn topic<'a>(view: &'a View, name: &str) -> Option<&'a TopicView> {
     view.topics.iter().find(|topic| topic.name == name)
 }
@@ -24,7 +25,8 @@ pub fn partitions(view: &View, name: &str) -> usize {
     topic(view, name).map_or(0, |topic| topic.partitions.len())
 }
 
-/// Returns the newest records in the leader's log of a partition of the topic `name`, for display.
+/// Returns a partition's newest records for display, as its leader's log has them. `name` is the
+/// topic.
 pub fn cells<'a>(view: &'a View, name: &str, partition: usize) -> &'a [CellView] {
     topic(view, name).and_then(|topic| topic.partitions.get(partition)?.led()).map_or(&[], |log| &log.cells)
 }
@@ -45,17 +47,16 @@ pub fn owners(view: &View, part: &SubtopologyView) -> Vec<Option<u8>> {
     (0..task_count(view, part)).map(|at| task(part, at).map(|task| task.instance)).collect()
 }
 
-/// Tells whether `topic` is an intermediate topic of a Streams application: one that it both writes
-/// and reads.
+/// Tells whether the Streams application both writes and reads `topic`.
 pub fn is_between(application: &ApplicationView, topic: &String) -> bool {
     let parts = || application.subtopologies.iter();
     parts().any(|subtopology| subtopology.outputs.contains(topic))
         && parts().any(|subtopology| subtopology.sources.contains(topic))
 }
 
-/// Finds a repartition topic's newest record and the task that wrote it. The task is recognised by
-/// an input record with the same timestamp. Returns `None` if the record has no key, or there is
-/// not exactly one such task.
+/// Traces the newest record in the repartition topic `name`, so that the diagram can show its key
+/// moving between partitions. The writing task is guessed from an input record with the same
+/// timestamp. Returns `None` if the record has no key, or no single task matches.
 pub fn crossing<'a>(view: &'a View, writer: &SubtopologyView, name: &str) -> Option<Crossing<'a>> {
     let last = |to| Some((to, cells(view, name, to).iter().rfind(|cell| !cell.is_marker())?));
     let (to, cell) = (0..partitions(view, name)).filter_map(last).max_by_key(|(_, cell)| cell.timestamp)?;

@@ -91,8 +91,9 @@ impl Scale {
         from.0 + ((to.0 - from.0) as f64 * (x - from.1) / (to.1 - from.1).max(f64::EPSILON)).round() as u64
     }
 
-    /// Returns the `(time, x)` points at indexes `next - 1` and `next`, between which the
-    /// timeline's scale interpolates. The indexes are clamped to the first and last point.
+    /// Returns the two ends of one segment of the timeline's piecewise linear scale, each as
+    /// `(time, x)`. `next` is the index of the later point. Beyond either end of the scale, both
+    /// are the outermost point.
     fn points_around(&self, next: usize) -> ((u64, f64), (u64, f64)) {
         (self.knots[next.saturating_sub(1)], self.knots[next.min(self.knots.len() - 1)])
     }
@@ -102,8 +103,8 @@ impl Scale {
         self.knots.last().map_or(0, |last| last.0)
     }
 
-    /// Lists the idle periods that the timeline draws shortened, leaving out those too narrow to be
-    /// seen.
+    /// Lists the long idle periods that the timeline compresses, each with its x position. A period
+    /// too narrow to be marked is left out.
     pub fn folds(&self) -> impl Iterator<Item = Fold> {
         self.knots.windows(2).filter_map(|two| {
             let (length_us, width) = (two[1].0 - two[0].0, (two[1].1 - two[0].1).round());

@@ -38,7 +38,8 @@ pub struct Pill {
     shift: f64,
 }
 
-/// The positions of the clients and brokers between which connections are drawn.
+/// The positions in the cluster diagram of the clients and brokers between which connections are
+/// drawn.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ends<'a> {
     pub layout: &'a Layout,
@@ -83,8 +84,8 @@ impl Line {
     }
 }
 
-/// Returns the path of the arrow from a partition's former leader to its new one. It passes below
-/// the replicas of any brokers between them.
+/// Returns the path of the cluster diagram's arrow from a partition's former leader to its new
+/// leader. The arrow detours below any brokers drawn between the two.
 pub fn succession(layout: &Layout, partition: &str, from: i32, to: i32) -> Option<Line> {
     let rail = layout.rails.iter().find(|rail| rail.partition == partition)?;
     let (from, to) = (layout.column(from)?, layout.column(to)?);
@@ -155,9 +156,9 @@ impl<'a> Ends<'a> {
         Self { layout, clients: pills }
     }
 
-    /// Returns the on-screen path of a request or response from `from` to `to`. Between brokers, it
-    /// follows the line drawn under `partition`. Without a partition, it runs between the brokers'
-    /// headings.
+    /// Returns the on-screen path along which a request or response travels. Traffic between
+    /// brokers follows the replication line of `partition`, or else runs along the top of the
+    /// brokers' boxes.
     pub fn line(&self, from: Place, to: Place, partition: Option<&str>) -> Option<Line> {
         match (from, to) {
             (Place::Broker(from), Place::Broker(to)) if from != to => {
@@ -194,8 +195,9 @@ impl<'a> Ends<'a> {
     }
 }
 
-/// Returns the leaders of the partitions that the client uses and, for a producer, any preferred
-/// leaders that are down.
+/// Returns the brokers that the cluster diagram associates with a client: the leaders of the
+/// partitions that it uses. A producer also stays associated with any preferred leader that is
+/// down.
 fn brokers_of(view: &View, client: &ClientView) -> Vec<i32> {
     let topic = view.topics.iter().find(|topic| client.topic.as_ref() == Some(&topic.name));
     let partitions = topic.map_or(&[][..], |topic| &topic.partitions).iter();
@@ -210,7 +212,8 @@ fn brokers_of(view: &View, client: &ClientView) -> Vec<i32> {
     brokers.map(|broker| broker.id).collect()
 }
 
-/// The state of a frame in flight: moving, waiting at a paused receiver, or stuck on a cut link.
+/// The state of a request or response on the simulated network: moving, waiting at a paused
+/// receiver, or stuck on a cut link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Moves,
@@ -220,7 +223,8 @@ pub enum Fate {
     Stuck,
 }
 
-/// The symbol drawn for a frame in flight, or for several frames at the same position.
+/// The symbol drawn for a request or response travelling over the simulated network. Frames at the
+/// same position share one symbol.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mark {
     /// The number of the newest frame.
@@ -247,8 +251,9 @@ pub struct Clock {
     pub is_still: bool,
 }
 
-/// Computes the marks that show requests and responses in flight, merging similar ones that are
-/// close together. `is_cut_off` tells which brokers are cut off from the network.
+/// Positions the diagram's symbols for the requests and responses in flight. Similar messages that
+/// are close together share one symbol. `is_cut_off` tells which brokers are disconnected, so that
+/// their messages are drawn as stuck.
 pub fn marks(
     flights: &[&FlightView],
     ends: &Ends<'_>,

@@ -8,14 +8,15 @@ use super::{Keys, Mechanism};
 /// The key of a JAAS line.
 pub const KEY: &str = "sasl.jaas.config";
 
-/// Returns a listener's settings, dropping `sasl.jaas.config` if `section`, the listener's section
-/// of the JAAS file, has any login modules. The file wins because Kafka's brokers ignore that
-/// setting unless it has a mechanism prefix. Ottla accepts it only as a fallback.
+/// Gives the JAAS file precedence over a listener's unprefixed `sasl.jaas.config`. Returns the
+/// settings `keys`, without that setting if the listener's `section` of the file has login modules.
+/// Kafka's brokers ignore the setting unless it has a mechanism prefix, so Ottla uses it only as a
+/// fallback.
 pub fn of_server(keys: &Keys, section: &[Module]) -> Keys {
     if section.is_empty() { keys.clone() } else { keys.without(KEY) }
 }
 
-/// A login module with its options.
+/// A login module entry of a JAAS configuration: its class name and options.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Module {
     class: String,

@@ -6,7 +6,8 @@ use ottla_base::tree::BTreeMap;
 
 use crate::properties::parse_properties;
 
-/// Settings by key, each with the place where it was set, for error messages.
+/// A map of configuration keys to their values. Each value remembers where it was set, for error
+/// messages.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keys(BTreeMap<String, SettingValue>);
 
@@ -37,14 +38,16 @@ impl Keys {
         settings.security_keys()
     }
 
-    /// Adds the properties of a file. A file that cannot be parsed adds nothing.
+    /// Adds the settings in `text`, the contents of a properties file. `path` is kept only to say
+    /// where each was set. Text that cannot be parsed adds nothing.
     pub fn read(&mut self, path: &str, text: &str) {
         for property in parse_properties(text).unwrap_or_default() {
             self.set(&property.key, &property.value, &format!("{path}:{}", property.line));
         }
     }
 
-    /// Sets a key; `origin` is a file and line, or an option.
+    /// Sets the configuration property `key`. `origin` tells error messages where it was given: a
+    /// file and line, or a command-line option.
     pub fn set(&mut self, key: &str, value: &str, origin: &str) {
         let given = SettingValue { value: value.trim().to_owned(), place: format!("{origin}: {key}") };
         self.0.insert(key.to_owned(), given);
@@ -70,7 +73,7 @@ impl Keys {
         keys
     }
 
-    /// Returns only the keys that begin with `prefix`, without it.
+    /// Returns the settings whose keys begin with `prefix`, with the prefix stripped from each key.
     #[doc(hidden)]
     #[must_use]
     pub fn below(&self, prefix: &str) -> Self {
@@ -112,7 +115,7 @@ impl Keys {
         keys
     }
 
-    /// Returns a key's value, even if it is empty.
+    /// Returns a configuration key's value, without treating an empty value as unset.
     pub fn written(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(|given| given.value.as_str())
     }
@@ -143,8 +146,8 @@ impl Keys {
         format!("{}: {sentence}", self.0.get(key).map_or(key, |given| &given.place))
     }
 
-    /// Fails if the setting `key` names a Java class other than Kafka's own security classes, whose
-    /// work is built in.
+    /// Fails if the setting `key` names a custom Java class, which Ottla cannot load. Kafka's own
+    /// security classes are accepted, since Ottla implements their behaviour itself.
     pub fn refuse_plugin(&self, key: &str) -> Result<(), String> {
         match self.get(key).filter(|class| !class.starts_with("org.apache.kafka.common.security.")) {
             Some(class) => Err(self.blame(key, format!("Ottla cannot load the Java class {class}"))),

@@ -66,13 +66,15 @@ impl Login {
         (Self { credentials, hello, awaited: ExpectedMessage::Handshake }, first)
     }
 
-    /// Tells whether a frame, without its length, is a response to a login request.
+    /// Tells from its correlation id whether a frame answers one of the SASL login's requests.
+    /// `frame` excludes the length prefix.
     pub fn is_answer(frame: &[u8]) -> bool {
         frame.starts_with(&CORRELATION_ID.to_be_bytes())
     }
 
-    /// Handles a response, and returns the next step. The error is the server's message, or
-    /// describes what is wrong with its response.
+    /// Advances the client's SASL login with the server's response `frame`, giving the next request
+    /// or completion. The error is the server's message, or describes what is wrong with its
+    /// response.
     pub fn answered(&mut self, frame: Bytes) -> Result<Progress, String> {
         let Credentials { mechanism, name, secret, .. } = &self.credentials;
         let (message, awaited) = match (&self.awaited, *mechanism) {
@@ -134,7 +136,7 @@ fn decode<R: Response>(frame: Bytes) -> Result<R, String> {
     input.i32().and_then(|_correlation_id| R::decode(&mut input, VERSION)).map_err(|error| error.to_string())
 }
 
-/// Encodes the request as a frame for the caller to send.
+/// Encodes a request of the SASL login, and returns the step that tells the caller to send it.
 fn frame_request(request: &impl Request) -> Progress {
     let mut output = Encoder::new();
     let encoded = encode_request(&mut output, VERSION, CORRELATION_ID, Some("ottla".into()), request);

@@ -14,8 +14,8 @@ pub const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// The identity provider's public keys, which verify the signatures of OAuth tokens. The I/O layer
 /// fetches the keys and implements the check.
 pub trait Signers: Debug + Send + Sync {
-    /// Tells whether one of the keys has signed `text`. `algorithm` and `key_id` come from the
-    /// token, unverified.
+    /// Tells whether `signature` is a valid signature of `text` by one of the keys trusted for
+    /// OAuth tokens. `algorithm` and `key_id` come from the token itself, and are unverified.
     fn have_signed(&self, algorithm: &str, key_id: Option<&str>, text: &[u8], signature: &[u8]) -> bool;
 }
 
@@ -53,7 +53,7 @@ pub fn json(part: &str) -> Option<Json> {
     Json::parse(std::str::from_utf8(&decode(part)?).ok()?)
 }
 
-/// Returns a claim that is a time, converted from seconds to ms.
+/// Returns a JWT time claim, such as `exp`, converted from seconds to ms.
 #[doc(hidden)]
 pub fn time(claims: &Json, name: &str) -> Option<Timestamp> {
     let Json::Word(seconds) = claims.get(name)? else { return None };

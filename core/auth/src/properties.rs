@@ -60,7 +60,8 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
 
 const BLANK: [char; 3] = [' ', '\t', '\x0c'];
 
-/// Splits a text into lines, which end in `\n`, `\r` or `\r\n`.
+/// Splits a Java properties text at each `\n`, `\r` or `\r\n`. Java calls the parts natural lines,
+/// since backslash continuations are not yet joined.
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     std::iter::from_fn(move || {
@@ -79,7 +80,8 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Tells whether a line ends in an odd number of backslashes.
+/// Tells whether a line of a properties file continues on the next line, which it does if it ends
+/// in an odd number of backslashes.
 fn ends_in_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 1
 }

@@ -38,8 +38,8 @@ pub enum Scram {
 }
 
 impl Scram {
-    /// Returns the hash function for a SCRAM mechanism number: SHA-256 for 1, else SHA-512. The
-    /// caller must have validated the number.
+    /// Returns the SCRAM mechanism with this number in Kafka's protocol: SHA-256 for 1, else
+    /// SHA-512. The caller must have validated the number.
     pub fn numbered(number: i8) -> Self {
         if number == Self::Sha256 as i8 { Self::Sha256 } else { Self::Sha512 }
     }
@@ -71,8 +71,8 @@ impl Scram {
         self.iterate(key, text, 1)
     }
 
-    /// Computes `rounds` chained HMACs with this mechanism's hash and XORs them together, as PBKDF2
-    /// does.
+    /// Computes the PBKDF2 iteration for SCRAM: the XOR of `rounds` HMACs under `key`. The first
+    /// HMAC is of `text`, and each later one is of the previous result.
     fn iterate(self, key: &[u8], text: &[u8], rounds: i32) -> Vec<u8> {
         let sum = match self {
             Self::Sha256 => Hmac::<Sha256>::new_from_slice(key).map(|mac| iterate(&mac, text, rounds)),
@@ -160,8 +160,8 @@ impl Hello {
         format!("r={}{nonce},s={},i={}", self.nonce, BASE64.encode(&known.salt), known.iterations)
     }
 
-    /// Returns the client's final message and the final message to expect from the server, or
-    /// `None` if the challenge is invalid.
+    /// Answers the server's SCRAM `challenge` with proof of the password. Returns the client-final
+    /// message and the server-final message to expect, or `None` if the challenge is invalid.
     pub fn prove(&self, scram: Scram, password: &str, challenge: &str) -> Option<(String, String)> {
         let nonce = attribute(challenge, "r").filter(|nonce| nonce.starts_with(&self.nonce))?;
         let salt = BASE64.decode(attribute(challenge, "s")?).ok()?;

@@ -101,16 +101,16 @@ pub fn is_secret_statement(text: &str) -> bool {
         || may_hold_password(text)
 }
 
-/// Tells whether a configuration value may contain a password. This includes a URL's
-/// `user:password@` part, even if a `?`, `;` or space in the password makes it unclear where the
-/// URL ends.
+/// Tells whether a configuration value may contain a password, erring towards true. A URL's
+/// `user:password@` counts, even if the password contains an unescaped `?`, `;` or space.
 pub fn may_hold_password(value: &str) -> bool {
     let mut logins = value.split("://").skip(1).filter_map(|rest| rest.split('/').next()?.rsplit_once('@'));
     logins.any(|(login, _)| login.contains(':')) || !passwords_in(value).is_empty()
 }
 
-/// Returns the byte ranges of the secrets in a value whose key is not secret: in URLs, connection
-/// strings, HTTP headers, JSON and PEM. The ranges are ordered and do not overlap.
+/// Finds secrets embedded in the value of an otherwise harmless setting, such as the password in a
+/// URL. Also covers connection strings, HTTP headers, JSON and PEM. Returns ordered byte ranges
+/// that do not overlap.
 pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
     let lower = value.to_ascii_lowercase();
     if lower.contains("private key-----") {
@@ -145,9 +145,9 @@ pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Guesses whether `name:` in a setting's value begins an HTTP header, whose value may be a secret.
-/// The name could instead be a host, a config provider's file or a column. `before` is the text up
-/// to the colon.
+/// Guesses whether `name:` inside a setting's value is an HTTP header, as in `Authorization: …`,
+/// rather than something like `host:port`. A header's value may need redacting. `before` is all the
+/// text up to the colon.
 fn is_header(before: &str, name: &str) -> bool {
     (name.contains('-')
         || ["authorization", "apikey", "api_key", "cookie"]
@@ -156,8 +156,8 @@ fn is_header(before: &str, name: &str) -> bool {
         && !before.trim_end_matches(name).ends_with(['/', '@', ':'])
 }
 
-/// Returns the trailing run of ASCII letters, digits, `.`, `_` and `-` in `text`, such as the key
-/// before an `=`.
+/// Returns the name with which `text` ends, such as `ssl.key` in `--set ssl.key`. A name consists
+/// of ASCII letters, digits, `.`, `_` and `-`.
 fn name_before(text: &str) -> &str {
     text.rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter))
         .next()
@@ -179,8 +179,8 @@ fn value_range(rest: &str, ends: &[char]) -> Range<usize> {
     start..text[quoted..].find(ends).map_or(rest.len(), |length| start + quoted + length)
 }
 
-/// Returns the range of the password in `//user:PASSWORD@host`, which may hold an unescaped `/`,
-/// `?` or `#`.
+/// Finds the byte range of the password in a URL. `rest` is the text after the scheme, as in
+/// `//user:PASSWORD@host`. The password may contain an unescaped `/`, `?` or `#`.
 fn password_of_url(rest: &str) -> Option<Range<usize>> {
     let url = rest.split("://").next()?;
     let end_of_host =

@@ -21,7 +21,8 @@ pub fn of_file(bytes: &[u8]) -> String {
     }
 }
 
-/// Decodes UTF-16 lossily, in the byte order that `unit` reads.
+/// Decodes UTF-16 lossily. `unit` sets the byte order: `u16::from_le_bytes` or
+/// `u16::from_be_bytes`.
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
     char::decode_utf16(units).map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
@@ -35,7 +36,8 @@ pub fn of_bytes(bytes: &[u8]) -> String {
     text
 }
 
-/// Appends bytes to a text losslessly: each byte of invalid UTF-8 becomes a private-use character.
+/// Appends arbitrary bytes to `text` so that they can be recovered exactly. Each byte of invalid
+/// UTF-8 becomes a Unicode private-use character.
 pub fn push(text: &mut String, bytes: &[u8]) {
     for chunk in bytes.utf8_chunks() {
         match has_stand_ins(chunk.valid()) {
@@ -52,8 +54,8 @@ fn escape_byte(byte: u8) -> char {
     char::from_u32(FIRST + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER)
 }
 
-/// Returns the byte of invalid UTF-8 that a private-use character represents, or `None` for an
-/// ordinary character.
+/// Reverses `escape_byte`, which preserves a byte of invalid UTF-8 as a private-use character.
+/// Returns `None` for an ordinary character.
 fn unescape_byte(letter: char) -> Option<u8> {
     u8::try_from(u32::from(letter).checked_sub(FIRST)?).ok()
 }
@@ -74,15 +76,15 @@ pub fn bytes(text: &str) -> Cow<'_, [u8]> {
     Cow::Owned(bytes)
 }
 
-/// Tells whether a text has any of the private-use characters that represent bytes of invalid
-/// UTF-8.
+/// Tells whether `text` was decoded from invalid UTF-8. This module's decoding turns each invalid
+/// byte into a private-use character, which this function looks for.
 pub fn has_stand_ins(text: &str) -> bool {
     let may_have = text.as_bytes().windows(PREFIX.len()).any(|pair| pair == PREFIX);
     may_have && text.chars().any(|letter| unescape_byte(letter).is_some())
 }
 
-/// Prepares text from a user's file or pipe for display. Bytes that were invalid UTF-8 are stored
-/// in `text` as private-use characters, and are shown as U+FFFD.
+/// Makes text read from a file or pipe printable. Reading preserves invalid UTF-8 bytes as
+/// private-use characters; this replaces them with U+FFFD.
 pub fn shown(text: &str) -> Cow<'_, str> {
     match has_stand_ins(text) {
         true => Cow::Owned(String::from_utf8_lossy(&bytes(text)).into_owned()),

@@ -14,6 +14,8 @@ pub struct Backoff {
 }
 
 impl Backoff {
+    /// Creates a backoff whose pause starts at `first_ms` and doubles with each failure, up to
+    /// `max_ms`.
     pub const fn from_ms(first_ms: i64, max_ms: i64) -> Self {
         Self { first_ms, max_ms }
     }
@@ -38,8 +40,8 @@ impl Backoff {
         self.pause(std::mem::replace(failures, failures.saturating_add(1)))
     }
 
-    /// Tells whether a retried task has run long enough for its failure count to be reset. That is
-    /// so once `ran` reaches the longest pause.
+    /// Tells whether a restarted task that has run for `ran` counts as recovered, so that its
+    /// backoff can be reset. It must have run for at least the maximum backoff.
     pub fn has_recovered(self, ran: Duration) -> bool {
         ran >= self.pause(u32::MAX)
     }

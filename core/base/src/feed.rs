@@ -33,8 +33,8 @@ pub enum FrameError {
     Malformed,
 }
 
-/// Computes the hash that identifies a message schema: 64-bit FNV-1a over the source files that
-/// define the messages.
+/// Computes a fingerprint of a message format, so that a sender and a receiver can detect a
+/// mismatch. It is the 64-bit FNV-1a hash of the source files that define the messages.
 pub const fn schema(sources: &[&[u8]]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut source = 0;
@@ -60,8 +60,8 @@ pub fn encode<T: Serialize>(schema: u64, message: &T) -> Vec<u8> {
     frame
 }
 
-/// Decodes the message in a frame. Fails before decoding anything if the frame's schema hash is not
-/// `schema`.
+/// Decodes a frame that holds a hash of the sender's message definitions, followed by one bincode
+/// message. Fails without decoding if that hash differs from `schema`, the receiver's own.
 pub fn decode<T: DeserializeOwned>(schema: u64, frame: &[u8]) -> Result<T, FrameError> {
     let (hash, body) = frame.split_first_chunk::<8>().ok_or(FrameError::Malformed)?;
     if u64::from_le_bytes(*hash) != schema {

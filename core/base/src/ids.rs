@@ -19,8 +19,8 @@ impl ConnectionId {
     /// The first of the ids under which shards ask.
     const SHARDS: u64 = 1 << 63;
 
-    /// Returns the reserved connection id under which a shard sends requests to other state
-    /// machines.
+    /// Returns the pseudo connection id that identifies a shard as the sender of a request within
+    /// the node. No client connection has this id.
     pub fn of_shard(shard: ShardId) -> Self {
         Self(Self::SHARDS | u64::from(shard.0))
     }
@@ -77,8 +77,8 @@ impl TopicPartition {
         Self { topic: topic.into(), partition }
     }
 
-    /// Returns a `TopicPartition` for each index in `partitions`. They share one copy of the
-    /// topic's name, so they keep no network frame alive.
+    /// Pairs `topic` with each index in `partitions`. The name is copied once, so that the results
+    /// do not retain the network buffer that `topic` may point into.
     pub fn each<'a>(topic: &Str, partitions: &'a [i32]) -> impl Iterator<Item = Self> + use<'a> {
         let topic = topic.detached();
         partitions.iter().map(move |&partition| Self { topic: topic.clone(), partition })

@@ -33,7 +33,7 @@ impl Json {
         value.filter(|_| rest.is_empty()).ok_or_else(|| Unread::at(text, rest))
     }
 
-    /// Reads the first value of a text, and ignores what follows, as Kafka's tools do.
+    /// Parses the first JSON value in `text` and ignores any trailing text, as Kafka's tools do.
     pub fn first_of(text: &str) -> Result<Self, Unread> {
         let mut rest = text;
         value(&mut rest, DEPTH_MAX).ok_or_else(|| Unread::at(text, rest))
@@ -51,7 +51,7 @@ impl Json {
     }
 }
 
-/// The position of a syntax error in a JSON text.
+/// A syntax error in a JSON text: the line, column and character at which parsing stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unread {
     /// The line, from 1.

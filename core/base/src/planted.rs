@@ -342,8 +342,8 @@ impl Planted {
         }
     }
 
-    /// Tells whether `mutation` is the bug that was deliberately injected to test the simulation's
-    /// checks. Always false without the `mutations` feature.
+    /// Tells whether the deliberate bug `mutation` is switched on. Such bugs test that the
+    /// simulation's checks catch them. Always false without the `mutations` feature.
     #[inline]
     #[allow(unused_variables)]
     pub fn is(self, mutation: Mutation) -> bool {

@@ -62,7 +62,9 @@ pub fn read(
     parse_items(&mut pattern.chars().peekable(), has_sections, count_max, 0)
 }
 
-/// Parses a pattern up to its end, or to the `]` that closes the current optional section.
+/// Parses a date and time pattern, such as `yyyy-MM-dd`, into fields and literals. With
+/// `has_sections`, `[…]` is an optional section, and a nested call stops at its `]`. `count_max`
+/// says how often a letter may repeat, with 0 for an unknown letter.
 fn parse_items(
     letters: &mut Peekable<Chars<'_>>,
     has_sections: bool,
@@ -99,8 +101,8 @@ fn parse_items(
     Ok(found)
 }
 
-/// Tells whether the date or time field given by `count` repetitions of the pattern letter is
-/// formatted in digits.
+/// Tells whether a field of a date pattern is written in digits, as `MM` is and `MMM` is not. The
+/// field is `letter` repeated `count` times.
 pub fn is_number(letter: char, count: usize) -> bool {
     "yuYDdFWwHhKkmsSAnN".contains(letter) || ("MLecQq".contains(letter) && count < 3)
 }

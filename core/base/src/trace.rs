@@ -88,7 +88,8 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// Creates a sink that keeps all trace events, not only faults.
+    /// Creates a trace collector that records every event. The default collector records only
+    /// faults.
     pub fn listening() -> Self {
         Self { listening: true, ..Self::default() }
     }
@@ -99,8 +100,8 @@ impl Traces {
         self.listening = listening;
     }
 
-    /// Sets the bug that a simulation deliberately enables in the node whose trace events are
-    /// collected here.
+    /// Enables a deliberate bug in the node that owns this trace collector. Simulations use this to
+    /// test that their checks catch the bug.
     #[must_use]
     pub fn with(self, planted: Planted) -> Self {
         Self { planted, ..self }

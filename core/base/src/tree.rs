@@ -4,7 +4,8 @@ pub use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 pub use rpds::RedBlackTreeMapSync;
 
-/// Collects iterators into ordered maps and sets. Of two entries with the same key the last wins.
+/// An extension trait that collects iterators into B-tree maps and sets. If two entries have the
+/// same key, the last wins.
 pub trait IntoTree: Iterator + Sized {
     /// Collects pairs into a map.
     fn into_map<K: Ord, V>(self) -> BTreeMap<K, V>

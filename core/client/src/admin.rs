@@ -78,8 +78,8 @@ impl AdminLoop {
         &mut self.session
     }
 
-    /// Takes the session's new replies, and stores each with its pending request until the caller
-    /// takes it.
+    /// Matches newly arrived replies to their pending admin requests, and stores the replies for
+    /// the caller to take later.
     pub fn collect(&mut self, now: Instant) {
         for reply in self.session.take_replies(now) {
             if let Some(place) = self.requests.get_mut(&reply.id) {
@@ -115,8 +115,8 @@ impl AdminLoop {
         call.request.is_some_and(|id| !matches!(self.requests.get(&id), Some(None)))
     }
 
-    /// Ends the call's current attempt and starts the backoff before the next. Returns the
-    /// attempt's reply if it has arrived. A reply that arrives later is dropped.
+    /// Ends the current attempt at an admin request, and returns its reply if that has arrived. A
+    /// later reply is dropped. Also starts the backoff, in case the caller retries.
     pub fn finish(&mut self, now: Instant, call: &mut Call) -> Option<Reply> {
         let id = call.request.take()?;
         self.back_off(now, call);
@@ -129,8 +129,9 @@ impl AdminLoop {
         call.failures = call.failures.saturating_add(1);
     }
 
-    /// Advances `call`: sends its request to `to` once it is due, or takes the response once it has
-    /// arrived. If `to` is `None`, schedules a metadata refresh instead of sending.
+    /// Advances the admin request that `call` tracks: sends it once it is due, or returns its
+    /// response once that has arrived. A `to` of `None` means that the destination is not yet
+    /// known, so metadata is refreshed instead. `versions` is the range of acceptable API versions.
     pub fn poll<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,

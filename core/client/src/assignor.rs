@@ -57,7 +57,8 @@ impl Assignor {
         self == Self::CooperativeSticky
     }
 
-    /// Shares `partitions` (topic to count) among `members`.
+    /// Assigns partitions to a consumer group's `members` by this strategy. `partitions` maps each
+    /// topic to its partition count.
     pub fn assign(
         self,
         partitions: &BTreeMap<Str, i32>,
@@ -192,8 +193,8 @@ fn find_balancing_move(
     None
 }
 
-/// Leaves a partition unassigned in this round if another member still owns it. Its owner revokes
-/// it, and the group rebalances again.
+/// Removes from `assignment` each partition that another member still owns, as cooperative
+/// rebalancing requires. The old owner revokes it, and a second rebalance assigns it.
 fn hold_back_what_moves(members: &BTreeMap<Str, Subscription>, assignment: &mut Assignment) {
     let owner: BTreeMap<&TopicPartition, &Str> =
         members.iter().flat_map(|(id, member)| member.owned.iter().map(move |owned| (owned, id))).into_map();

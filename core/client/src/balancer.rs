@@ -34,8 +34,8 @@ pub enum Order {
 }
 
 impl Order {
-    /// Encodes this balancer command as an AlterPartitionReassignments request for a reserved topic
-    /// name, such as `@join`.
+    /// Encodes this balancer command for sending to the controller. It travels as an
+    /// AlterPartitionReassignments request whose topic name, such as `@join`, names the command.
     pub fn request(&self) -> AlterPartitionReassignmentsRequest {
         let (name, &partition_index) = match self {
             Self::Join(id) => ("@join".into(), id),
@@ -50,8 +50,8 @@ impl Order {
         }
     }
 
-    /// Decodes a balancer command, such as removing a node, from the special topic name in a
-    /// reassignment request. Returns `None` for an ordinary request.
+    /// Decodes a balancer command, such as removing a node. A command is sent as a reassignment of
+    /// a pseudo-topic such as `@remove`. Returns `None` for an ordinary reassignment.
     pub fn of(request: &AlterPartitionReassignmentsRequest) -> Option<Self> {
         let [topic] = &request.topics[..] else { return None };
         let number = topic.partitions.first()?.partition_index;
@@ -77,6 +77,7 @@ pub enum State {
 impl State {
     pub const ALL: [Self; 3] = [Self::Balanced, Self::Moving, Self::Blocked];
 
+    /// Returns the cluster balancer's state as text: `balanced`, `moving` or `blocked`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Balanced => "balanced",
@@ -155,14 +156,16 @@ impl Display for NodeVersions {
 }
 
 impl Report {
-    /// Builds the request for the balancer's report. It is a ListPartitionReassignments that names
-    /// the special topic `STATUS`.
+    /// Builds the request for the partition balancer's status report. It is a
+    /// ListPartitionReassignments for the pseudo-topic `STATUS`, so that any broker authorises it
+    /// and forwards it to the controller.
     pub fn request() -> ListPartitionReassignmentsRequest {
         let topic = ListPartitionReassignmentsTopics { name: STATUS.into(), partition_indexes: Vec::new() };
         ListPartitionReassignmentsRequest { topics: Some(vec![topic]), ..Default::default() }
     }
 
-    /// Returns whether the request asks for the balancer's report, not for reassignments.
+    /// Tells whether `request` asks for the balancer's report. A client requests the report through
+    /// ListPartitionReassignments, by naming only the special topic `STATUS`.
     pub fn is_asked(request: &ListPartitionReassignmentsRequest) -> bool {
         matches!(request.topics.as_deref(), Some([topic]) if *topic.name == *STATUS)
     }

@@ -46,7 +46,7 @@ pub enum AutoOffsetReset {
     None,
 }
 
-/// Settings of a consumer, by Kafka's names.
+/// A consumer's settings. The fields are named after Kafka's consumer properties.
 #[derive(Clone, Debug)]
 pub struct ConsumerConfig {
     /// The settings common to all clients.
@@ -105,7 +105,7 @@ impl Default for ConsumerOptions {
     }
 }
 
-/// A record as it was read.
+/// A record that a consumer has fetched, with its topic, partition and offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRecord {
     pub topic: Str,
@@ -166,7 +166,8 @@ pub enum ConsumerEvent {
     Committed { offsets: Vec<(TopicPartition, i64)>, error: Option<ErrorCode> },
 }
 
-/// A consumer's state of one assigned partition.
+/// A consumer's state for one assigned partition, including the next offsets to fetch and to
+/// commit, and whether it is paused.
 #[derive(Clone, Debug)]
 struct Position {
     /// The topic that the offsets belong to, once the metadata has named it.
@@ -239,7 +240,8 @@ impl Position {
         }
     }
 
-    /// Moves the position to `offset`. `epoch` is the leader epoch of the record before it.
+    /// Moves the consumer's position in a partition to `offset`, discarding buffered records.
+    /// `epoch` is the leader epoch of the record before that offset.
     fn begin_at(&mut self, offset: i64, epoch: i32) {
         (self.fetch, self.consumed, self.look_up) = (Some(offset), Some(offset), None);
         (self.fetched_epoch, self.consumed_epoch, self.validated_epoch) = (epoch, epoch, -1);
@@ -256,8 +258,8 @@ impl Position {
         self.buffer = Buffer::default();
     }
 
-    /// Tells whether polls must not return the partition's records: the caller has stopped it with
-    /// `Consumer::hold`, it is being revoked, or it is stuck at an unreadable batch.
+    /// Tells whether polls must skip this partition. That is so while it is suspended by
+    /// `Consumer::hold`, is being revoked, or is stuck at an unreadable batch.
     fn is_withheld(&self) -> bool {
         self.is_held || self.is_revoking || self.buffer.is_unreadable()
     }
@@ -379,6 +381,8 @@ impl Consumer {
         consumer
     }
 
+    /// Creates a Kafka consumer with no partitions assigned yet. `membership` is `None` if it does
+    /// not join a consumer group.
     fn new(config: ConsumerConfig, membership: Option<Membership>) -> Self {
         Self {
             session: Session::new(config.session.clone()),
@@ -411,16 +415,15 @@ impl Consumer {
         }
     }
 
-    /// Makes the consumer use `session`, an existing client session that already has the cluster's
-    /// metadata, in place of its own. That session is told to fetch the metadata of this consumer's
-    /// topics.
+    /// Replaces the consumer's client session with `session`, to reuse the cluster metadata that
+    /// `session` already has. The metadata of this consumer's topics is then requested through it.
     pub fn over(self, mut session: Session, now: Instant) -> Self {
         session.want_topics(now, self.session.topics().clone(), true);
         self.following(session)
     }
 
-    /// Makes the consumer use an existing client `session`, which tracks the metadata of all
-    /// topics. The session goes on tracking them all, not only this consumer's.
+    /// Makes the consumer use an existing client `session` that tracks the metadata of all topics.
+    /// The session is not narrowed to the consumer's own topics.
     pub fn following(mut self, session: Session) -> Self {
         self.session = session;
         self
@@ -487,7 +490,8 @@ impl Consumer {
         );
     }
 
-    /// Tells whether a poll has given [`Consumer::tick`] new work since its last call.
+    /// Tells whether [`Consumer::tick`] should be called again, because a poll has created work
+    /// since the last tick.
     pub fn needs_tick(&self) -> bool {
         self.needs_tick
     }
@@ -609,8 +613,8 @@ impl Consumer {
         all.into_iter().flatten().min()
     }
 
-    /// Emits a `TopicError` event for each topic whose metadata has a non-retriable error, unless
-    /// one was already emitted for that topic.
+    /// Emits a `TopicError` event for each topic whose metadata has a non-retriable error. A topic
+    /// that was already reported is skipped.
     fn tell_of_topics(&mut self) {
         for (name, topic) in &self.session.cluster().topics {
             if let Some(error) = topic.error.filter(|error| !error.is_retriable())
@@ -677,8 +681,9 @@ impl Consumer {
         self.session.refresh_after_backoff(now);
     }
 
-    /// Drops the fetch position and buffer so that `auto.offset.reset` applies. Without a reset
-    /// policy, stops the partition and reports `NoOffset`.
+    /// Handles an out-of-range fetch offset by discarding the partition's position and buffered
+    /// records, so that `auto.offset.reset` applies. Without a reset policy, stops fetching the
+    /// partition and reports `NoOffset`.
     fn out_of_range(&mut self, partition: &TopicPartition) {
         let look_up = self.reset_timestamp();
         if look_up.is_none() {

@@ -33,7 +33,8 @@ pub struct BrokerHealth {
 }
 
 impl BrokerHealth {
-    /// Builds the request that asks a broker for its health problems.
+    /// Builds the request for a broker's health problems, which Ottla reports as the value of a
+    /// special configuration key.
     pub fn request(broker: i32) -> DescribeConfigsRequest {
         let resource = DescribeConfigsResource {
             resource_type: BROKER_RESOURCE,
@@ -51,7 +52,8 @@ impl BrokerHealth {
             && matches!(resource.configuration_keys.as_deref(), Some([key]) if key == KEY)
     }
 
-    /// Encodes the broker's problems as the value of a single key in a DescribeConfigs response.
+    /// Builds the broker's health report as a DescribeConfigs response. The report is the value of
+    /// one pseudo-setting, with a line for each problem.
     pub fn response(&self, broker: i32) -> DescribeConfigsResponse {
         let line = |(cause, sentence): &(String, String)| {
             [cause, "\t", &sentence.replace(char::is_control, " "), "\n"].concat()
@@ -72,9 +74,9 @@ impl BrokerHealth {
         DescribeConfigsResponse { results: vec![result], ..Default::default() }
     }
 
-    /// Reads a broker's health problems from its DescribeConfigs `response`, and adds them to the
-    /// balancer's status `report`. If there are any, a report in the state `Balanced` becomes
-    /// `Blocked`.
+    /// Adds a broker's health problems to the partition balancer's status `report`. The broker
+    /// publishes them as a special setting in its DescribeConfigs `response`. Any problem turns the
+    /// status `Balanced` into `Blocked`.
     pub fn add_to(report: &mut Report, response: &DescribeConfigsResponse) {
         let mut entries = response.results.iter().flat_map(|result| &result.configs);
         let text = entries.find(|entry| entry.name == KEY).and_then(|entry| entry.value.as_deref());

@@ -114,7 +114,8 @@ enum State {
     Left,
 }
 
-/// The partition counts from which the group's leader computed the assignment.
+/// The topics' partition counts at the time the group leader computed the assignment, kept to
+/// detect a change that calls for a rebalance.
 #[derive(Clone, Debug)]
 struct AssignmentSnapshot {
     counts: Vec<(Str, i32)>,
@@ -198,13 +199,14 @@ impl Membership {
         self.is_standalone
     }
 
+    /// Sets the pause, in ms, before the group coordinator is looked up again after it has failed.
     pub(crate) fn set_coordinator_backoff(&mut self, ms: i64) {
         self.coordinator_backoff_ms = ms;
     }
 
-    /// Makes each rebalance wait until the caller is ready, while heartbeats keep the member's
-    /// session alive. The member then always emits [`MembershipEvent::Rebalancing`] before it gives
-    /// up a partition.
+    /// Enables a mode in which each rebalance pauses until the application is ready to release its
+    /// partitions. `MembershipEvent::Rebalancing` is then always emitted before a partition is
+    /// given up. Heartbeats keep the session alive during the pause.
     pub(crate) fn wait_for_caller(&mut self) {
         self.held_heartbeat.get_or_insert_default();
     }
@@ -280,14 +282,14 @@ impl Membership {
         self.state = State::Joining { not_before: now };
     }
 
-    /// Lets the member send the JoinGroup request that was delayed until its final offset commit.
-    /// If the member was the group's leader, it gives up that role.
+    /// Lets the member rejoin its group, after its JoinGroup request was held back so that it could
+    /// commit its offsets first. A group leader stops acting as such.
     pub fn join_now(&mut self) {
         (self.is_held, self.shared) = (false, None);
     }
 
-    /// Stops the member from rejoining the group while its consumer is closing. It remains a member
-    /// until it leaves.
+    /// Stops the member from rejoining the group, because its consumer is closing. This does not
+    /// leave the group.
     pub fn hold(&mut self) {
         self.is_held = true;
     }
@@ -592,7 +594,8 @@ impl Membership {
         self.state = State::AwaitingMetadata { members, protocol, epoch };
     }
 
-    /// Computes and sends the group's assignment, now that the partitions are known.
+    /// Assigns partitions to the members as the group's leader, and sends the result in SyncGroup.
+    /// It is called once the subscribed topics' metadata has arrived.
     fn perform_assignment(&mut self, now: Instant, session: &mut Session) {
         let State::AwaitingMetadata { members, protocol, .. } = &self.state else { return };
         let cluster = session.cluster();
@@ -664,6 +667,8 @@ impl Membership {
         self.state = State::Stable { next_heartbeat, heartbeat: None, last_answer: now };
     }
 
+    /// Applies the coordinator's response to a classic Heartbeat. Depending on its error, the
+    /// member stays in the group, rejoins, looks up the coordinator again, or fails as fenced.
     fn handle_heartbeat_response(&mut self, now: Instant, reply: &Reply) {
         let Ok(answer) = reply.decode::<HeartbeatResponse>() else { return self.lose_coordinator(now) };
         match ErrorCode::of(answer.error_code) {

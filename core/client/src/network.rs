@@ -19,7 +19,8 @@ const SETUP_TIMEOUT_MS: i64 = 10_000;
 /// The version at which API versions are first asked for (KIP-511); a broker that does not know it
 /// says which it does.
 const API_VERSIONS_VERSION: i16 = 4;
-/// Returns the ApiVersions request that opens every link and names this software (KIP-511).
+/// Builds the ApiVersions request that is sent first on every connection, with this client's
+/// software name and version (KIP-511).
 pub fn introduction() -> ApiVersionsRequest {
     ApiVersionsRequest {
         client_software_name: "ottla".into(),
@@ -319,9 +320,9 @@ impl Network {
         })
     }
 
-    /// Sends a request to `target` on the connection for the class of traffic that `lane` names. If
-    /// no response is expected (Produce with acks=0), the reply is an empty body once the request
-    /// was sent.
+    /// Sends a request to `target`. `lane` picks one of several connections to that broker, so
+    /// that, for example, a heartbeat does not wait behind a fetch. Without `expects_response`
+    /// (Produce with acks=0), an empty reply signals that the request was sent.
     pub fn send_on<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -364,8 +365,8 @@ impl Network {
         })
     }
 
-    /// Queues the request that `outgoing` builds, and returns its id. `lane` and `number` select
-    /// one of the connections to `target`, which is opened if necessary.
+    /// Queues the request that `outgoing` builds for `target`, and returns its id. It uses
+    /// connection `number` of the traffic class `lane`, and opens that connection if necessary.
     fn submit(
         &mut self,
         now: Instant,
@@ -397,8 +398,9 @@ impl Network {
         Some(self.links.get(link).is_some_and(|link| matches!(link.phase, Phase::Ready(_))))
     }
 
-    /// Returns a connection to `target`, opening it if there is none. Each kind of traffic (`lane`)
-    /// has its own connections, which `number` tells apart.
+    /// Returns a connection to `target`, opening it if necessary. `lane` is the kind of traffic,
+    /// such as data or coordination, and kinds never share a connection. `number` selects one of
+    /// several connections of that kind.
     fn link_to(&mut self, now: Instant, target: &Target, lane: Lane, number: usize) -> LinkId {
         if let Some(link) = self.by_target.get(&(target.clone(), lane, number)) {
             return *link;

@@ -73,7 +73,8 @@ pub fn murmur2(key: &[u8]) -> i32 {
     (hash ^ (hash >> 15)).cast_signed()
 }
 
-/// Returns a key's partition among `partitions`, which is above 0.
+/// Chooses a key's partition by its murmur2 hash, as Java's producer does. `partitions` is the
+/// partition count, and must be positive.
 pub fn partition_for_key(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & i32::MAX).checked_rem(partitions).unwrap_or(0)
 }
@@ -88,7 +89,8 @@ pub struct Sticky {
 }
 
 impl Sticky {
-    /// Chooses a partition at random.
+    /// Picks at random the partition that the sticky partitioner fills next. `partitions` is the
+    /// topic's partition count.
     pub fn choose(partitions: i32, rng: &mut Rng) -> Self {
         let below = u64::try_from(partitions.max(1)).unwrap_or(1);
         Self { partition: i32::try_from(rng.below(below)).unwrap_or(0), bytes: 0 }

@@ -282,7 +282,8 @@ pub struct Producer {
     transactions: Option<Box<Transactions>>,
 }
 
-/// The state of the producer's id and epoch.
+/// The producer's progress in obtaining a producer id and epoch: not needed, still to be requested,
+/// requested or known.
 #[derive(Clone, Debug)]
 enum Identity {
     /// No idempotence.
@@ -396,8 +397,9 @@ impl Producer {
         self.flushing = true;
     }
 
-    /// Flushes the records queued so far, without waiting for `linger.ms`; later records linger as
-    /// usual. Returns the id of the next record, to pass to [`Producer::has_delivered_until`].
+    /// Makes the records queued so far ready to send without waiting for `linger.ms`; later records
+    /// linger as usual. Returns the next record's id, with which [`Producer::has_delivered_until`]
+    /// tells when the flush is complete.
     pub fn flush_sent(&mut self) -> RecordId {
         self.needs_tick |= self.flushed_until.0 < self.next_record;
         self.flushed_until = RecordId(self.next_record);
@@ -538,8 +540,9 @@ impl Producer {
         ready.chain(expiry).chain(others.into_iter().flatten()).min()
     }
 
-    /// Reports the delivery of the records `ids` as failed. Also fails the open transaction, unless
-    /// the records themselves caused the error and the option `isolates_refused_records` is set.
+    /// Reports the records `ids` as undelivered, and fails any open transaction. With the option
+    /// `isolates_refused_records`, the transaction survives an error that concerns only those
+    /// records.
     fn fail(&mut self, ids: Vec<RecordId>, topic: Str, error: DeliveryError) {
         let open = self.transactions.as_mut().and_then(|transactions| transactions.open.as_mut());
         if let Some(open) = open.filter(|_| !(self.options.isolates_refused_records && error.is_of_record()))
@@ -550,8 +553,8 @@ impl Producer {
         self.needs_tick = true;
     }
 
-    /// Fails with `error` the batches at the front of each partition's queue, for as long as
-    /// `is_meant` selects them. Skips partitions with a batch in flight.
+    /// Fails each partition's oldest queued batches with `error`, stopping at the first for which
+    /// the predicate `is_meant` is false. Skips partitions that have a batch in flight.
     fn give_up_batches(&mut self, now: Instant, error: &DeliveryError, is_meant: impl Fn(&Batch) -> bool) {
         let mut failed = Vec::new();
         for ((topic, _), queue) in self.queues.iter_mut().filter(|(_, queue)| queue.in_flight == 0) {

@@ -204,7 +204,8 @@ impl Properties {
         })
     }
 
-    /// Reads `partitioner.class`, or else `partitioner.ignore.keys`.
+    /// Returns the producer's partitioning strategy, as set by `partitioner.class` or else by
+    /// `partitioner.ignore.keys`.
     #[doc(hidden)]
     pub fn partitioning(&self) -> Result<Partitioning, String> {
         let ignores_keys = self.flag("partitioner.ignore.keys", false)?;
@@ -283,7 +284,8 @@ impl Properties {
         }
     }
 
-    /// Reads a share consumer's settings. The caller fills in the bootstrap addresses.
+    /// Builds a share consumer's configuration from the properties. The caller fills in the
+    /// bootstrap addresses.
     pub fn share_consumer(&self, client_id: &str, group_id: &str) -> Result<ShareConsumerConfig, String> {
         let limits_records = match self.setting("share.acquire.mode")?.map(str::to_lowercase).as_deref() {
             None | Some("batch_optimized") => false,

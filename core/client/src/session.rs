@@ -145,7 +145,7 @@ impl Session {
         self.retry_backoff_max_ms = ms;
     }
 
-    /// Returns the backoff in ms after a failure that follows `earlier_failures` others.
+    /// Returns the delay before a retry, in ms. `earlier_failures` is 0 after the first failure.
     pub fn backoff_ms(&self, earlier_failures: u32) -> i64 {
         Backoff::from_ms(self.config.retry_backoff_ms, self.retry_backoff_max_ms).pause_ms(earlier_failures)
     }
@@ -213,7 +213,7 @@ impl Session {
         self.epoch
     }
 
-    /// Returns the failure of the last metadata refresh, if it failed.
+    /// Returns why the last metadata refresh failed, or `None` if it did not.
     pub fn trouble(&self) -> Option<&Failure> {
         self.trouble.as_ref()
     }
@@ -337,7 +337,8 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         self.tick(now);
     }
 
-    /// Runs the work that is due by `now`.
+    /// Runs the broker connections' timers, and requests fresh metadata if a refresh is due by
+    /// `now`.
     pub fn tick(&mut self, now: Instant) {
         self.network.tick(now);
         if let Refresh::Due(at) = self.refresh
@@ -376,7 +377,8 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         self.refresh = Refresh::Asked { id, all: self.topics == Topics::All, stale: false };
     }
 
-    /// Applies the responses to metadata refreshes, and returns all other replies.
+    /// Takes the responses that have arrived for the caller's requests. Responses to the session's
+    /// own Metadata requests are applied to its cluster metadata instead of being returned.
     pub fn take_replies(&mut self, now: Instant) -> Vec<Reply> {
         let mut others = Vec::new();
         for reply in self.network.take_replies() {

@@ -147,6 +147,8 @@ impl ShareConsumer {
         }
     }
 
+    /// Removes and returns the events that the share consumer has queued for the application since
+    /// the last call.
     pub fn take_events(&mut self) -> Vec<ShareEvent> {
         std::mem::take(&mut self.inbox.events)
     }

@@ -44,7 +44,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Explains the cause in one or two English sentences.
+    /// Explains a consumer group's lag status to the user, in one or two English sentences.
     pub fn english(&self) -> String {
         match *self {
             Self::CaughtUp => "The group has caught up.".into(),

@@ -78,9 +78,9 @@ impl Incidents {
         Self { node, threshold, open: BTreeMap::new() }
     }
 
-    /// Opens and closes incidents for unhealthy consumer groups according to a lag report. Returns
-    /// the notifications that this node has to send. `is_alive` tells whether a node is still up to
-    /// send its own.
+    /// Opens and closes incidents for unhealthy consumer groups according to a lag report, and
+    /// returns the notifications that this node must send. One node reports each incident. If
+    /// `is_alive` says that node is down, the group's coordinator takes over.
     pub fn follow(&mut self, report: &Report, is_alive: impl Fn(i32) -> bool) -> Vec<Notice> {
         let (mut notices, mut before, node) = (Vec::new(), std::mem::take(&mut self.open), self.node);
         let is_own = |incident: &Incident| node.is_none() || incident.teller == node;
@@ -137,8 +137,8 @@ impl Incident {
         }
     }
 
-    /// Builds the notification of an event for group `id`; `group` is `None` if the group was
-    /// deleted.
+    /// Builds the alert that reports `event` in the lag incident of the consumer group `id`.
+    /// `group` is that group's current status, or `None` if it was deleted.
     fn notice(&self, event: Event, id: &str, group: Option<&GroupStatus>) -> Notice {
         let status = group.map_or(Status::NotFound, |group| group.status);
         let text = match group.map(|group| (group, group.worst.as_ref().filter(|_| status > Status::Ok))) {

@@ -59,8 +59,9 @@ impl Log {
         self.unreachable_since = None;
     }
 
-    /// Backfills the partition's history with the log end offset at a time before monitoring began,
-    /// as derived from record timestamps.
+    /// Adds a past sample to the lag monitor's history of a partition: its log end offset was `end`
+    /// at the time `at`. Such samples are derived from record timestamps, to cover the time before
+    /// monitoring began.
     pub(crate) fn backfill(&mut self, at: Timestamp, end: i64) {
         let place = self.recent.partition_point(|sample| sample.at < at);
         if let Some(next) = self.recent.get(place).filter(|_| self.recent.len() < RECENT_MAX) {
@@ -73,21 +74,21 @@ impl Log {
         self.recent.back().filter(|_| self.unreachable_since.is_none()).map(|last| last.end)
     }
 
-    /// Returns whether a consumer at `offset` was caught up recently: one of the last
-    /// [`BURROW_SAMPLES`] sampled log end offsets is at or below it.
+    /// Tells whether a consumer at `offset` has reached any of the last [`BURROW_SAMPLES`] sampled
+    /// log end offsets, and so counts as recently caught up.
     pub(crate) fn ended_recently_by(&self, offset: i64) -> bool {
         self.recent.iter().rev().take(BURROW_SAMPLES).any(|sample| sample.end <= offset)
     }
 
-    /// Returns the last log end offset sampled at or before `at`, or else the earliest one. This is
-    /// the value that the Burrow lag monitor would have used.
+    /// Returns the log end offset as last sampled at or before `at`, or the earliest sample if none
+    /// is that old. It does not interpolate, so as to match the Burrow lag monitor.
     pub(crate) fn end_known_at(&self, at: Timestamp) -> Option<i64> {
         self.recent.iter().rfind(|sample| sample.at <= at).or(self.recent.front()).map(|sample| sample.end)
     }
 
-    /// Returns the lag of `offset` at time `at`, interpolating between the log end offsets sampled
-    /// before and after. Without interpolation, the lag would seem to fall whenever two commits lie
-    /// between the same two samples.
+    /// Estimates the lag that a consumer at `offset` had at time `at`. The log end offset is
+    /// interpolated between samples, since otherwise the lag would seem to fall with each commit
+    /// until the next sample.
     pub(crate) fn lag_at(&self, at: Timestamp, offset: i64) -> Option<i64> {
         let next = self.recent.partition_point(|sample| sample.at <= at);
         let before = self.recent.get(next.checked_sub(1)?)?;

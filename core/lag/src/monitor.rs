@@ -143,13 +143,13 @@ impl Monitor {
         self.session().cluster()
     }
 
-    /// Returns the error of the last Metadata request, if it failed.
+    /// Returns why the lag monitor's last Metadata request failed, or `None` if it did not.
     pub fn trouble(&mut self) -> Option<&Failure> {
         self.session().trouble()
     }
 
-    /// Returns the Kafka client session that the lag monitor is currently using: the commit
-    /// reader's while that runs, and otherwise the monitor's own.
+    /// Returns the Kafka client session that the lag monitor is currently using. While the monitor
+    /// reads offset commits, this is the session of the consumer that reads them.
     fn session(&mut self) -> &mut Session {
         match &mut self.step {
             Step::Commits { reader, .. } => reader.session(),

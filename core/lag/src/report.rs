@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cause, RuleSet};
 
-/// The lag status of a consumer group or one of its partitions, with the names and numbers of the
-/// Burrow lag monitor.
+/// The lag status of a consumer group or one of its partitions, such as OK or stalled. The
+/// variants' names and numeric codes match those of the Burrow lag monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 #[non_exhaustive]
@@ -115,7 +115,7 @@ pub struct TopicLag {
     pub status: Status,
 }
 
-/// The status of a group on one partition.
+/// A consumer group's lag on one partition, with the health status derived from its recent commits.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PartitionStatus {
@@ -189,7 +189,8 @@ impl Report {
         self.groups.iter().find(|group| group.group == id)
     }
 
-    /// Returns the groups without their partitions and histories.
+    /// Summarises the lag report: each consumer group's status, without per-partition details or
+    /// history.
     pub fn overview(&self) -> Overview {
         let groups = self.groups.iter().map(GroupStatus::summary).collect();
         Overview { observed_at: self.observed_at, rules: self.rules, groups }

@@ -20,7 +20,8 @@ const PAUSE_MS: i64 = 15_000;
 /// long.
 const TREND_MS_MAX: i64 = 300_000;
 
-/// The settings by which consumer lag is evaluated: the rule set and the allowed lag.
+/// The settings for judging consumer lag: whether Burrow's or Ottla's rules apply, and how much lag
+/// counts as none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rules {
@@ -70,7 +71,7 @@ impl Rules {
 }
 
 impl RuleSet {
-    /// Parses `ottla` or `burrow`.
+    /// Parses the name of a set of rules for judging consumer lag: `ottla` or `burrow`.
     pub fn parse(name: &str) -> Option<Self> {
         match name {
             "ottla" => Some(Self::Ottla),
@@ -98,7 +99,8 @@ impl RuleInput<'_> {
         }
     }
 
-    /// Returns the status and its cause, from the first rule that applies.
+    /// Determines a consumer's lag status in one partition, and the reason for it. The first lag
+    /// rule that matches decides.
     pub(crate) fn evaluate(&self) -> (Status, Cause) {
         let Some(lag) = self.lag() else { return (self.status_while_unknown(), Cause::LeaderUnreachable) };
         if lag <= self.rules.allowed_lag {
@@ -118,9 +120,9 @@ impl RuleInput<'_> {
         self.check_rewound().unwrap_or_else(|| self.naming_a_transaction(self.evaluate_trend(lag)))
     }
 
-    /// Returns the lag status while the partition's leader is unreachable. The status never
-    /// improves meanwhile. It can rise to a warning only after `WARN_AFTER_MS`, so a short election
-    /// raises no alarm.
+    /// Returns the status to report while lag cannot be measured, because the partition's leader is
+    /// unreachable. The last status is kept, but OK can become a warning after `WARN_AFTER_MS`. The
+    /// delay keeps a short election from raising an alarm.
     fn status_while_unknown(&self) -> Status {
         let is_long = self.log.unreachable_since.is_some_and(|since| self.ms_since(since) >= WARN_AFTER_MS);
         self.window.status.max(if is_long && !self.is_burrow() { Status::Warn } else { Status::Ok })
@@ -133,9 +135,9 @@ impl RuleInput<'_> {
             .then_some((Status::Warn, Cause::NotSubscribed))
     }
 
-    /// Returns a warning if the partition's committed offset has stalled while its consumer is
-    /// making progress on other partitions. This is not an error, since a slow consumer works
-    /// through one partition after another.
+    /// Returns a warning if the partition's committed offset has stalled while its consumer makes
+    /// progress on other partitions. This is not an error, since a slow consumer works through one
+    /// partition after another.
     fn waiting_for_its_turn(&self) -> Option<(Status, Cause)> {
         let is_busy = self.member_busy_at.is_some_and(|at| self.ms_since(at) < STOP_AFTER_MS);
         (is_busy && self.is_stalled() && !self.is_burrow())
@@ -147,10 +149,9 @@ impl RuleInput<'_> {
         (Status::Warn, Cause::Behind { seconds: (self.waited_ms() + self.commit_interval_ms) / 1_000 })
     }
 
-    /// Tells whether the group keeps committing but does not catch up. That is so if its oldest
-    /// unread record was already old at the last commit, and the lag has not fallen since that
-    /// record arrived. Bursts make lag fluctuate, so the lowest lags in the two halves of that
-    /// period are compared.
+    /// Tells whether the consumer group keeps committing but does not catch up. The oldest unread
+    /// record must have waited long before the last commit, and the lag must not have fallen during
+    /// that wait. To ignore bursts, the trend compares the minimum lag in each half of the wait.
     fn stays_behind(&self) -> bool {
         let span_ms = self.waited_ms().min(TREND_MS_MAX);
         if self.waited_ms() - self.stalled_ms() < STOP_AFTER_MS || self.is_burrow() {
@@ -170,8 +171,8 @@ impl RuleInput<'_> {
         lowest.is_some_and(|(earlier, later)| *later >= earlier - earlier / 100)
     }
 
-    /// Returns an error status if records were deleted before the group read them. The check is off
-    /// when the rules imitate the Burrow lag monitor.
+    /// Returns an error status if records were deleted before the group read them. The check is
+    /// skipped in the mode compatible with the Burrow lag monitor, which has no such rule.
     fn check_deleted(&self) -> Option<(Status, Cause)> {
         let records = self.log.start?.saturating_sub(self.window.next_record());
         (records > 0 && !self.is_burrow()).then_some((Status::Err, Cause::Deleted { records }))
@@ -184,7 +185,8 @@ impl RuleInput<'_> {
         (self.has_lost_members && has_waited && !self.is_burrow()).then_some((Status::Stop, Cause::NoMembers))
     }
 
-    /// Returns `Stop` if the group has stopped committing while records wait.
+    /// Returns the lag status `Stop`, with its cause, if the consumer group has stopped committing
+    /// offsets although records remain to be consumed.
     fn check_stopped(&self) -> Option<(Status, Cause)> {
         let committed_at = self.window.last.committed_at;
         let (silent_ms, window_ms) =
@@ -230,8 +232,8 @@ impl RuleInput<'_> {
         }
     }
 
-    /// Replaces the cause of a lag status with `OpenTransaction` if the consumer group is waiting
-    /// at the last stable offset. The status itself is returned unchanged.
+    /// Attributes a consumer group's lag to an open transaction if the group is waiting at the last
+    /// stable offset. The status is never changed, and under Burrow's rules neither is the cause.
     fn naming_a_transaction(&self, (status, cause): (Status, Cause)) -> (Status, Cause) {
         let stable =
             self.log.last_stable_offset.filter(|at| *at == self.window.next_record() && !self.is_burrow());
@@ -249,8 +251,9 @@ impl RuleInput<'_> {
         self.waited_ms().min(self.ms_since(self.window.moved_at))
     }
 
-    /// Returns a lower bound, in ms, on how long the group's oldest unread record has waited. Any
-    /// commit interval that the group declares in its commit metadata is subtracted.
+    /// Returns a lower bound, in ms, on how long the group's oldest unread record has waited. A
+    /// record may be read well before it is committed, so any commit interval declared in the
+    /// group's commit metadata is subtracted.
     fn waited_ms(&self) -> i64 {
         (age_ms(self.now, self.window.unread_append_time(self.log)) - self.commit_interval_ms).max(0)
     }
@@ -272,10 +275,10 @@ pub(crate) fn is_backlog(now: Timestamp, arrival: Option<AppendTime>) -> bool {
     age_ms(now, arrival) >= WARN_AFTER_MS
 }
 
-/// Returns the lag, in offsets and in seconds, of a partition whose consumer has never committed.
-/// Only records from `assigned_at_offset` on count, since the consumer may have started at the
-/// log's end. Returns `None` under Burrow's rules, if the lag is within the allowed amount, or if
-/// the oldest of those records is younger than `UNCOMMITTED_MS_MAX`.
+/// Estimates the lag, as `(records, seconds)`, of a consumer that has never committed on this
+/// partition. Counts from `assigned_at_offset`, since the consumer may have started at the log's
+/// end. Returns `None` if the lag is within the allowance or younger than `UNCOMMITTED_MS_MAX`, and
+/// always when emulating the Burrow lag monitor.
 pub(crate) fn lag_without_commits(
     rules: Rules,
     now: Timestamp,

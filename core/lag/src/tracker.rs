@@ -92,7 +92,7 @@ pub(crate) struct PlannedProbe {
 }
 
 impl Tracker {
-    /// Creates an empty tracker.
+    /// Creates an empty consumer lag tracker, which evaluates groups by `rules`.
     pub fn new(rules: Rules) -> Self {
         Self { rules, ..Self::default() }
     }
@@ -106,17 +106,18 @@ impl Tracker {
         }
     }
 
-    /// Records a partition's log start offset, if the partition is already tracked. The caller must
-    /// fetch this offset before the groups' committed offsets, because Kafka Streams deletes
-    /// records as soon as it has committed them.
+    /// Records a tracked partition's log start offset; other partitions are ignored. Fetch this
+    /// offset before the groups' committed offsets. Kafka Streams deletes records right after
+    /// committing them, so the opposite order would make them look deleted before they were read.
     pub fn sample_start(&mut self, partition: &(String, i32), start: i64) {
         if let Some(log) = self.logs.get_mut(partition) {
             log.start = Some(start);
         }
     }
 
-    /// Records a partition's last stable offset, if it is below the recorded high watermark. The
-    /// caller must have fetched the high watermark first.
+    /// Records a partition's last stable offset, which matters only while an open transaction holds
+    /// it below the high watermark. Fetch the high watermark first, or new appends could look like
+    /// an open transaction.
     pub fn sample_last_stable_offset(&mut self, partition: &(String, i32), offset: i64) {
         if let Some(log) = self.logs.get_mut(partition) {
             log.last_stable_offset = log.end().filter(|end| offset < *end).map(|_| offset);
@@ -128,14 +129,16 @@ impl Tracker {
         self.logs.retain(|(topic, _), _| exists(topic));
     }
 
-    /// Records the ids of all topics, and forgets the logs of those that were deleted or recreated.
+    /// Updates the tracker with the current id of every topic. The offsets tracked for deleted or
+    /// recreated topics are discarded.
     pub(crate) fn set_topics(&mut self, ids: BTreeMap<String, Uuid>) {
         let before = std::mem::take(&mut self.topic_ids);
         self.retain_topics(|topic| ids.get(topic).is_some_and(|id| before.get(topic) == Some(id)));
         self.topic_ids = ids;
     }
 
-    /// Records a commit. `at` is its timestamp by the coordinator's clock.
+    /// Records that `group` has committed `offset` in a partition. `at` is the commit's time by the
+    /// group coordinator's clock, and `now` is the lag tracker's own time.
     pub fn commit(
         &mut self,
         now: Timestamp,
@@ -159,7 +162,8 @@ impl Tracker {
             .or_insert_with(|| Window::new(commit));
     }
 
-    /// Reads a commit's metadata, in which a group may declare its commit interval.
+    /// Records how often `group` says that it commits. A consumer declares that by putting
+    /// `ottla.commit.interval.ms.v1=N` in its offset commit `metadata`.
     pub(crate) fn read_metadata(&mut self, group: &str, metadata: &str) {
         let ms = metadata.strip_prefix("ottla.commit.interval.ms.v1=").and_then(|ms| ms.parse::<u32>().ok());
         if let Some(group) = self.groups.get_mut(group).filter(|_| self.rules.set != RuleSet::Burrow) {
@@ -175,9 +179,10 @@ impl Tracker {
         }
     }
 
-    /// Records the polled offsets of a group whose commits cannot be read from
-    /// `__consumer_offsets`. An offset that has moved counts as a commit. A share group reports its
-    /// own lag with each offset, and counts as committing while it has members.
+    /// Infers a group's commits from polled offsets, when they cannot be read from
+    /// `__consumer_offsets`. `offsets` holds each partition's offset and, for a share group, its
+    /// reported lag. A changed offset counts as a commit, as does every poll of a share group that
+    /// has members.
     pub(crate) fn record_polled_offsets(
         &mut self,
         now: Timestamp,
@@ -215,8 +220,8 @@ impl Tracker {
         }
     }
 
-    /// Records the current membership of each group that the brokers list, and clears that of all
-    /// other groups.
+    /// Replaces the tracked membership of all consumer groups with `groups`, the brokers' latest
+    /// descriptions. A group missing from `groups` is left with no known membership.
     pub fn describe(&mut self, groups: impl IntoIterator<Item = (String, Membership)>) {
         self.groups.values_mut().for_each(|group| group.membership = None);
         for (id, membership) in groups {
@@ -224,8 +229,8 @@ impl Tracker {
         }
     }
 
-    /// Forgets the consumer groups that no broker lists any more. An unlisted group is kept only if
-    /// it has known offsets and the monitor is still reading its commits, as `is_read` tells.
+    /// Forgets the consumer groups that no broker lists any more. A group with known offsets is
+    /// spared while `is_read` says that the monitor still reads its commits.
     pub fn retain_unlisted(&mut self, is_read: impl Fn(&str) -> bool) {
         self.groups.retain(|id, group| {
             group.membership.is_some() || group.windows.len() + group.bare_offsets.len() > 0 && is_read(id)
@@ -260,8 +265,8 @@ impl Tracker {
         self.groups.values().flat_map(|group| group.windows.keys()).collect()
     }
 
-    /// Returns the partitions on which some consumer group has lag, and has made its last commit at
-    /// or after `time`.
+    /// Returns the partitions on which a recently active consumer group has lag. A group counts if
+    /// its last commit for the partition was at or after `time`.
     pub(crate) fn lagging_since(&self, time: Timestamp) -> BTreeSet<Partition> {
         let windows = self.groups.values().flat_map(|group| &group.windows);
         let lagging = windows.filter(|(partition, window)| {
@@ -271,8 +276,8 @@ impl Tracker {
         lagging.map(|(partition, _)| partition.clone()).collect()
     }
 
-    /// Adds a past log end offset to a partition's history, for a time `at` before the lag monitor
-    /// began to sample it. `end` is `None` if no record is as new as `at`.
+    /// Records that the partition's log end offset was `end` at the time `at`, which is before the
+    /// lag monitor's first sample. `None` means that nothing has been written since `at`.
     pub(crate) fn backfill(&mut self, at: Timestamp, partition: &Partition, end: Option<i64>) {
         if let Some(log) = self.logs.get_mut(partition) {
             log.backfill(at, end.unwrap_or(i64::MAX));
@@ -280,7 +285,7 @@ impl Tracker {
     }
 
     /// Returns the fetches needed to learn the timestamps of the groups' oldest unread records. The
-    /// most urgent comes last, since a round may not have time for all.
+    /// list is a stack with the most overdue fetch on top, since there may not be time for all.
     pub(crate) fn plan_probes(&self, now: Timestamp) -> Vec<PlannedProbe> {
         let mut wanted: BTreeMap<(&Partition, i64), (Option<Timestamp>, Vec<String>)> = BTreeMap::new();
         for (id, group) in &self.groups {
@@ -319,9 +324,9 @@ impl Tracker {
 }
 
 impl Group {
-    /// Recomputes the lag at each partition's recent commits from the newly sampled log end
-    /// offsets. Returns the time at which each member last made progress on a backlog. The map's
-    /// key is the member's index, or `None` for partitions without an owner.
+    /// Updates the group's lag history from the newly sampled log end offsets in `logs`. Returns
+    /// when each member last advanced a committed offset while it was behind. The map's key is the
+    /// member's index, or `None` for unassigned partitions.
     fn update_lags(
         &mut self,
         now: Timestamp,
@@ -431,7 +436,8 @@ impl Group {
     }
 }
 
-/// Fills in a partition's status, lag and commits by applying the rules.
+/// Judges a consumer group's progress on one partition by the lag rules. Returns `partition` with
+/// its status, lag and recent commits filled in from `case`.
 fn evaluate_partition(partition: PartitionStatus, case: &RuleInput<'_>) -> PartitionStatus {
     let (status, cause) = case.evaluate();
     PartitionStatus {

@@ -20,7 +20,8 @@ pub(crate) struct Slot {
     pub(crate) committed_at: Timestamp,
 }
 
-/// The recent commits of one group on one partition, and its oldest unread record.
+/// The sliding window of a consumer group's recent commits on one partition, from which its lag
+/// status is judged. It also tracks the group's oldest unread record.
 #[derive(Clone, Debug)]
 pub(crate) struct Window {
     earlier: VecDeque<Slot>,
@@ -76,9 +77,9 @@ impl Window {
         Self { is_undated: true, ..self }
     }
 
-    /// Adds an offset commit to a group's recent commits for one partition. With `RuleSet::Ottla`,
-    /// a commit within `INTERVAL_MS` of the last entry is merged into that entry, unless its offset
-    /// is lower.
+    /// Adds an offset commit to the sliding window from which a group's lag in one partition is
+    /// evaluated. Under Burrow's rules, each commit gets an entry. Under Ottla's, a commit within
+    /// `INTERVAL_MS` of the last entry updates that entry, unless it rewinds the offset.
     pub(crate) fn add(&mut self, commit: Commit, rules: RuleSet) {
         let (last, committed_at) = (self.last.commit, commit.timestamp);
         if commit.offset != last.offset {
@@ -105,9 +106,9 @@ impl Window {
         self.earlier.iter().chain([&self.last]).map(|slot| slot.commit).collect()
     }
 
-    /// Returns the known lag at each of the window's commits, oldest first. With `RuleSet::Ottla`,
-    /// the last commit is left out if it closely follows the previous one, since any difference in
-    /// lag would be noise.
+    /// Returns the consumer's lag at each recent commit where it is known, oldest first. Ottla's
+    /// rules, unlike Burrow's, omit the last commit if it closely follows the previous commit,
+    /// since the change in lag would be noise.
     pub(crate) fn lags(&self, rules: RuleSet) -> Vec<i64> {
         let is_close =
             |before: &Slot| self.last.committed_at.saturating_sub(before.committed_at) < INTERVAL_MS / 2;
@@ -115,8 +116,9 @@ impl Window {
         self.earlier.iter().chain(counts.then_some(&self.last)).filter_map(|slot| slot.commit.lag).collect()
     }
 
-    /// Computes a group's lag at each of its recent commits, from the log end offsets sampled in
-    /// `log`. Also records when the oldest unread record was appended, if the samples reveal it.
+    /// Updates the lag at each of a group's recent commits to a partition, from the log end offsets
+    /// sampled in `log`. Also estimates when the oldest unread record was appended, if the samples
+    /// allow it.
     pub(crate) fn follow(&mut self, log: &Log, rules: RuleSet) {
         if self.own_lag.is_none() {
             for Slot { commit, committed_at } in self.earlier.iter_mut().chain([&mut self.last]) {
@@ -133,7 +135,8 @@ impl Window {
         }
     }
 
-    /// Returns the committed offset, advanced past the transaction markers that follow it.
+    /// Returns the offset of the next record that the group will read: its committed offset,
+    /// advanced past any transaction markers known to follow.
     pub(crate) fn next_record(&self) -> i64 {
         let offset = self.offset();
         self.probe.filter(|probe| probe.from <= offset).map_or(offset, |probe| probe.next.max(offset))
@@ -157,9 +160,9 @@ impl Window {
         Some(known.map_or(AppendTime::Before(first_sample), AppendTime::At))
     }
 
-    /// Decides whether to fetch the group's oldest unread record. The fetch reveals its timestamp,
-    /// or shows that only transaction markers are left. If one is needed, returns the time of the
-    /// previous such fetch and the offset to fetch.
+    /// Decides whether the lag monitor should fetch the group's oldest unread record. That reveals
+    /// the record's age, or that only transaction markers are left. Returns `(time of the previous
+    /// such fetch, offset to fetch)`, or `None` if no fetch is needed.
     pub(crate) fn plan_probe(&self, now: Timestamp, log: &Log) -> Option<(Option<Timestamp>, i64)> {
         let (next, end) = (self.oldest_unread(log), log.end()?);
         let is_found = |probe: Probe| (probe.from..=probe.next).contains(&next) && probe.timestamp.is_some();
@@ -172,8 +175,8 @@ impl Window {
         is_wanted.then(|| (self.probe.map(|probe| probe.made_at), next))
     }
 
-    /// Records the result of fetching the group's oldest unread record, as planned by
-    /// [`Window::plan_probe`].
+    /// Stores the result of a probe, which is a fetch of the group's oldest unread record. It
+    /// reveals that record's timestamp, or that only transaction markers are left to read.
     pub(crate) fn record_probe(&mut self, probe: Probe) {
         // A probe past deleted records says nothing about them, so it only dates the oldest one
         // left.

@@ -161,8 +161,8 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Appends replicated batches with their own offsets. Skips leading batches that the log has,
-    /// and stops at an epoch above `leader_epoch`.
+    /// Appends batches fetched from the leader, keeping their offsets. Skips leading batches that
+    /// are already in the log, and stops at the first whose epoch is above `leader_epoch`.
     fn append_batches(
         &mut self,
         store: &mut S,

@@ -27,7 +27,7 @@ pub const TOPIC_ID_CHECKPOINT: &str = ".ottla_topic_ids";
 /// Offsets by topic and partition, as a checkpoint file of a log directory holds them.
 pub type OffsetCheckpoint = BTreeMap<(String, i32), i64>;
 
-/// A checkpoint that cannot be read.
+/// The error for a checkpoint file that cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckpointError {
     /// The line, from 1.
@@ -63,7 +63,7 @@ pub fn format_offsets(offsets: &OffsetCheckpoint) -> String {
     format(offsets.iter().map(|((topic, partition), offset)| format!("{topic} {partition} {offset}")))
 }
 
-/// Reads `epoch start_offset` lines.
+/// Parses a `leader-epoch-checkpoint` file into `(epoch, start offset)` pairs.
 pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, CheckpointError> {
     parse(bytes, |fields| match fields {
         [epoch, start_offset] => Some((epoch.parse().ok()?, start_offset.parse().ok()?)),
@@ -71,7 +71,7 @@ pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, CheckpointError> {
     })
 }
 
-/// Writes `epoch start_offset` lines.
+/// Formats a `leader-epoch-checkpoint` file from `(epoch, start offset)` pairs.
 pub fn format_epochs(epochs: impl ExactSizeIterator<Item = (i32, i64)>) -> String {
     format(epochs.map(|(epoch, start_offset)| format!("{epoch} {start_offset}")))
 }
@@ -86,7 +86,8 @@ pub fn parse_topic_ids(bytes: &[u8]) -> Result<BTreeMap<(String, i32), Uuid>, Ch
     Ok(entries.into_iter().collect())
 }
 
-/// Writes `topic partition topic_id` lines.
+/// Formats a checkpoint file that records each partition's topic id, with one line `topic partition
+/// topic_id` for each.
 #[doc(hidden)]
 pub fn format_topic_ids(ids: &[(&str, i32, Uuid)]) -> String {
     format(ids.iter().map(|(topic, partition, id)| format!("{topic} {partition} {id}")))

@@ -38,7 +38,7 @@ use crate::{FetchDataInfo, Log, LogError, LogStore, ProducerState, Segment, Stor
 /// The bytes of a local file that a check reads at once.
 const WINDOW_BYTES: u64 = 256 << 10;
 
-/// A range of a segment that holds no valid batch.
+/// A corrupt range of a log segment, in which no valid batch can be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Damage {
@@ -63,8 +63,8 @@ impl<S: LogStore> Log<S> {
         self.segments.iter().any(Segment::needs_repair)
     }
 
-    /// Marks the segment that a corruption error names, so that the next repair checks it. Returns
-    /// false if the error is not about a segment.
+    /// Flags the segment that a corruption error names as possibly damaged, so that the next repair
+    /// checks it. Returns `false` if the error is not about a segment.
     pub fn suspect(&mut self, error: &LogError) -> bool {
         let LogError::Corrupt { position, .. } = error else { return false };
         let Some(segment) = self.segment_named_by(error).and_then(|index| self.segments.get_mut(index))
@@ -84,9 +84,9 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Returns the producer state at a segment's base offset, from which a corruption check can
-    /// recompute the segment's aborted transactions. Returns `None` if a repair has already
-    /// recomputed them, or if the segment is damaged.
+    /// Returns the producer state at the start of the segment at `base_offset`, for verifying the
+    /// segment's index of aborted transactions. Returns `None` if that check is to be skipped: the
+    /// segment is damaged, or a repair has already rebuilt the index.
     pub fn producers_to_check_with(
         &mut self,
         store: &mut S,
@@ -103,9 +103,9 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Checks the batches of a read at `offset` for corruption. The adjacent batches are checked
-    /// too, because only they reveal a wrong base offset. Leader epochs are checked only if
-    /// `for_replica` is true.
+    /// Checks the batches that a read at `offset` returned for corruption. Adjacent batches are
+    /// checked too: the CRC does not cover a base offset, so only a neighbour reveals a wrong
+    /// value. Leader epochs are checked only if `for_replica` is true.
     pub fn check_read(
         &self,
         store: &mut S,
@@ -136,8 +136,8 @@ impl<S: LogStore> Log<S> {
         self.check_base_offsets(store, offset, read)
     }
 
-    /// Asks the store to load the bytes of a read at `offset`, so that they can be checked for
-    /// corruption. Returns the size of that read, and whether its bytes are in memory already.
+    /// Starts loading the log's data at `offset` into memory for a corruption check. Returns how
+    /// many bytes are to be checked, at most `max_bytes`, and whether they are loaded already.
     pub fn prefetch(&mut self, store: &mut S, offset: i64, max_bytes: u64) -> Result<(u64, bool), LogError> {
         let start = self.offset_metadata(store, offset)?.at;
         let Some(segment) = self.segment_at(start.segment_base_offset) else { return Ok((0, true)) };
@@ -146,10 +146,10 @@ impl<S: LogStore> Log<S> {
         Ok((size, store.prefetch(&segment.log, start.position..end)))
     }
 
-    /// Writes the integrity files that Kafka's formats lack: the checksums of transaction indexes
-    /// and base offsets, and the list of segments. Normally it writes only after a segment was
-    /// completed or replaced. With `is_idle` it always writes, so that a restart can trust the
-    /// active segment too.
+    /// Writes Ottla's extra files for detecting log damage: checksums of the transaction indexes
+    /// and base offsets, and the list of segments. It skips the write unless a segment was
+    /// completed or replaced since the last call. `is_idle` forces the write, so that a restart can
+    /// trust the active segment too.
     pub fn save_checksums(&mut self, store: &mut S, is_idle: bool) -> Result<(), StoreError> {
         let segments_key = (self.layout, self.active().map_or(0, |active| active.base_offset));
         if self.checksums_key.replace(segments_key) == Some(segments_key) && !is_idle {
@@ -196,8 +196,8 @@ impl<S: LogStore> Log<S> {
         BatchCheck::new(base_offset..end, size, WINDOW_BYTES).followed_by(self.written_epoch_at(end))
     }
 
-    /// Returns the leader epoch at an offset. Returns `i32::MAX` if it is unknown, or while
-    /// recovery is rebuilding the epochs.
+    /// Returns the leader epoch at `offset`, as an upper bound for validating earlier batches.
+    /// Returns `i32::MAX`, meaning no bound, if it is unknown or recovery is rebuilding the epochs.
     pub(crate) fn written_epoch_at(&self, offset: i64) -> i32 {
         let is_rebuilding = self.epochs_unwritten.is_some_and(|from| from < self.log_end_offset);
         self.epochs.epoch_for_offset(offset).filter(|_| !is_rebuilding).unwrap_or(i32::MAX)
@@ -214,8 +214,9 @@ impl<S: LogStore> Log<S> {
         Ok(self.set_damage(index, found))
     }
 
-    /// Records the corrupt ranges that a check found in the segment at `index`, which is then no
-    /// longer suspect. Returns true if their positions have changed.
+    /// Stores the result of scanning the segment at `index` for corruption, and marks that segment
+    /// as checked. Returns true if the corrupt byte ranges in `found` differ from those known
+    /// before.
     fn set_damage(&mut self, index: usize, found: Vec<Damage>) -> bool {
         let Some(segment) = self.segments.get_mut(index) else { return false };
         segment.is_suspect = false;
@@ -252,7 +253,8 @@ impl<F: Clone> Segment<F> {
         self.damage.iter().find(|damage| damage.positions.contains(&position))
     }
 
-    /// Returns `position`, or the end of the known damage that it lies in.
+    /// Returns the end of the known corrupt byte range of the segment file that contains
+    /// `position`. Returns `position` itself if there is no such range.
     pub(crate) fn past_damage(&self, position: u64) -> u64 {
         self.damage_at(position).map_or(position, |damage| damage.positions.end)
     }

@@ -84,8 +84,9 @@ pub fn can_move(topic: &str, partition: i32) -> bool {
     name.into_iter().sum::<usize>() <= DIR_NAME_MAX
 }
 
-/// Returns the name `<topic>-<partition>.<id in 32 hex digits>-stray`. The topic is shortened if
-/// the name would be too long.
+/// Returns the directory name for a stray replica, which this broker should no longer host:
+/// `<topic>-<partition>.<id in 32 hex digits>-stray`. The topic is shortened if the name would be
+/// too long.
 pub fn stray_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     dir_with_suffix(topic, partition, unique, STRAY_DIR_SUFFIX)
 }

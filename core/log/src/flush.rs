@@ -30,13 +30,15 @@ pub enum FlushScope {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Returns the number of offsets past the recovery point, which a power loss may take.
+    /// Returns the number of offsets past the recovery point. Their records may not be on disk yet,
+    /// and could be lost in a power failure.
     pub fn unflushed_messages(&self) -> i64 {
         self.log_end_offset.saturating_sub(self.recovery_point)
     }
 
-    /// Returns the scope of the flush that is due, if any. Recovered data and completed segments
-    /// are due at once, the whole log after `flush.messages` records or `flush.ms`.
+    /// Returns how much of the log must be synced to disk now, if any. All of it is due after a
+    /// recovery, or once `flush.messages` or `flush.ms` is reached. Closed segments are due right
+    /// after a roll.
     pub fn flush_due(&self, now: Instant) -> Option<FlushScope> {
         let unflushed = self.log_end_offset.saturating_sub(self.flushing_up_to.max(self.recovery_point));
         let overdue = self.unflushed_messages() > 0 && now.ms_since(self.last_flush) >= self.config.flush_ms;
@@ -145,9 +147,9 @@ impl<S: LogStore> Log<S> {
         self.flushed_up_to(plan.up_to, plan.generation);
     }
 
-    /// Advances the recovery point to `up_to` after a flush, unless the log's `generation` has
-    /// changed since the flush was planned. Unlike [`Log::flushed`], it does not need the whole
-    /// flush plan.
+    /// Advances the recovery point to `up_to` after a flush. `generation` is the log's truncation
+    /// count from when the flush was planned: a truncation since then voids the flush. Use this
+    /// instead of [`Log::flushed`] if the flush plan was not kept.
     pub fn flushed_up_to(&mut self, up_to: i64, generation: u32) {
         if generation == self.generation {
             self.recovery_point = self.recovery_point.max(up_to.min(self.log_end_offset));
@@ -184,8 +186,9 @@ impl<S: LogStore> Log<S> {
     }
 }
 
-/// Writes a segment's buffered index entries, and returns true if it wrote any. Unless `closing`, a
-/// full disk leaves them in memory: records matter more, and recovery rebuilds the indexes.
+/// Writes a segment's buffered index entries, and returns whether it wrote any. A full disk is an
+/// error only when `closing`. Otherwise the entries stay in memory, since records matter more and
+/// recovery can rebuild indexes.
 fn write_out_indexes<S: LogStore>(
     segment: &mut Segment<S::File>,
     store: &mut S,

@@ -131,7 +131,8 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         Ok(low.saturating_add(u32::try_from(found).unwrap_or(u32::MAX)))
     }
 
-    /// Tells whether `follows` holds for every pair of neighbouring entries.
+    /// Tells whether the index's entries are in order, meaning that `follows(previous, next)` holds
+    /// for every adjacent pair.
     pub fn rises<S: LogStore<File = F>>(
         &self,
         store: &mut S,

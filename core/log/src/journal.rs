@@ -44,8 +44,9 @@ pub fn path(log_dir: &str) -> String {
     format!("{log_dir}/.ottla_journal")
 }
 
-/// A journal entry: batches that were appended to a partition's segment, with their position. One
-/// without batches voids the partition's earlier entries.
+/// An entry of a log directory's write-ahead journal: a copy of batches appended to a partition,
+/// with their position in its segment. An entry without batches instead cancels the partition's
+/// earlier entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Entry {
     partition: TopicIdPartition,
@@ -53,7 +54,8 @@ struct Entry {
     batches: Bytes,
 }
 
-/// The bytes at the end of a log's active segment that are not durable yet.
+/// A range of bytes newly appended to a log's active segment, which the write-ahead journal is to
+/// make durable.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Append<S: LogStore> {
@@ -99,8 +101,9 @@ impl<S: LogStore> Log<S> {
 }
 
 impl<F> Writer<F> {
-    /// Creates a journal file in `log_dir` with a planned capacity of `bytes`, writing only its
-    /// header. Call `Writer::grow` until the file has its full size.
+    /// Creates the journal file of `log_dir`, a write-ahead log that its partitions share. Only the
+    /// header is written: call `Writer::grow` until the file reaches its capacity of `bytes`.
+    /// `salt` seeds the file's checksums.
     pub fn create<S: LogStore<File = F>>(
         store: &mut S,
         log_dir: &str,
@@ -130,27 +133,27 @@ impl<F> Writer<F> {
         Ok(missing > 0)
     }
 
-    /// Returns the journal's open file.
+    /// Returns the open file of the journal, the write-ahead log that a log directory's partitions
+    /// share.
     pub fn file(&self) -> &F {
         &self.file
     }
 
-    /// Tells whether a segment append of `size` bytes is small enough to be copied into the log
-    /// directory's journal, where one sync makes many appends durable.
+    /// Tells whether an append of `size` bytes is small enough for the journal. The journal is a
+    /// log directory's write-ahead file, in which one sync makes appends to many segments durable.
     pub fn accepts(&self, size: u64) -> bool {
         size <= APPEND_BYTES_MAX.min(self.half_bytes / 2)
     }
 
-    /// Tells whether another entry with `size` bytes of batches fits into the journal. The journal
-    /// file has two halves, and only the one in use counts.
+    /// Tells whether an entry with `size` bytes of batches still fits into the active half of the
+    /// journal. The journal is a write-ahead log file whose two halves are filled in turn.
     pub fn has_room(&self, size: u64) -> bool {
         let frame_bytes = self.frame.len().saturating_add(ENTRY_HEADER_BYTES) as u64;
         self.used.saturating_add(frame_bytes).saturating_add(size) <= self.half_bytes
     }
 
-    /// Buffers a journal entry with the record batches of `append`, to go out with the journal's
-    /// next write. If `append` is `None`, buffers an entry that invalidates all earlier entries of
-    /// `partition`.
+    /// Buffers the batches of `append` for the next write to the write-ahead journal. `None`
+    /// instead cancels all earlier entries of `partition`, so that recovery does not replay them.
     pub fn add<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -167,8 +170,8 @@ impl<F> Writer<F> {
         Ok(())
     }
 
-    /// Writes the buffered entries to the journal as one checksummed frame. Returns false if there
-    /// are none.
+    /// Writes the buffered entries to the journal, the log directory's write-ahead log, as one
+    /// checksummed frame. Returns false if nothing was buffered.
     pub fn write<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<bool, StoreError> {
         let mut frame = std::mem::replace(&mut self.frame, vec![0; FRAME_HEADER_BYTES]);
         let (header, entries) = frame.split_at_mut(FRAME_HEADER_BYTES);
@@ -181,21 +184,25 @@ impl<F> Writer<F> {
         Ok(true)
     }
 
-    /// Continues writing at the start of the journal file's other half. The caller must first erase
-    /// that half and sync the file, so that the erasure and all earlier writes are durable.
+    /// Moves writing to the start of the other half of the write-ahead journal, a file whose two
+    /// halves are filled in turn. The caller must first erase that half and sync the file, so that
+    /// the erasure and all earlier writes are durable.
     pub fn switch_halves(&mut self) {
         self.generation = self.generation.wrapping_add(1);
         self.used = 0;
     }
 
-    /// Invalidates the entries in the idle half of the journal file, whose two halves are written
-    /// alternately. The segments that those entries belong to must be synced first.
+    /// Erases the half of the write-ahead journal that is not being written, so that it can be
+    /// reused. The file's two halves are filled in turn. First sync the log segments whose appends
+    /// the erased half holds.
     pub fn erase_other_half<S: LogStore<File = F>>(&self, store: &mut S) -> Result<(), StoreError> {
         store.write_at(&self.file, self.start_of(self.generation.wrapping_add(1)), &self.frame_header(&[]))
     }
 
-    /// Builds the header that precedes `entries` in the journal. It holds the journal's generation
-    /// number XORed with its salt, then the entries' length and checksum.
+    /// Builds the header for one write of `entries` to the journal, a log directory's write-ahead
+    /// file. It holds a generation number, which tells current frames from stale ones, then the
+    /// length and checksum. The generation is XORed with a salt so that record data cannot pass for
+    /// a header.
     fn frame_header(&self, entries: &[u8]) -> Vec<u8> {
         let mut header = Vec::with_capacity(FRAME_HEADER_BYTES);
         header.put_u64(self.generation ^ self.salt);
@@ -204,15 +211,17 @@ impl<F> Writer<F> {
         header
     }
 
-    /// Returns the file position at which `generation` starts writing. The journal file has two
-    /// halves that are reused in turn: even generations write to the first, and odd ones to the
-    /// second.
+    /// Returns the file position at which a `generation` of the write-ahead journal begins. The
+    /// file's two halves are overwritten in turn, and a generation is one pass over one half. Even
+    /// generations use the first half.
     fn start_of(&self, generation: u64) -> u64 {
         HEADER_BYTES.saturating_add(self.half_bytes.saturating_mul(generation % 2))
     }
 }
 
-/// Computes a journal frame's CRC-32C over the salt, the generation number and the entries.
+/// Computes the CRC-32C of one frame of the write-ahead journal. Besides the entries it covers
+/// `salt` and `generation`, so that neither a record's bytes nor a frame left from an earlier use
+/// of the file can pass as valid.
 fn checksum(salt: u64, generation: u64, entries: &[u8]) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     for part in [&salt.to_be_bytes(), &generation.to_be_bytes(), entries] {

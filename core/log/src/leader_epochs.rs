@@ -61,8 +61,9 @@ impl LeaderEpochs {
         news
     }
 
-    /// Notes the epoch of an offset in the middle of the log, if it fits between its neighbours.
-    /// Returns true if the entries have changed.
+    /// Fills a gap in the leader epoch cache by recording that `epoch` starts at `offset`, even if
+    /// later entries exist. Does nothing if the offset has that epoch already, or if epochs would
+    /// end up out of order. Returns true if the cache has changed.
     pub(crate) fn insert(&mut self, epoch: i32, offset: i64) -> bool {
         let index = self.entries.partition_point(|entry| entry.start_offset <= offset);
         let is_missing = self.epoch_for_offset(offset).unwrap_or(UNDEFINED_EPOCH) < epoch
@@ -87,7 +88,7 @@ impl LeaderEpochs {
         self.entries.first().copied()
     }
 
-    /// Returns the newest entry, if there is one.
+    /// Returns the log's newest leader epoch with its start offset, if there is one.
     pub fn latest(&self) -> Option<EpochEntry> {
         self.entries.last().copied()
     }
@@ -128,8 +129,9 @@ impl LeaderEpochs {
         shorter
     }
 
-    /// Drops the epochs that end at or before `start_offset`, and starts the first remaining one
-    /// there. Returns true if the file has to be written.
+    /// Drops the epochs that end at or before `start_offset`, and starts the first remaining epoch
+    /// at that offset. Returns true if anything changed, so that the checkpoint file must be
+    /// rewritten.
     pub fn truncate_from_start(&mut self, start_offset: i64) -> bool {
         let passed = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(current) = passed.checked_sub(1) else { return false };

@@ -116,7 +116,8 @@ impl<S: LogStore> Log<S> {
         Ok(None)
     }
 
-    /// Finds the first batch from `position` whose maximum timestamp is at least `timestamp`.
+    /// Finds the segment's first batch, from byte `position` on, whose maximum timestamp is at
+    /// least `timestamp`.
     fn batch_as_new_as(
         &self,
         store: &mut S,

@@ -189,14 +189,14 @@ impl<S: LogStore> Log<S> {
         self.cleaned_up_to
     }
 
-    /// Sets the offset up to which the log has been compacted, as read from
-    /// `cleaner-offset-checkpoint` when the log is opened. The offset is ignored if a repair has
-    /// changed the compacted part.
+    /// Restores the offset up to which the log is compacted, from `cleaner-offset-checkpoint`, when
+    /// the log is opened. It is ignored if a repair has since rewritten that part, which must then
+    /// be compacted again.
     pub fn set_cleaned_up_to(&mut self, offset: Option<i64>) {
         self.cleaned_up_to = offset.filter(|_| !self.is_marked_dirty);
     }
 
-    /// Returns a version counter of the log's segment files. It changes whenever a segment is
+    /// Returns the version of the log's file layout: a counter that changes whenever a segment is
     /// truncated or replaced.
     #[doc(hidden)]
     pub fn layout(&self) -> u32 {
@@ -300,9 +300,9 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Creates a marker file that tells recovery not to trust the recovery point `checkpointed`.
-    /// Call it before changing synced data. Otherwise recovery after a kill could assume that this
-    /// data is on disk, although the changes are only in the page cache.
+    /// Makes the next recovery distrust the recovery point `checkpointed`, by creating a marker
+    /// file. Call it before changing data that is already synced. Otherwise, after the process is
+    /// killed, recovery could treat changes that are only in the page cache as durable.
     pub(super) fn invalidate_recovery_point(
         &mut self,
         store: &mut S,
@@ -316,8 +316,8 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Removes `UNSETTLED_FILE` once the log is again synced up to its checkpointed recovery point.
-    /// While that marker file exists, recovery distrusts the checkpoint. Call it after a successful
+    /// Lets recovery trust the checkpointed recovery point again, once the log is synced up to that
+    /// point. It does so by removing the marker file `UNSETTLED_FILE`. Call it after a successful
     /// sync.
     pub fn settle(&mut self, store: &mut S) -> Result<(), LogError> {
         if self.unsettled_below.take_if(|below| *below <= self.recovery_point).is_none() {
@@ -350,7 +350,8 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Writes `leader-epoch-checkpoint`. On a full disk it postpones the write, and succeeds.
+    /// Writes `leader-epoch-checkpoint`. A full disk only postpones the write, since recovery can
+    /// read the epochs from the batches.
     pub(super) fn write_epochs(&mut self, store: &mut S) -> Result<(), LogError> {
         let text = self.epochs.to_text();
         match store.write_replacing(&self.path(LEADER_EPOCH_CHECKPOINT), text.as_bytes()) {

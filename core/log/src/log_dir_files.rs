@@ -125,10 +125,10 @@ pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, Lo
     Ok(contents)
 }
 
-/// Adds to `contents.absent` the replicas that had records but whose folder or segments are gone.
-/// They are recognised by their entries in the recovery point checkpoint, which a deliberate
-/// deletion removes at once. An empty folder that was never synced is not added, whatever its high
-/// watermark, since a power loss may have emptied it.
+/// Finds the replicas that had records but have lost their folder or segments, and adds them to
+/// `contents.absent`. A lost replica is still in the recovery point checkpoint, unlike a
+/// deliberately deleted replica. An empty folder that was never synced does not count, whatever its
+/// high watermark, since a power loss may have emptied it.
 fn note_absent<S: LogStore>(
     store: &mut S,
     path: &str,
@@ -153,8 +153,8 @@ fn note_absent<S: LogStore>(
     }
 }
 
-/// Tells whether a folder has a segment. It first tries the file at the log start offset, which
-/// usually saves a listing.
+/// Tells whether a partition's directory holds a log segment, assuming so if it cannot be listed.
+/// Looking first for a segment at `log_start_offset` usually avoids the listing.
 fn has_segment<S: LogStore>(store: &mut S, folder: &str, log_start_offset: i64) -> bool {
     let first = format!("{folder}/{}", file_names::with_offset(log_start_offset, LOG_SUFFIX));
     store.modified_ms(&first).is_some()
@@ -169,7 +169,8 @@ fn parse_renamed_folder(name: &str) -> Option<(String, i32)> {
     }
 }
 
-/// Returns whether the file name is one that belongs in a partition's directory.
+/// Returns whether a file of this name belongs in a partition's directory, as a segment, an index
+/// or `partition.metadata` does.
 fn is_of_a_log(name: &str) -> bool {
     let fixed =
         [file_names::PARTITION_METADATA, file_names::LEADER_EPOCH_CHECKPOINT, file_names::UNSETTLED_FILE];

@@ -17,7 +17,7 @@ pub struct LogFile<F> {
 }
 
 impl<F: Clone> LogFile<F> {
-    /// Opens a file.
+    /// Opens a segment's `.log` file to read it from the start, without the segment's indexes.
     pub fn open<S: LogStore<File = F>>(store: &mut S, path: &str) -> Result<Self, LogError> {
         let file = store.open(path)?;
         let len = store.len(&file)?;

@@ -56,8 +56,9 @@ impl SavedStart {
     }
 }
 
-/// Returns the start offset of the log in `dir`, from the log's own files and from `checkpointed`,
-/// its value in `log-start-offset-checkpoint`.
+/// Recovers the start offset of the log in `dir`. That is the higher of the offset saved in `dir`
+/// and `checkpointed`, from `log-start-offset-checkpoint`, unless the log's other files show it to
+/// be too high.
 pub fn read<S: LogStore>(store: &mut S, dir: &str, checkpointed: i64) -> Result<i64, LogError> {
     let saved = SavedStart::read(store, dir)?;
     let claimed = checkpointed.max(saved.map_or(0, |saved| saved.offset));
@@ -96,9 +97,9 @@ fn read_if_present<S: LogStore>(store: &mut S, path: &str) -> Result<Vec<u8>, St
     }
 }
 
-/// Creates an empty segment at the log start offset `start` if the original segment is lost, so
-/// that a repair can refill it. Otherwise the log start offset would advance, and the followers
-/// would delete their copies of the lost records.
+/// Keeps the log start offset at `start` after the first segment has been lost, by creating an
+/// empty segment for a repair to refill. Otherwise the offset would advance, and followers would
+/// delete their copies of the lost records.
 pub fn keep<S: LogStore>(store: &mut S, dir: &str, start: i64) -> Result<(), LogError> {
     let path = segment_path(dir, start);
     if store.modified_ms(&path).is_some() {
@@ -113,8 +114,9 @@ pub fn keep<S: LogStore>(store: &mut S, dir: &str, start: i64) -> Result<(), Log
     Ok(())
 }
 
-/// Returns an upper bound on the log start offset: the start of the earliest leader epoch, or else
-/// the base offset of a sole, empty segment.
+/// Infers an upper bound on the log start offset from the files in the partition directory `dir`.
+/// The bound is the first offset of the earliest leader epoch. Without epochs, a log of one empty
+/// segment gives its base offset, and any other log gives `None`.
 fn highest_possible_start<S: LogStore>(store: &mut S, dir: &str) -> Result<Option<i64>, StoreError> {
     if let Some(first) = read_epochs(store, dir)?.earliest() {
         return Ok(Some(first.start_offset));
@@ -128,14 +130,15 @@ fn highest_possible_start<S: LogStore>(store: &mut S, dir: &str) -> Result<Optio
 }
 
 impl<S: LogStore> Log<S> {
-    /// Returns the log start offset that the next flush makes durable.
+    /// Returns the log start offset as last written to its file. It is not certain to be durable
+    /// until the next flush.
     #[doc(hidden)]
     pub fn saved_start(&self) -> i64 {
         self.saved_start
     }
 
-    /// Lowers the log start offset that is assumed to be safely on disk to at most `durable`. If
-    /// the actual start offset is higher, the next [`Log::save_start`] writes it again.
+    /// Declares that the log start offset is known to be on disk only up to `durable`. If the log
+    /// starts later, the next [`Log::save_start`] writes the offset again.
     #[doc(hidden)]
     pub fn doubt_saved_start(&mut self, durable: i64) {
         self.saved_start = self.saved_start.min(durable);

@@ -40,7 +40,7 @@ pub enum Node {
     File(Inode),
 }
 
-/// The bytes of a file at one moment, in pages of [`PAGE_SIZE`] (the last may be shorter).
+/// A snapshot of an in-memory file's bytes, in pages of [`PAGE_SIZE`] (the last may be shorter).
 #[derive(Clone, Default)]
 pub struct Content {
     pages: VectorSync<Bytes>,
@@ -71,7 +71,8 @@ impl Content {
         self.len == 0
     }
 
-    /// Returns the page at `index`, counted from 0; `None` past the end.
+    /// Returns the chunk of this in-memory file's bytes at `index`, counted from 0, or `None` past
+    /// the end.
     pub fn page(&self, index: usize) -> Option<&Bytes> {
         self.pages.get(index)
     }
@@ -272,15 +273,15 @@ impl MemoryStore {
         })
     }
 
-    /// Records `content` as the version of a file that survives a power loss.
+    /// Records `content` as the version of a file that survives a simulated power loss.
     pub fn keep(&mut self, inode: Inode, content: Content) {
         if self.files.contains_key(&inode.0) {
             self.kept.insert_mut(inode.0, content);
         }
     }
 
-    /// Simulates a power loss by resetting every file to its durable content, as last recorded by
-    /// [`keep`](Self::keep). Returns the number of files whose length changed.
+    /// Simulates a power loss by discarding all writes that [`keep`](Self::keep) has not marked as
+    /// durable. Returns the number of files whose length changed.
     pub fn forget(&mut self) -> u64 {
         let kept = |inode: &u64| self.kept.get(inode).cloned().unwrap_or_default();
         let files: Vec<_> = self.files.iter().map(|(inode, was)| (*inode, was.len(), kept(inode))).collect();

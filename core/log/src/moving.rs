@@ -10,7 +10,8 @@ use super::recovery::OpenLog;
 use super::store::LogStore;
 
 impl<S: LogStore> Log<S> {
-    /// Creates an empty log at `dir` with this log's start offset and configuration.
+    /// Creates the empty destination log at `dir` for moving this log to another directory. It has
+    /// the same start offset and configuration.
     pub fn begin_copy(&self, store: &mut S, now: Now, dir: String) -> Result<Self, LogError> {
         let options = OpenLog {
             dir,

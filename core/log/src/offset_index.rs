@@ -60,7 +60,8 @@ impl<F: Clone> OffsetIndex<F> {
         self.entries.reserve(store)
     }
 
-    /// Adds an entry, unless its offset is not above the last entry's.
+    /// Appends an entry that maps `offset` to the file `position`. Does nothing if the last entry
+    /// already has this offset or a higher one.
     pub fn push(&mut self, offset: i64, position: u64) {
         let relative = u32::try_from(offset.saturating_sub(self.base_offset));
         let (Ok(relative), Ok(position)) = (relative, u32::try_from(position)) else { return };
@@ -103,9 +104,9 @@ impl<F: Clone> OffsetIndex<F> {
         self.entry_before(store, after)
     }
 
-    /// Finds the last index entry at or below the byte `position`, and returns its number with the
-    /// entry. Without one it returns the segment's start. The search begins at entry number `from`,
-    /// which must lie below `position`.
+    /// Finds the last index entry at or below the byte `position` of the segment, or the segment's
+    /// start if there is none. Returns the entry's number and the entry. The search begins at entry
+    /// number `from`, which must point below `position`.
     pub fn lookup_position<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -125,7 +126,7 @@ impl<F: Clone> OffsetIndex<F> {
         })
     }
 
-    /// Drops all entries, whatever the file holds.
+    /// Empties the index, even if its file is corrupt.
     pub fn clear<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<(), StoreError> {
         self.entries.clear(store)?;
         self.last_offset = self.base_offset;

@@ -23,9 +23,9 @@ pub fn encode(state: &ProducerState) -> Vec<u8> {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Encodes a producer snapshot. For a compacted or tiered log it includes all of each
-    /// producer's recent batches, not only the last. Such a log may drop a batch from its local
-    /// segments before the producer retries it.
+    /// Encodes `state` as a producer snapshot file, which normally records each producer's last
+    /// batch. A compacted or tiered log records all recent batches instead. They are needed to
+    /// detect duplicate retries, and may be gone from its local segments.
     pub(crate) fn encode_snapshot(&self, state: &ProducerState) -> Vec<u8> {
         encode_entries(state, self.config.compact || self.is_tiered)
     }
@@ -169,6 +169,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*taken)
 }
 
+/// Computes the CRC-32C checksum that producer snapshot files use.
 fn crc(bytes: &[u8]) -> u32 {
     u32::try_from(checksum(CrcAlgorithm::Crc32Iscsi, bytes)).unwrap_or(u32::MAX)
 }

@@ -57,6 +57,8 @@ pub struct BatchMetadata {
 }
 
 impl BatchMetadata {
+    /// Extracts a batch's sequence numbers, offsets and timestamp, which are kept to recognise an
+    /// idempotent producer's retry.
     pub(super) fn of(header: &BatchHeader) -> Self {
         Self {
             last_sequence: header.last_sequence(),
@@ -137,8 +139,9 @@ impl ProducerEntry {
         }
     }
 
-    /// Validates a data batch's epoch, sequence and transactional flag, as far as its origin
-    /// requires.
+    /// Checks a data batch against its producer's state: the epoch, and for a client's batch also
+    /// the sequence number. During an open transaction, a non-transactional batch is refused unless
+    /// it is replicated from the leader.
     fn check_data(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<(), LogError> {
         self.check_epoch(header, origin)?;
         if origin == AppendOrigin::Client {
@@ -185,8 +188,8 @@ impl ProducerEntry {
         Err(LogError::OutOfOrderSequence { producer_id: header.producer_id, first_sequence, last_sequence })
     }
 
-    /// Checks a transaction marker's producer epoch and coordinator epoch. An outdated coordinator
-    /// epoch is accepted only in a replicated marker.
+    /// Rejects a transaction marker whose producer epoch or coordinator epoch is outdated. A
+    /// follower skips the coordinator check, since it must copy whatever the leader has accepted.
     fn check_marker(
         &self,
         header: &BatchHeader,
@@ -301,7 +304,8 @@ impl ProducerState {
         Self { map_end_offset: offset, ..Self::default() }
     }
 
-    /// Returns a state that holds only a copy of this producer's entry.
+    /// Returns a new `ProducerState` that holds a copy of the entry for `producer_id`, and nothing
+    /// else.
     pub(super) fn single_producer(&self, producer_id: i64) -> Self {
         let entry = self.producers.get(&producer_id).map(|entry| (producer_id, entry.clone()));
         Self { producers: entry.into_iter().into_map(), ..Self::default() }
@@ -333,7 +337,9 @@ impl ProducerState {
         Ok(Checked::New)
     }
 
-    /// Applies a batch with its final offsets. Returns the transaction that it ends, if any.
+    /// Updates the producers' sequence numbers and open transactions for an appended batch, whose
+    /// offsets must already be assigned. `marker` is the batch's commit or abort marker, if any.
+    /// Returns the transaction that the marker ends.
     pub fn append(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> Option<CompletedTxn> {
         self.map_end_offset = header.next_offset();
         if !header.has_producer_id() || (header.is_control() && marker.is_none()) {
@@ -356,7 +362,8 @@ impl ProducerState {
         Some(CompletedTxn { producer_id, first_offset, last_offset: header.base_offset, is_aborted })
     }
 
-    /// Returns the last stable offset that will hold once `completed` is complete.
+    /// Returns what the last stable offset will be once the transaction `completed` no longer
+    /// counts as open.
     pub fn last_stable_offset_after(&self, completed: &CompletedTxn) -> i64 {
         let other = self.ongoing.iter().find(|(_, producer_id)| **producer_id != completed.producer_id);
         other.map_or(completed.last_offset.saturating_add(1), |(first_offset, _)| *first_offset)

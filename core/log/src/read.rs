@@ -273,9 +273,9 @@ impl<S: LogStore> Log<S> {
         Ok(None)
     }
 
-    /// Returns the byte position of the next known corrupt range after `start`, at which the read
-    /// must stop. Fails if a corrupt range lies between `offset` and `start`, since the reader
-    /// would miss records.
+    /// Returns the byte position at which a read must stop to avoid known corruption, if any.
+    /// `start` locates the first batch found for the requested `offset`. Fails if corruption lies
+    /// between the two, since the reader would silently miss records.
     fn damage_ahead(&self, offset: i64, start: Option<&(usize, ReadStart)>) -> Result<Option<u64>, LogError> {
         let (last, position) = start.map_or((usize::MAX, 0), |(index, start)| (*index, start.position));
         let from_offset = self.segments.iter().enumerate().skip(self.segment_index(offset).unwrap_or(0));
@@ -325,9 +325,9 @@ impl<S: LogStore> Log<S> {
         }))
     }
 
-    /// Builds a hint that lets the next read continue without an index search from `stop`, where
-    /// this read has ended. The hint points into `segment`, or to the start of the following
-    /// segment. Returns `None` if the next offset is unknown.
+    /// Records where a read has stopped, so that the next read can continue there without an index
+    /// search. `index` is the place of `segment` in the log. `end` and `bound` are the read's
+    /// limit, as a byte position and as an offset. Returns `None` if the next offset is unknown.
     fn hint(
         &self,
         segment: &Segment<S::File>,
@@ -349,8 +349,8 @@ impl<S: LogStore> Log<S> {
         Some(ReadHint { offset, at, slot, layout: self.layout })
     }
 
-    /// Looks up the aborted transactions that overlap the records of `read`. Use it for a read that
-    /// is not `read_committed`, since only `read_committed` results list them already.
+    /// Returns the aborted transactions that overlap the records in the fetch result `read`. A
+    /// `read_committed` result lists them already, so only other isolation levels need this.
     #[doc(hidden)]
     pub fn aborted_among(
         &self,

@@ -128,9 +128,9 @@ pub struct Recovery<S: LogStore> {
     started: Now,
 }
 
-/// The kinds of damage that log recovery notes without truncating the log. One flag tolerates a
-/// corrupt batch among unsynced records. The other tolerates synced records that are missing from
-/// the log's end.
+/// Options for which damage log recovery only notes, without truncating the log. Two kinds can be
+/// tolerated: a corrupt batch among unsynced records, and synced records missing from the log's
+/// end.
 #[derive(Clone, Copy, Debug, Default)]
 struct ToleratedDamage {
     unsynced_damage: bool,
@@ -341,16 +341,17 @@ impl<S: LogStore> Recovery<S> {
         })
     }
 
-    /// Makes recovery keep a corrupt batch among the unsynced records instead of truncating there,
-    /// even if there is no other replica. A batch that may be a torn write is still cut off. The
-    /// caller must be able to serve a damaged log.
+    /// Tells recovery not to truncate the log at a corrupt batch past the recovery point, whether
+    /// or not other replicas exist. A batch that may be a torn write is still cut off. The caller
+    /// must be able to serve a damaged log.
     #[doc(hidden)]
     pub fn keep_unsynced_damage(&mut self) {
         self.keeps.unsynced_damage = true;
     }
 
-    /// Makes recovery treat synced records that are missing from the log's end as damage to repair.
-    /// A replica that may be elected leader needs this, since a leader would not fetch them again.
+    /// Makes recovery mark synced records that are missing from the log's end for repair, instead
+    /// of accepting a shorter log. A replica that may be elected leader needs this, since a leader
+    /// would not fetch them again.
     #[doc(hidden)]
     pub fn keep_missing_tail(&mut self) {
         self.keeps.missing_tail = true;
@@ -395,8 +396,8 @@ impl<S: LogStore> Recovery<S> {
         &self.lost_segments
     }
 
-    /// Marks the log's missing segments as damaged, and restarts recovery's scan of the batches. If
-    /// there is no other replica to repair them from, only records them as lost.
+    /// Marks segments whose files have vanished as damaged, to be repaired from another replica,
+    /// and restarts the log's recovery. If there is no other replica, only records them as lost.
     fn mark_missing_segments(&mut self, store: &mut S) -> Result<(), LogError> {
         let missing =
             self.log.missing_segments(store, self.options.log_start_offset, self.repairable_below)?;
@@ -415,8 +416,9 @@ impl<S: LogStore> Recovery<S> {
         self.restart_with_checks(store, from).map(drop)
     }
 
-    /// Returns the end offset that the log had at its last sync, if the recovered log ends before
-    /// it. Returns `None` unless `keep_missing_tail` was called first, and on every later call.
+    /// Detects synced records lost from the log's tail, and returns the end offset that the log
+    /// should have had. Returns `None` if none were lost, or if `keep_missing_tail` has not enabled
+    /// this detection. Only the first call can return an offset.
     fn take_missing_end(&mut self) -> Option<i64> {
         self.synced_end.take().filter(|end| self.keeps.missing_tail && self.next_offset < *end)
     }
@@ -435,8 +437,9 @@ impl<S: LogStore> Recovery<S> {
         Ok(false)
     }
 
-    /// Tells whether an invalid batch at the scan's position may be repairable corruption rather
-    /// than a torn write. Returns false if the current segment is already being checked for damage.
+    /// Tells whether log recovery should check the segment for repairable corruption on meeting an
+    /// invalid batch, instead of assuming a torn write. Returns false if that check already covers
+    /// the current segment.
     fn may_have_repairable_damage(&self) -> bool {
         self.checked_from.is_none_or(|first| self.current < first)
             && self.unconfirmed_from.unwrap_or(self.next_offset) < self.repairable_below
@@ -522,9 +525,9 @@ impl<S: LogStore> Recovery<S> {
         sizes.fold(0_u64, u64::saturating_add).saturating_sub(walked)
     }
 
-    /// Returns the first missing offset, if there is a gap between the previous segment and the one
-    /// being recovered. Only a gap at or above the recovery point counts. Its cause is compaction,
-    /// or a power loss that took the previous segment's tail.
+    /// Returns the first offset missing between the previous segment and the one being recovered,
+    /// if any. A power loss may have cut off the previous segment's tail, though compaction also
+    /// leaves gaps. Gaps below the recovery point are ignored, since that data was synced.
     fn gap_start(&self) -> Option<i64> {
         let before = self.current.checked_sub(1)?;
         let next = self.log.segments.get(self.current)?;
@@ -600,7 +603,8 @@ impl<S: LogStore> Recovery<S> {
         Ok(true)
     }
 
-    /// Processes the next batch, or the end of the segment. Returns the bytes walked over.
+    /// Advances log recovery by one batch, or finishes the current segment if no batch is left.
+    /// Returns the number of bytes scanned.
     fn scan_next_batch(&mut self, store: &mut S) -> Result<u64, LogError> {
         let whole = self.whole.get(self.current).copied().unwrap_or(false);
         let is_last = self.current.saturating_add(1) == self.log.segments.len();
@@ -727,8 +731,9 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
-    /// Replays a valid batch into the producer state during recovery. `whole` means that its entire
-    /// segment is being scanned; the batch is then added to the indexes and leader epochs too.
+    /// Replays a valid batch into the producer state during recovery. If its segment is being
+    /// scanned in full (`whole`), the batch is also added to the indexes and the leader epoch
+    /// cache.
     fn apply_batch(&mut self, store: &mut S, scanned: &Scanned, whole: bool) -> Result<(), LogError> {
         let header = &scanned.batch.header;
         let Some(segment) = self.log.segments.get_mut(self.current) else { return Ok(()) };
@@ -822,9 +827,9 @@ pub(super) fn replay_producers<S: LogStore>(
     }
 }
 
-/// Loads the producer snapshot from which recovery rebuilds the producer state. `whole` marks the
-/// segments that will be scanned in full. The newest snapshot before the first such segment is
-/// used, and later ones are removed, since their records may turn out to be missing.
+/// Loads the producer snapshot from which log recovery starts: the newest before any segment that
+/// needs a full scan. `whole` says, for each segment, whether it needs that scan. Later snapshots
+/// are deleted, since their records may turn out to be missing.
 fn load_producers<S: LogStore>(
     store: &mut S,
     log: &mut Log<S>,

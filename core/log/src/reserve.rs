@@ -16,16 +16,15 @@ const STEP_BYTES: usize = 64 * 1024;
 /// With less, it would be full again at once.
 const SPARE_BYTES_MIN: u64 = 64 * 1024;
 
-/// Reserves `bytes` of disk space in a file of the log directory, to be freed when the disk is
-/// full. With 0 the file is deleted. A failed write, such as [`StoreError::NoSpace`], leaves no
-/// reserve.
+/// Sets aside `bytes` of disk space in a placeholder file in `directory`, to be freed when the disk
+/// is full. With 0 the file is deleted. After a failed write, such as [`StoreError::NoSpace`], no
+/// space stays reserved.
 pub fn take<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
     if bytes == 0 { give_back(store, directory) } else { grow(store, directory, bytes) }
 }
 
-/// Recreates the file that reserves `bytes` of disk space, after the disk was full. Fails unless
-/// additional space remains free besides that file: `bytes` or `SPARE_BYTES_MIN`, whichever is
-/// larger.
+/// Recreates a log directory's reserve, a file of `bytes` that is deleted to free space when the
+/// disk fills up. Fails unless another `bytes`, and at least `SPARE_BYTES_MIN`, would remain free.
 pub fn take_with_spare<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
     grow(store, directory, bytes.saturating_add(bytes.max(SPARE_BYTES_MIN)))?;
     let file = store.open(&path(directory))?;

@@ -25,7 +25,8 @@ pub struct Scan {
     buffer_position: u64,
 }
 
-/// A batch that a [`Scan`] has read.
+/// A record batch found while scanning a log: its header, its position and any transaction marker
+/// that it holds.
 #[derive(Clone, Copy, Debug)]
 pub struct Scanned {
     /// The batch's header and position.
@@ -53,7 +54,7 @@ impl From<StoreError> for ScanError {
 }
 
 impl Scan {
-    /// Creates a scan that begins at byte `position`.
+    /// Creates a scan of a segment file's batches that begins at byte `position`.
     pub fn starting_at(position: u64) -> Self {
         Self { position, buffer: Vec::new(), buffer_position: 0 }
     }
@@ -96,6 +97,8 @@ impl Scan {
         Ok(Some(Scanned { batch: BatchAt { position, header }, marker }))
     }
 
+    /// Verifies the checksum of the batch at the scan's current position in `segment`. A mismatch
+    /// is reported as a torn write.
     fn check_crc<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -179,8 +182,8 @@ pub(crate) fn checksummed_part(header: &BatchHeader) -> (CrcAlgorithm, usize) {
     }
 }
 
-/// Tells whether a valid batch at or after `next_offset` follows the damage at `position`, so that
-/// the log does not end there. Scans every byte: use it only on damaged logs.
+/// Tells whether the segment continues after the damage at byte `position`, with a valid batch
+/// whose offset is at least `next_offset`. It scans every byte, so use it only on damaged logs.
 pub fn continues_after<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

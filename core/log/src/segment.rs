@@ -107,7 +107,8 @@ impl<F: Clone> Segment<F> {
         Self::create_as(store, dir, base_offset, CLEANED_SUFFIX, now_ms)
     }
 
-    /// Creates an empty segment with `ending` added to its file names, replacing any such files.
+    /// Creates an empty segment whose file names have the extra suffix `ending`, such as
+    /// `.cleaned`. Existing files of those names are replaced.
     pub(super) fn create_as<S: LogStore<File = F>>(
         store: &mut S,
         dir: &str,
@@ -238,7 +239,8 @@ impl<F: Clone> Segment<F> {
         Ok(self.rolling_based_timestamp)
     }
 
-    /// Copies the modification time of the segment that this one replaces.
+    /// Gives this rewritten segment the modification time of `original`, so that the rewrite does
+    /// not reset its age.
     pub(super) fn as_old_as(&mut self, original: &Self) {
         self.last_modified_ms = original.last_modified_ms;
     }
@@ -399,10 +401,10 @@ impl<F: Clone> Segment<F> {
         Ok(entry.position)
     }
 
-    /// Finds the last batch boundary in the byte range `start..=end`; `start` must be a boundary
-    /// itself. `slot` is the number of the offset index entry at which to begin searching, and that
-    /// entry must point at or before `start`. The result includes the entry number to pass to the
-    /// next call.
+    /// Finds the last position in the byte range `start..=end` at which the segment can be cut
+    /// without splitting a batch. `start` must be such a position. The search begins at offset
+    /// index entry `slot`, which must point at or before `start`. The result includes the `slot`
+    /// for the next call.
     pub fn batch_boundary<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -429,9 +431,9 @@ impl<F: Clone> Segment<F> {
         Ok(self.scan_tail(store)?.next_offset)
     }
 
-    /// Tells whether the batches from the last index entry on have increasing offsets and end at
-    /// the offset `end`. Checking only the last batch is not enough: a torn write can zero its base
-    /// offset, which no checksum covers.
+    /// Tells whether the segment really ends at offset `end`. All batches from the last index entry
+    /// on must have increasing offsets. The last batch alone proves nothing, since a torn write can
+    /// zero its base offset, which no checksum covers.
     pub(super) fn tail_ends_at<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -467,8 +469,9 @@ impl<F: Clone> Segment<F> {
         Ok(tail)
     }
 
-    /// Tells whether the indexes are valid for a closed segment: entries rise, and the time index
-    /// ends with the newest timestamp. An offset index that ends early is accepted.
+    /// Tells whether a closed segment's indexes are valid. Their entries must be in ascending
+    /// order, and the time index must end with the newest timestamp. The offset index may lack its
+    /// last entries.
     pub(super) fn has_whole_indexes<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         self.has_indexes_of(store, self.size)
     }
@@ -487,8 +490,8 @@ impl<F: Clone> Segment<F> {
         self.has_sound_txn_index(store, end)
     }
 
-    /// Tells whether a closed segment's indexes are incomplete or wrong. Returns false if the check
-    /// meets a corrupt batch.
+    /// Tells whether a closed segment's indexes are incomplete or disagree with its batches.
+    /// Returns false if a corrupt batch prevents the comparison.
     pub(super) fn lacks_index_entries<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         match self.check_indexes(store, self.size) {
             Err(LogError::Corrupt { .. }) => Ok(false),
@@ -496,8 +499,8 @@ impl<F: Clone> Segment<F> {
         }
     }
 
-    /// Tells whether the indexes are valid for the batches below `position`. Returns false if the
-    /// check meets a corrupt batch.
+    /// Tells whether the segment's indexes are valid for the batches before the byte `position`. A
+    /// corrupt batch gives false rather than an error.
     fn has_indexes_of<S: LogStore<File = F>>(&self, store: &mut S, position: u64) -> Result<bool, LogError> {
         match self.check_indexes(store, position) {
             Err(LogError::Corrupt { .. }) => Ok(false),
@@ -618,8 +621,8 @@ impl<F: Clone> Segment<F> {
         store.slice(&self.log, range)
     }
 
-    /// Appends an aborted transaction to the segment's transaction index. The first one creates
-    /// that file, with `ending` added to its name.
+    /// Appends an aborted transaction to the segment's `.txnindex` file, creating the file if
+    /// needed. `ending` is an extra suffix for a new file's name, such as `.cleaned`.
     pub fn append_aborted<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -652,7 +655,8 @@ impl<F: Clone> Segment<F> {
         })
     }
 
-    /// Tells whether the time index is empty or its last entry's offset is below `end`.
+    /// Tells whether the time index refers only to offsets below `end`, judging by its last entry.
+    /// An empty index counts as true.
     pub(super) fn times_end_below(&self, end: i64) -> bool {
         self.time_index.entries() == 0 || self.time_index.last().offset < end
     }

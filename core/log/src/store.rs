@@ -161,7 +161,7 @@ pub enum SyncTarget<S: LogStore> {
     Tree(String),
 }
 
-/// The result of a sync.
+/// The result of flushing log files to disk. A failure takes the log directory offline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SyncOutcome {
     /// Everything asked for is on the disk.

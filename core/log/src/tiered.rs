@@ -24,8 +24,9 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Returns a predicate that tells whether a segment of a log of `total` bytes has expired. Call
-    /// it with each segment's size and age in milliseconds, oldest first.
+    /// Returns a predicate that tells whether retention allows a segment to be deleted. `total` is
+    /// the log's size in bytes. Call the predicate with each segment's size and age in ms, oldest
+    /// first, since it tracks the size that remains.
     pub fn expiry(self, mut total: u64) -> impl FnMut(u64, i64) -> bool {
         move |size, age_ms| {
             total = total.saturating_sub(size);
@@ -36,8 +37,9 @@ impl Retention {
 
 #[doc(hidden)]
 impl<F: Clone> Segment<F> {
-    /// Returns the segment's age for local retention. It is at least the time since the last
-    /// append, so that a timestamp in the future cannot fill the disk.
+    /// Returns the segment's age for `local.retention.ms`, measured from its largest record
+    /// timestamp or its last append, whichever is earlier. Otherwise a timestamp in the future
+    /// could keep segments until the disk is full.
     pub fn local_age_ms(&self, now: Timestamp) -> i64 {
         now.saturating_sub(self.largest_timestamp().min(self.last_modified_ms()))
     }
@@ -45,6 +47,7 @@ impl<F: Clone> Segment<F> {
 
 #[doc(hidden)]
 impl<S: LogStore> Log<S> {
+    /// Tells whether this log uses tiered storage (KIP-405).
     pub fn is_tiered(&self) -> bool {
         self.is_tiered
     }
@@ -59,6 +62,8 @@ impl<S: LogStore> Log<S> {
         self.is_tiered = is_tiered;
     }
 
+    /// Returns the first offset that can be read from local disk. Any earlier records of the log
+    /// are only in tiered storage.
     pub fn local_log_start_offset(&self) -> i64 {
         self.segments
             .first()
@@ -115,9 +120,9 @@ impl<S: LogStore> Log<S> {
         Ok(ids)
     }
 
-    /// Returns the offset below which the closed segments are past local retention, or 0 if there
-    /// are none. A segment with damage that no replica can repair also counts as expired, as do
-    /// those before it. Remote storage may still have an intact copy of the damaged records.
+    /// Returns the offset below which closed segments are past local retention, or 0 if none is.
+    /// Segments up to and including one with damage that no replica can repair also count as
+    /// expired, since remote storage may still hold an intact copy.
     pub fn locally_expired_end(&self, now: Now, retention: Retention) -> i64 {
         let damaged = self.damage().filter(|damage| damage.has_no_copy).last();
         let damaged_end = damaged.map_or(0, |damage| damage.offsets.end);
@@ -130,9 +135,9 @@ impl<S: LogStore> Log<S> {
         self.closed_segments().take(count).last().map_or(0, |(offsets, _)| offsets.end)
     }
 
-    /// Returns the first corrupt offset that was skipped when the producer state was rebuilt. Its
-    /// segment must be kept until it is repaired, since it may hide transaction markers. Returns
-    /// `None` if no segment needs to be kept for this reason.
+    /// Returns the offset from which the local log must be kept so that its producer state can be
+    /// rebuilt after a repair. It is the first corrupt offset that the last rebuild skipped, where
+    /// transaction markers may be hidden. Returns `None` if nothing needs to be kept.
     fn pending_replay_offset(&self) -> Option<i64> {
         let is_repairable = || self.damage().any(|damage| !damage.has_no_copy);
         self.producers.skipped_offset().filter(|_| self.producers.has_unknown_outcomes() || is_repairable())
@@ -191,7 +196,8 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Adds the leader epochs that precede the log's own, and writes the epoch file.
+    /// Extends the leader epoch cache backwards with `epochs`, which precede those of the local
+    /// log, and rewrites the epoch file.
     pub fn prepend_epochs(&mut self, store: &mut S, mut epochs: LeaderEpochs) -> Result<(), LogError> {
         epochs.truncate_from_end(self.log_end_offset);
         for entry in self.epochs.entries() {

@@ -54,8 +54,8 @@ impl<S: LogStore> Log<S> {
         Ok(true)
     }
 
-    /// Copies the records that a truncation to `offset` would drop into the new folder `dir`. A few
-    /// earlier ones may be among them.
+    /// Backs up the records from `offset` on into the new directory `dir`, before a truncation
+    /// drops them. The backup may start slightly before `offset`.
     #[doc(hidden)]
     pub fn copy_from(&self, store: &mut S, offset: i64, dir: &str) -> Result<(), LogError> {
         store.create_dir(dir)?;
@@ -197,9 +197,9 @@ impl<S: LogStore> Log<S> {
         Ok(state)
     }
 
-    /// Marks as open in `state` the aborted transactions that begin in tiered storage and end in a
-    /// local segment. Otherwise a replay of the local batches would index them as beginning later,
-    /// and their remote records would not count as aborted.
+    /// Prepares `state` for a replay of the local log, by marking as open each transaction that
+    /// began in tiered storage and was aborted in a local segment. Otherwise the replay would miss
+    /// the transaction's start, and its remote records would not count as aborted.
     fn open_aborts_of_remote_records(
         &self,
         store: &mut S,

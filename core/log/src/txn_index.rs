@@ -24,7 +24,7 @@ pub struct AbortedTxn {
 }
 
 impl AbortedTxn {
-    /// Encodes the index entry.
+    /// Encodes the aborted transaction as an entry of a `.txnindex` file.
     pub fn to_array(self) -> [u8; TXN_INDEX_ENTRY_SIZE] {
         let numbers = [self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset];
         let mut entry = [0; TXN_INDEX_ENTRY_SIZE];
@@ -54,7 +54,8 @@ pub fn append<S: LogStore>(store: &mut S, file: &S::File, aborted: AbortedTxn) -
     store.append(file, &[IoSlice::new(&aborted.to_array())])
 }
 
-/// Reads all entries, in the order of their markers; `None` if the file is malformed.
+/// Reads a segment's index of aborted transactions, in the log order of their abort markers.
+/// Returns `None` if the file is malformed.
 pub fn read_all<S: LogStore>(store: &mut S, file: &S::File) -> Result<Option<Vec<AbortedTxn>>, StoreError> {
     let len = usize::try_from(store.len(file)?).unwrap_or(usize::MAX);
     let mut bytes = vec![0; len];
@@ -70,7 +71,8 @@ pub(crate) fn checksum(entries: &[AbortedTxn]) -> u32 {
     entries.iter().fold(0, |sum, entry| sum ^ of_entry(entry) as u32)
 }
 
-/// Parses the entries of an index file; `None` for a torn entry or an unknown version.
+/// Parses a `.txnindex` file into its aborted transactions. Returns `None` if an entry is
+/// incomplete or has an unknown version.
 pub fn entries(bytes: &[u8]) -> Option<Vec<AbortedTxn>> {
     let (entries, rest) = bytes.as_chunks::<TXN_INDEX_ENTRY_SIZE>();
     rest.is_empty().then(|| entries.iter().map(AbortedTxn::from_array).collect())?

@@ -127,7 +127,8 @@ pub struct Access<'a> {
 }
 
 impl Access<'_> {
-    /// Tells whether the client is exempt from ACLs: there is no authorizer, or it is a super user.
+    /// Tells whether the client is exempt from ACLs, because it is a super user or no authorizer is
+    /// configured.
     pub fn is_unlimited(self) -> bool {
         let authorizer = self.config.authorizer.as_ref();
         authorizer.is_none_or(|authorizer| {
@@ -142,8 +143,8 @@ impl Access<'_> {
         self.is_unlimited() || self.is_granted(operation as i8, resource)
     }
 
-    /// Clears from `operations`, a response's bit set of authorized operations, those that the
-    /// client may not perform on `resource` (KIP-430).
+    /// Removes the operations that the client may not perform on `resource` from a response's bit
+    /// set of authorised operations (KIP-430).
     pub fn narrow(self, operations: &mut i32, resource: Resource<'_>) {
         // `i32::MIN` means that the client has not asked for them.
         if *operations == i32::MIN || self.is_unlimited() {
@@ -157,7 +158,8 @@ impl Access<'_> {
         }
     }
 
-    /// Tells whether the client may write to at least one possible topic (KIP-679).
+    /// Tells whether the ACLs let the client write to any topic name at all, whether or not such a
+    /// topic exists. That is enough to authorise an idempotent producer (KIP-679).
     pub fn may_write_some_topic(self) -> bool {
         // Kafka tries this name first, which finds `allow.everyone.if.no.acl.found`.
         let any = Resource::Topic("hardcode");
@@ -207,7 +209,8 @@ impl Access<'_> {
         is_allowed || (!is_guarded && self.config.authorizer.as_ref().is_some_and(is_open))
     }
 
-    /// Tells whether an ACL applies to this client and this operation.
+    /// Tells whether an ACL applies to this client and to the ACL operation with the code
+    /// `operation`.
     fn is_bound_by(self, acl: &Acl, operation: i8) -> bool {
         use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         let implying: &[Operation] = match operation {

@@ -36,9 +36,9 @@ impl IncidentKind {
     }
 }
 
-/// Reports to `log` the changes of controller, brokers, leaders and ISRs between two metadata
-/// images. Each message is a closure, so that `log` can drop it unformatted. A partition is
-/// reported by the nodes of its replicas and by the active controller.
+/// Logs the changes of controller, brokers, leaders and ISRs from `before` to `after`. A partition
+/// is logged only if `node_id` had a replica of it or is the active controller. `log` gets each
+/// message as a closure, so that it need not format those that it drops.
 pub fn between(
     node_id: i32,
     before: &Published,
@@ -110,7 +110,8 @@ impl PartitionChange<'_> {
         }
     }
 
-    /// Describes the change of leader and ISR, with its causes, for the log.
+    /// Formats a log message that describes the partition's change of leader or ISR, with its
+    /// causes.
     fn sentence(&self) -> String {
         let Self { old, new, .. } = self;
         let mut changes = Vec::new();

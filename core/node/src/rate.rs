@@ -28,7 +28,8 @@ struct Window {
 }
 
 impl Windows {
-    /// Creates the windows from the values of `quota.window.num` and `quota.window.size.seconds`.
+    /// Defines the sample windows over which a rate is measured for quotas, from `quota.window.num`
+    /// and `quota.window.size.seconds`.
     pub fn new(count: i32, size_seconds: i32) -> Self {
         let size_ms = i64::from(size_seconds).saturating_mul(1_000);
         Self { count: usize::try_from(count).unwrap_or(1), size_ms }
@@ -40,8 +41,8 @@ impl Windows {
         self.size_ms.saturating_mul(i64::try_from(self.count).unwrap_or(i64::MAX))
     }
 
-    /// Returns the largest burst that a quota of `limit` per second allows without throttling. That
-    /// is the allowance of all sample windows but one.
+    /// Returns the largest burst that a quota of `limit` per second allows without throttling. For
+    /// example, 11 sample windows of one second allow 10 times `limit`.
     pub fn burst(self, limit: f64) -> f64 {
         limit * (self.count.saturating_sub(1) as f64) * (self.size_ms as f64 / 1_000.0)
     }
@@ -100,7 +101,7 @@ impl Rate {
         ((rate - limit) / limit * measured_ms + 0.5).floor() as i64
     }
 
-    /// Tells whether all recorded usage has expired.
+    /// Tells whether nothing was recorded recently enough to count towards the rate.
     pub fn is_idle(&self, windows: Windows, now: Instant) -> bool {
         self.windows.iter().all(|window| now.ms_since(window.last) >= windows.span_ms())
     }

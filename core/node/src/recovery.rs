@@ -150,8 +150,8 @@ impl<'a> Survey<'a> {
             .collect()
     }
 
-    /// Returns a recovery plan without any steps, which only summarises the node's partitions,
-    /// metadata and voters for the operator.
+    /// Starts a recovery plan with a summary of the node's partitions, metadata and voters for the
+    /// operator. The plan has no actions yet.
     pub fn describe(&self) -> Plan {
         let (node, folders) = (self.config.node_id, self.folders.len());
         let finding = match self.cluster_id().filter(|_| self.has_metadata()) {
@@ -179,7 +179,7 @@ fn join_names(names: impl IntoIterator<Item: ToString>) -> String {
     }
 }
 
-/// Adds a sentence that ends with a list, unless the list is empty.
+/// Appends a message of the form `{sentence}: {names}.` to `sentences`, unless `names` is empty.
 fn push_list_sentence(sentences: &mut Vec<String>, sentence: &str, names: &[impl std::fmt::Display]) {
     if !names.is_empty() {
         sentences.push(format!("{sentence}: {}.", join_names(names)));

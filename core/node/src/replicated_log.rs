@@ -21,7 +21,8 @@ use crate::quorum::raft::{
 /// Committed bytes that are replayed at a time.
 const REPLAY_BYTES: u64 = 8 << 20;
 
-/// The encoding of a coordinator's records in a quorum's log.
+/// The operations that a state machine needs to keep its records in a Raft log: encoding them as
+/// batches, and replaying batches into its state.
 pub trait LogFormat: Coordinator {
     /// Chooses the versions of the records that are written.
     type Version: Copy;
@@ -99,18 +100,20 @@ struct Leader<C: LogFormat> {
 pub struct Written<S: LogStore>(Vec<QuorumEffect<S>>, Option<LogError>);
 
 impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
-    /// Creates a follower whose `state` covers the records below `next_offset`.
+    /// Creates a replica of a Raft-replicated log, initially as a follower. `state` must be the
+    /// result of applying all records below `next_offset`.
     pub fn new(quorum: Quorum<S>, state: C::State, next_offset: i64, now: Now) -> Self {
         let role = Role::Follower { state, next_offset };
         Self { quorum, role, asked: SmallMap::new(), next_request: 0, timestamp: now.wall }
     }
 
+    /// Returns this node's Raft state machine, which replicates the log.
     pub fn quorum(&self) -> &Quorum<S> {
         &self.quorum
     }
 
-    /// Records that the log was committed up to `end_offset` before this start. The replica fails
-    /// rather than truncate below that offset.
+    /// Records that the log was already committed up to `end_offset` when this node started. The
+    /// replica fails rather than truncate below that offset.
     pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
         self.quorum.set_committed_before(end_offset);
     }
@@ -123,8 +126,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         effects
     }
 
-    /// Wraps an incoming Raft request as an event for the quorum. Its reply token and version are
-    /// kept until [`ReplicatedLog::take_asker`] takes them for the response.
+    /// Turns an incoming Raft request into an event for the quorum. `token` identifies where to
+    /// reply, and is kept with the API `version` until the response is ready.
     pub fn request(&mut self, token: Token, version: i16, request: Request) -> QuorumEvent {
         let from = RequestId(self.next_request);
         self.next_request = self.next_request.saturating_add(1);
@@ -132,7 +135,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         QuorumEvent::Request { from, version, request }
     }
 
-    /// Removes and returns the reply token and API version of a pending quorum request.
+    /// Stops tracking an incoming quorum request, and returns what is needed to answer it: its
+    /// reply token and API version.
     pub fn take_asker(&mut self, id: RequestId) -> Option<(Token, i16)> {
         self.asked.remove(&id)
     }
@@ -152,8 +156,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
     }
 
-    /// Returns the runtime of the coordinator that writes this log, or `None` unless this replica
-    /// is the leader.
+    /// Returns the runtime of the state machine, such as the controller, that writes this Raft log.
+    /// Returns `None` unless this replica is the leader.
     pub fn runtime(&self) -> Option<&Runtime<C>> {
         self.leader().map(|leader| &leader.runtime)
     }
@@ -163,7 +167,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         if let Role::Leader(leader) = &mut self.role { Some(&mut leader.runtime) } else { None }
     }
 
-    /// Returns the coordinator's state with only the committed records applied.
+    /// Returns the state built from this Raft log's committed records, such as the cluster metadata
+    /// or the znode tree.
     pub fn committed(&self) -> &C::State {
         match &self.role {
             Role::Leader(leader) => leader.runtime.committed(),
@@ -171,7 +176,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         }
     }
 
-    /// Returns the offset after the last record in [`ReplicatedLog::committed`].
+    /// Returns the offset after the last record applied to the committed state. On the leader, this
+    /// is the high watermark.
     pub fn committed_end(&self) -> i64 {
         match &self.role {
             Role::Leader(_) => self.quorum.high_watermark().unwrap_or(0),
@@ -184,16 +190,17 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         self.runtime().map_or(self.committed(), Runtime::tip)
     }
 
-    /// Makes this replica the log's leader in `epoch`, and starts `coordinator` on the committed
-    /// state. The whole log must have been replayed.
+    /// Makes this replica the log's leader in `epoch`. `coordinator` is the state machine that
+    /// turns requests into records; it starts from the committed state. The whole log must have
+    /// been replayed.
     pub fn lead(&mut self, epoch: i32, coordinator: C, now: Now, rng: Rng) {
         let runtime = Runtime::loaded(coordinator, self.committed().clone(), now, rng);
         let leader = Leader { epoch, runtime, uncommitted: VecDeque::new(), appended_at: now.wall };
         self.role = Role::Leader(Box::new(leader));
     }
 
-    /// Stops leading and drops the uncommitted state. Returns error responses for the requests that
-    /// waited for it.
+    /// Turns this leader into a follower, discarding its uncommitted state. Returns a
+    /// `NOT_CONTROLLER` response for each request that was waiting for a commit.
     pub fn resign(&mut self, now: Now) -> Vec<(Token, C::Response)> {
         let Some(runtime) = self.runtime_mut() else { return Vec::new() };
         let refusals = runtime.abandon(now, ErrorCode::NotController);
@@ -207,7 +214,7 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         self.role = Role::Follower { state, next_offset };
     }
 
-    /// Lets the closure `decide` run the coordinator and append records to the log, in the format
+    /// Calls `decide` with the coordinator and an appender that writes records to the log in format
     /// `version`. Returns the resulting Raft effects and any storage error. Does nothing unless
     /// this replica is the leader.
     pub fn decide<M>(
@@ -270,8 +277,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         Ok(records)
     }
 
-    /// Returns the latest state, including uncommitted writes, and marks those writes as seen by
-    /// the caller. [`ReplicatedLog::commit`] will therefore not return their records later.
+    /// Returns the latest state, including uncommitted writes. The caller has then seen those
+    /// writes, so [`ReplicatedLog::commit`] will not return their records when they commit.
     pub fn take_tip(&mut self) -> &C::State {
         if let Role::Leader(leader) = &mut self.role {
             leader.uncommitted.clear();
@@ -279,7 +286,8 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         self.tip()
     }
 
-    /// Returns the id and the header of a snapshot of everything below `end_offset`.
+    /// Prepares a snapshot of the log below `end_offset`. Returns its id, and a `Checkpoint` that
+    /// has the header's data, such as the voters, but no records yet.
     pub fn checkpoint(&self, end_offset: i64) -> Option<(SnapshotId, Checkpoint)> {
         let (id, voters) = (self.quorum.log().snapshot_id(end_offset)?, self.quorum.log().voters());
         let kraft_version = Some(voters.kraft_version_before(end_offset)).filter(|version| *version > 0);
@@ -290,15 +298,15 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
 }
 
 impl<S: LogStore> Written<S> {
-    /// Returns the quorum effects of a write to the replicated log, or the storage error if any
-    /// part of the write failed. Use it for records that a node cannot continue without.
+    /// Treats a partly failed write to the replicated log as an error, for records that the node
+    /// cannot continue without. If all were written, returns the Raft effects that the caller must
+    /// carry out.
     pub fn whole(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         self.1.map_or(Ok(self.0), Err)
     }
 
-    /// Converts this write's outcome to the quorum effects to carry out, or to its storage error. A
-    /// full disk does not count as an error here. It only fails the request, since space may be
-    /// freed later.
+    /// Returns the Raft effects of this log write, or its storage error. A full disk is not
+    /// returned as an error: it fails only the request, since space may be freed later.
     pub fn even_if_full(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         Self(self.0, self.1.filter(|error| !matches!(error, LogError::Store(StoreError::NoSpace)))).whole()
     }

@@ -117,9 +117,9 @@ impl JavaPattern {
         }
     }
 
-    /// Parses the capture group number or `{name}` at the start of `text`, and returns the group's
-    /// number and the remaining text. It takes the longest run of digits that is the number of an
-    /// existing group.
+    /// Parses the group number or `{name}` that follows a `$` in a replacement string. Returns the
+    /// group's number and the rest of `text`. Digits are consumed only while they name an existing
+    /// group, so with three groups `12` means group 1.
     fn group_reference<'a>(&self, text: &'a str) -> Option<(usize, &'a str)> {
         if let Some((name, rest)) = text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
             let index = self.group_names.iter().position(|known| known == name && !name.is_empty())?;

@@ -38,7 +38,7 @@ impl Re2Pattern {
         self.regex.is_match(name)
     }
 
-    /// Returns the pattern in the syntax of Rust's engines.
+    /// Returns the RE2 pattern rewritten in the syntax of Rust's regex crates.
     #[doc(hidden)]
     pub fn translated(&self) -> &str {
         &self.translated

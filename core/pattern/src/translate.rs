@@ -89,8 +89,8 @@ struct Flags {
     comments: bool,
 }
 
-/// A fragment of a translated regular expression, with its size once counted repetitions are
-/// expanded.
+/// A fragment of a regular expression translated from Java's syntax, with its estimated size. In
+/// that size, a repetition such as `a{100}` counts as written out in full.
 struct Piece {
     text: String,
     /// The size with counted repetitions expanded; see [`Translator::class_cost`].
@@ -100,7 +100,7 @@ struct Piece {
 }
 
 impl Piece {
-    /// Creates a piece that consumes no character, such as an anchor.
+    /// Creates a zero-width fragment of a translated regular expression, such as the anchor `^`.
     fn assertion(text: impl Into<String>) -> Self {
         Self { text: text.into(), size: 1, is_assertion: true }
     }
@@ -138,8 +138,8 @@ impl Translator<'_> {
         Ok(all)
     }
 
-    /// Translates the atom that begins with `first`. Returns `None` for a group that only sets
-    /// flags.
+    /// Translates one regex atom, such as a literal, class or group, whose first character `first`
+    /// has been consumed. Returns `None` for a group that only sets flags, such as `(?i)`.
     fn atom(&mut self, first: char) -> Result<Option<Piece>, PatternError> {
         let is_count = first == '{' && (self.is_java() || self.count().is_some());
         Ok(Some(match first {
@@ -198,8 +198,9 @@ impl Translator<'_> {
         Ok(Some(Piece { text: format!("({kind}{})", inner.text), size: inner.size, is_assertion }))
     }
 
-    /// Returns the text to emit after a capturing group's `(`. For Java it is empty, and the
-    /// group's name is recorded. For RE2 it is `?:`, which makes the group non-capturing.
+    /// Translates the start of a capturing group, and returns the text to emit after its `(`. A
+    /// Java pattern keeps the group, so `name` is recorded and the text is empty. An RE2 pattern
+    /// needs no captures, so the text is `?:`.
     fn capture(&mut self, name: String) -> &'static str {
         if !self.is_java() {
             return "?:";
@@ -306,21 +307,23 @@ impl Translator<'_> {
         Piece { text: if is_single { items } else { format!("[{items}]") }, size: 1, is_assertion: false }
     }
 
-    /// Wraps a translated character class as a fragment of the output pattern. Its size is
-    /// estimated from `properties`, the number of Unicode properties in it.
+    /// Wraps a translated character class as a fragment of the output regex, with an estimate of
+    /// its compiled size. The estimate depends on `properties`, the number of Unicode properties
+    /// such as `\p{L}` in the class.
     fn class_piece(&self, text: String, properties: usize) -> Piece {
         Piece { text, size: self.class_cost(properties), is_assertion: false }
     }
 
-    /// Estimates how much a character class with this many Unicode properties counts towards the
-    /// pattern's size limit. In RE2's dialect the limit bounds matching time, so every class
-    /// costs 1. In Java's it bounds memory: a class needs several UTF-8 automaton states, and
-    /// each property needs hundreds.
+    /// Estimates a character class's contribution to the regex size limit, given its number of
+    /// Unicode `properties`. For RE2 patterns the limit bounds matching time, so a class costs 1.
+    /// For Java patterns it bounds memory, so the cost is in automaton states: a few, plus hundreds
+    /// per property.
     fn class_cost(&self, properties: usize) -> usize {
         if self.is_java() { 8 + 400 * properties } else { 1 }
     }
 
-    /// Translates `.` under the current flags.
+    /// Translates the regular expression wildcard `.`, whose matching of line terminators depends
+    /// on the current flags.
     fn dot(&self) -> String {
         match self.flags {
             Flags { dot_all: true, .. } => r"[\x{0}-\x{10ffff}]".to_owned(),

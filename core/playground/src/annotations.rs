@@ -41,8 +41,9 @@ pub struct Annotations {
     pub shared_files: Vec<String>,
 }
 
-/// The marks that the page draws on a partition's log: gaps, tombstones, segment starts and labels.
-/// A partition is annotated only if it is compacted or trimmed, or holds a tombstone.
+/// The extra details that the playground draws on a partition's log: removed records, tombstones,
+/// segment boundaries and labels. They exist only for a partition that is compacted, has had its
+/// start deleted, or holds a tombstone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LogAnnotation {
@@ -105,8 +106,9 @@ fn hidden_brokers(progress: &Progress, view: &View, cuts: &[cuts::Cut]) -> Vec<i
     spare.map(|broker| broker.id).collect()
 }
 
-/// Marks the gaps, tombstones and segments of the leader's log. Returns `None` if the log is
-/// unavailable or shows no sign of cleanup or tombstones.
+/// Builds the overlay for a drawing of a partition's log, showing the leader's offset gaps,
+/// tombstones and segment boundaries. Returns `None` if the log is unavailable, or shows no sign of
+/// retention, compaction or tombstones.
 fn annotate_log(
     world: &Machines,
     topic: &str,

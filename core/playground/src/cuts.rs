@@ -8,8 +8,8 @@ use crate::headline::{Headline, comma_separated};
 /// The source and destination of a cut link: a broker's id, or [`CLIENTS`].
 pub type Cut = (i32, i32);
 
-/// Lists the one-way network links that `sim cut` has disconnected, except those of a broker that
-/// is isolated altogether.
+/// Lists the simulated network links that the user has broken with `sim cut`, each direction
+/// separately. The links of a fully isolated broker are left out.
 pub fn of(world: &Machines) -> Vec<Cut> {
     let brokers = world.hosts().map(|(id, _)| id).filter(|id| !world.is_cut_off(*id));
     let ends: Vec<i32> = brokers.chain([CLIENTS]).collect();
@@ -17,8 +17,9 @@ pub fn of(world: &Machines) -> Vec<Cut> {
     links.filter(|(from, to)| from != to && world.is_cut(*from, *to)).collect()
 }
 
-/// Formats the label for a broker's disconnected network links, such as `→ 2, 3` or `← clients`;
-/// `None` if there is none to show.
+/// Formats the label that shows the cut network links of broker `id`, if any. `→ 2, 3` means that
+/// it cannot reach brokers 2 and 3, and `← clients` that clients cannot reach it. Cuts from other
+/// brokers are shown only if `is_fenced`.
 pub fn at_broker(cuts: &[Cut], id: i32, is_fenced: bool) -> Option<String> {
     let name = |end: i32| if end == CLIENTS { "clients".to_owned() } else { end.to_string() };
     let outgoing = comma_separated(cuts.iter().filter(|cut| cut.0 == id).map(|cut| name(cut.1)));

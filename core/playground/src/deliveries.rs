@@ -60,13 +60,13 @@ impl Delivery {
 }
 
 impl Deliveries {
-    /// Iterates over the recorded deliveries, oldest first.
+    /// Iterates over the recorded deliveries of records to share group members, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Delivery> + Clone {
         self.all.iter()
     }
 
-    /// Records the deliveries and acknowledgements in the ShareFetch and ShareAcknowledge frames
-    /// sent since the last call.
+    /// Tracks which records share consumers have received and acknowledged, from the simulation's
+    /// ShareFetch and ShareAcknowledge frames since the last call.
     pub fn look(&mut self, world: &Machines, terminals: &[Terminal]) {
         let new = world.flights().rev().take_while(|(number, _)| *number >= self.unread);
         for (number, flight) in new.collect::<Vec<_>>().into_iter().rev() {
@@ -84,9 +84,9 @@ impl Deliveries {
         }
     }
 
-    /// Records, for display, each record that the ShareFetch response `answer` delivers to the
-    /// consumer `process`. Returns `None` if the response cannot be decoded, or its request or
-    /// broker is not found.
+    /// Notes which records the ShareFetch response `answer` delivers to the consumer `process`, for
+    /// the playground to display. Returns `None` if the response cannot be decoded, or its request
+    /// or broker is not found.
     fn acquire(&mut self, world: &Machines, answer: &Flight, process: ProcessId, terminal: u8) -> Option<()> {
         let response: ShareFetchResponse = frames::body(answer)?;
         let partitions = response
@@ -117,7 +117,8 @@ impl Deliveries {
         Some(())
     }
 
-    /// Applies the acknowledgements in a ShareFetch or ShareAcknowledge request to the deliveries.
+    /// Updates the playground's history of share group deliveries with the acknowledgements in a
+    /// ShareFetch or ShareAcknowledge request. Returns `None` if the request cannot be decoded.
     fn acknowledge(&mut self, request: &Flight, process: ProcessId) -> Option<()> {
         // The two requests have the same fields, in types of their own.
         macro_rules! acknowledge {
@@ -143,9 +144,9 @@ impl Deliveries {
         Some(())
     }
 
-    /// Records a share group member's acknowledgement of the records that it has acquired at
-    /// `offsets`. `place` is the member's process, the topic id and the partition. `codes` has one
-    /// acknowledge type for each offset, or one for all.
+    /// Records how a share consumer acknowledged the records at `offsets`. `place` is the
+    /// consumer's process, the topic id and the partition. `codes` holds the acknowledge types,
+    /// such as accept or release: one for each offset, or one for all.
     fn answer(&mut self, place: (ProcessId, Uuid, i32), offsets: RangeInclusive<i64>, codes: &[i8]) {
         let held = self
             .all

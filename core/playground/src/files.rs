@@ -36,6 +36,8 @@ pub struct Files {
 }
 
 impl Files {
+    /// Returns the text of a file in the playground's simulated file system, or `None` if it does
+    /// not exist.
     pub fn read(&self, path: &str) -> Option<&str> {
         self.texts.get(path).map(|text| &**text)
     }
@@ -45,9 +47,9 @@ impl Files {
         self.write_within(path, text, BYTES_MAX)
     }
 
-    /// Restores a file saved in the browser's storage. The usual limit on total size, `BYTES_MAX`,
-    /// is relaxed here. Otherwise a file over the limit would not appear, and `rm` could not remove
-    /// it.
+    /// Restores a file from the browser's storage into the playground's file system. The total size
+    /// may exceed the usual limit, `BYTES_MAX`, so that an oversized file still appears and the
+    /// user can delete it.
     pub(crate) fn write_stored(&mut self, path: String, text: String) -> Result<(), String> {
         self.write_within(path, text, STORED_BYTES_MAX)
     }
@@ -83,6 +85,8 @@ impl Files {
         self.entry_count() < before
     }
 
+    /// Creates a directory in the playground's simulated file system. Fails if a file has that
+    /// path, or if there is no room.
     pub(crate) fn make_directory(&mut self, path: String) -> Result<(), String> {
         if self.texts.contains_key(&path) {
             return Err(format!("{path}: File exists"));

@@ -48,8 +48,8 @@ pub fn body<M: Message>(flight: &Flight) -> Option<M> {
     M::decode(&mut decoder, question.version).ok()
 }
 
-/// Summarises a frame in a few words. `None` for heartbeats, empty fetches and the replication of
-/// internal topics.
+/// Summarises a Kafka request or response in a few words for the playground. Returns `None` for
+/// routine traffic, such as heartbeats, empty fetches and the replication of internal topics.
 pub fn news(flight: &Flight, names: Names<'_>) -> Option<String> {
     let said = match (flight.question?.api, flight.is_response) {
         (ApiKey::Produce, false) => produce_request_summary(flight, names),
@@ -95,8 +95,8 @@ pub fn name_of(names: Names<'_>, name: &Str, id: Uuid) -> String {
     names(id).unwrap_or_else(|| name.to_string())
 }
 
-/// Tells whether a topic is internal. An empty name counts too: it stands for the metadata log,
-/// which has no name in the metadata.
+/// Tells whether a topic is internal, such as `__consumer_offsets`. An empty name stands for the
+/// KRaft metadata log, which is internal too.
 fn is_internal_topic(name: &str) -> bool {
     name.is_empty() || is_internal(name)
 }

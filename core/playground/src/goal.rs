@@ -275,8 +275,8 @@ impl Goal {
         }
     }
 
-    /// Tells whether this lesson goal requires a consumer with a simulated processing time for each
-    /// record.
+    /// Tells whether this lesson goal requires a consumer that spends simulated time processing
+    /// each record.
     pub(crate) fn is_about_work(&self) -> bool {
         matches!(self, Self::By(text) if matches!(Cause::split(text), Ok((.., Cause::Work(1..)))))
     }
@@ -301,7 +301,8 @@ impl Sight<'_> {
         reads.find(|read| !read.is_sorted_by_key(|cell| cell.timestamp))
     }
 
-    /// The records that members of a group have printed more than once.
+    /// Returns the topic, partition and offset of each record that the group's console consumers
+    /// have printed more than once.
     fn printed_twice(&self, group: &str) -> Vec<(&str, i32, i64)> {
         let mut printed: Vec<_> = self.printed_by(group).collect();
         printed.sort_unstable();
@@ -379,14 +380,15 @@ impl Sight<'_> {
         })
     }
 
-    /// Tells whether the list of records printed by the group's members is known to be complete.
-    /// Only the first `FIRST_READ_MAX` of each consumer are kept.
+    /// Tells whether the playground has kept every record that the group's consumers printed. It
+    /// keeps only each consumer's first `FIRST_READ_MAX`.
     fn knows_all_of(&self, group: &str) -> bool {
         let mut readings = self.readings.iter().filter(|reading| *reading.group == *group);
         readings.all(|reading| reading.records.len() < FIRST_READ_MAX)
     }
 
-    /// Lists the records that a group's members have printed, in no particular order.
+    /// Lists the topic, partition and offset of each record that a group's consumers have printed
+    /// in the playground, in no particular order.
     fn printed_by(&self, group: &str) -> impl Iterator<Item = (&str, i32, i64)> {
         let readings = self.readings.iter().filter(move |reading| *reading.group == *group);
         let records = readings.flat_map(|reading| &reading.records);
@@ -416,7 +418,8 @@ fn lag(group: &GroupView, topics: &[TopicView]) -> i64 {
     lags.sum()
 }
 
-/// Returns the displayed records of each leader replica, with their partition index.
+/// Yields the records that the playground displays for the topic's leader replicas, each with its
+/// partition index.
 fn cells(topic: &TopicView) -> impl Iterator<Item = (i32, &CellView)> {
     let led = topic.partitions.iter().filter_map(|partition| Some((partition.index, partition.led()?)));
     led.flat_map(|(index, replica)| replica.cells.iter().map(move |cell| (index, cell)))

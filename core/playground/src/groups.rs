@@ -24,7 +24,7 @@ pub struct GroupPast {
 }
 
 /// The assignment of partitions to a consumer group's members in one generation, with the time at
-/// which it began.
+/// which that generation began.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareView {
     /// Since when, virtual µs.
@@ -34,7 +34,7 @@ pub struct ShareView {
     pub owners: Vec<(String, i32, String)>,
 }
 
-/// The recent lag and assignments of each consumer group, by group id.
+/// The recent history of each consumer group's lag and assignments, by group id.
 #[derive(Clone, Debug, Default)]
 pub struct GroupPasts {
     by_id: SmallMap<String, GroupPast>,
@@ -42,8 +42,8 @@ pub struct GroupPasts {
 }
 
 impl GroupPasts {
-    /// Tells whether it is time to sample the groups' lag and assignments, and if so schedules the
-    /// next sample.
+    /// Tells whether the consumer groups' lag and assignments should be sampled now. Returns true
+    /// at most once in each sampling interval.
     pub fn is_due(&mut self, now_us: u64) -> bool {
         let is_due = now_us >= self.look_at_us;
         if is_due {
@@ -52,8 +52,8 @@ impl GroupPasts {
         is_due
     }
 
-    /// Adds each group's current lag and assignment to its history, and forgets the groups that are
-    /// gone.
+    /// Adds each consumer group's current lag and assignment to its history, and forgets the groups
+    /// that are gone.
     pub fn look(&mut self, now_us: u64, groups: Vec<GroupView>) {
         self.by_id.retain(|id, _| groups.iter().any(|group| group.id == *id));
         for group in groups {

@@ -20,7 +20,7 @@ pub struct HistoryView {
     pub deeds: Vec<DeedView>,
 }
 
-/// A network frame in the displayed history, with a summary of its contents in a few words.
+/// A request or response in the playground's network history, with a short summary of its contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SaidView {
     pub flight: FlightView,
@@ -28,8 +28,9 @@ pub struct SaidView {
     pub says: String,
 }
 
-/// Builds the page's history of recent requests and responses, leaving out background traffic such
-/// as heartbeats. It includes the brokers' events (`deeds`) from the same period.
+/// Builds the playground's timeline of recent requests and responses, without background traffic
+/// such as heartbeats. It also includes the broker events in `deeds`, such as leader changes, from
+/// the same period.
 pub fn of<'a>(
     world: &Machines,
     terminals: &[Terminal],

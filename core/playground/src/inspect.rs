@@ -131,7 +131,8 @@ fn list(store: &mut MemoryStore, directory: &str, depth: u8, files: &mut Vec<Fil
     }
 }
 
-/// Finds the leader's replica, or without a leader the preferred one.
+/// Finds the replica of partition `index` that the playground inspects, with its storage. That is
+/// the leader, or the preferred replica if there is no leader.
 fn replica<'a>(
     world: &'a Machines,
     topic: &str,
@@ -143,7 +144,7 @@ fn replica<'a>(
     view::find_replica(world, topic, index, broker)
 }
 
-/// Formats broker ids as a sorted set: `{1, 2}`.
+/// Formats broker ids as a sorted set, such as `{1, 2}`.
 pub fn set(brokers: &[i32]) -> String {
     let mut brokers = brokers.to_vec();
     brokers.sort_unstable();

@@ -24,7 +24,8 @@ impl Job {
         if let Self::Tool(tool) = self { Some(tool) } else { None }
     }
 
-    /// Returns the Streams instance, if the job is one.
+    /// Returns the Kafka Streams application instance that this program runs, or `None` for any
+    /// other kind of program.
     pub fn instance(&self) -> Option<&Instance> {
         if let Self::Streams(instance) = self { Some(instance) } else { None }
     }
@@ -34,7 +35,8 @@ impl Job {
         if let Self::Python(process) = self { Some(process) } else { None }
     }
 
-    /// The prompt of a job that waits for a line.
+    /// Returns the prompt to show in the terminal, if the running program is waiting for a line of
+    /// input.
     pub fn prompt(&self) -> Option<&str> {
         self.tool()
             .and_then(Tool::prompt)
@@ -42,6 +44,8 @@ impl Job {
             .or_else(|| Some(&self.python()?.prompt))
     }
 
+    /// Tells whether the program running in the playground's terminal reads standard input, as the
+    /// console producer does.
     pub fn reads_input(&self) -> bool {
         self.tool().is_some_and(Tool::reads_input)
             || self.part().is_some_and(|part| part.prompt().is_some())
@@ -79,6 +83,7 @@ impl Job {
         }
     }
 
+    /// Returns the simulated program's exit code, or `None` while it is running.
     pub fn exit_code(&self) -> Option<i32> {
         match self {
             Self::Tool(tool) => tool.exit_code(),

@@ -164,8 +164,8 @@ impl Lesson {
         }
     }
 
-    /// Reads the `solution` member, which is a list of command lines, or one such list for each
-    /// goal.
+    /// Loads the shell commands that solve the lesson from the `solution` field of its JSON. The
+    /// field is either one list of commands or a list for each goal.
     fn read_solution(&mut self, json: &Json) -> Result<(), String> {
         match json.get("solution") {
             Some(Json::List(parts)) if matches!(parts.first(), Some(Json::List(_))) => {
@@ -182,8 +182,8 @@ impl Lesson {
         Ok(())
     }
 
-    /// Counts the lines typed in the lesson's solution, without waits, terminal switches and
-    /// control keys.
+    /// Counts the lines that a learner would type to follow the lesson's model solution. Waits,
+    /// terminal switches and control keys do not count.
     pub fn par(&self) -> usize {
         self.solution.iter().filter(|line| !line.starts_with(['+', '#', '^'])).count()
     }
@@ -217,8 +217,8 @@ impl fmt::Display for LessonFault {
 }
 
 impl LessonText {
-    /// Parses a lesson's texts in one language from JSON. Fails unless there is a text for each of
-    /// `lesson`'s goals and forbidden conditions.
+    /// Parses one translation of a playground lesson from JSON. Fails unless it describes each goal
+    /// of `lesson`, and each situation that the learner must avoid.
     fn read(json: &Json, lesson: &Lesson) -> Result<Self, String> {
         let Some(Json::Text(title)) = json.get("title") else {
             return Err("title: a text is missing".to_owned());
@@ -242,7 +242,8 @@ impl LessonText {
 }
 
 impl Prediction {
-    /// Parses a quiz question of a lesson that has `goals` goals.
+    /// Parses a lesson's multiple-choice question from JSON. The question is asked before one of
+    /// the lesson's goals; `goals` is their count, for checking that index.
     fn read(json: &Json, goals: usize) -> Result<Self, String> {
         let text = |name: &str| match json.get(name) {
             Some(Json::Text(text)) => Ok(text.clone()),
@@ -259,8 +260,8 @@ impl Prediction {
     }
 }
 
-/// Lower-cases all object keys in a lesson's JSON, recursively. Otherwise a key written as `Setup`
-/// would be ignored as unknown, and the lesson would begin without its topics.
+/// Makes a lesson's JSON keys case-insensitive by lower-casing them recursively. Otherwise a key
+/// such as `Setup` would be silently ignored as unknown.
 fn lower_names(json: &mut Json) {
     match json {
         Json::Object(members) => {
@@ -388,21 +389,22 @@ impl Progress {
         &self.reached
     }
 
-    /// Returns the consumer group whose lag status a goal of the lesson checks, if any. With
-    /// several such goals, the first counts.
+    /// Returns the consumer group named by the lesson's first goal about lag status, if it has such
+    /// a goal.
     pub fn judged_group(&self) -> Option<&str> {
         self.goals
             .iter()
             .find_map(|goal| if let Goal::Status { group, .. } = goal { Some(&**group) } else { None })
     }
 
-    /// Counts a line that the visitor typed, unless all goals are already reached.
+    /// Adds one to the number of command lines that the user has needed for the lesson. Counting
+    /// stops once all its goals are reached.
     pub fn typed(&mut self) {
         self.reached.lines += usize::from(self.reached.done_us.len() < self.goals.len());
     }
 
-    /// Records a member's crash if the program killed in this terminal belonged to a consumer
-    /// group.
+    /// Notes for the lesson that a group member has crashed, if the program killed in `terminal`
+    /// belonged to a consumer group.
     pub fn killed(&mut self, terminal: &Terminal) {
         if let Some(group) = terminal.option("--group").or_else(|| terminal.option("group.id")) {
             self.causes.crash(group);
@@ -432,8 +434,9 @@ impl Progress {
         is_due
     }
 
-    /// Checks the lesson's goals and forbidden conditions against the cluster, and tells `watcher`
-    /// of those that have come true. `of_parts` checks a goal about Connect or SQL.
+    /// Updates a playground lesson's progress from the cluster's state. Notifies `watcher` when the
+    /// learner reaches a goal or causes something that the lesson forbids. `of_parts` evaluates a
+    /// goal about Connect or SQL.
     pub fn look(
         &mut self,
         world: &Machines,

@@ -187,8 +187,8 @@ impl Playground {
         Self::from_world(world, Some(View::default()))
     }
 
-    /// Creates a playground with one terminal. `elsewhere` is the view of a remote cluster, if it
-    /// is attached to one.
+    /// Creates a playground with one terminal on the simulated machines `world`. If it is attached
+    /// to a real cluster, `elsewhere` is the view of that cluster.
     fn from_world(mut world: Machines, elsewhere: Option<View>) -> Self {
         world.watch_flights();
         let watcher = Watcher::new(&world);
@@ -218,8 +218,9 @@ impl Playground {
         self.replay(input.recorded());
     }
 
-    /// Applies a user's input as a session recording stores it. A typed line runs in the shell
-    /// dialect in which it was recorded.
+    /// Applies one recorded user input, such as a typed line or an interrupt, to the playground. A
+    /// line runs with the version of the shell syntax under which it was recorded, so that old
+    /// recordings behave the same.
     fn replay(&mut self, input: Input) {
         match input {
             Input::OpenTerminal { terminal } => {
@@ -269,8 +270,8 @@ impl Playground {
         self.collect_output_and_moments();
     }
 
-    /// Passes a line that the visitor typed to its terminal. Unless it is blank, it counts towards
-    /// the lines typed in the lesson.
+    /// Submits a line that the user typed in a terminal. Unless it is blank, it also adds to the
+    /// current lesson's count of typed lines.
     fn handle_typed_line(&mut self, terminal: u8, text: &str, dialect: Dialect) {
         if !text.trim().is_empty() {
             self.progress.iter_mut().for_each(Progress::typed);
@@ -317,8 +318,9 @@ impl Playground {
         }
     }
 
-    /// Prints programs' output in their terminals and records notable moments. Runs after every
-    /// event, so the result does not depend on how often a view is taken.
+    /// Prints programs' new output in their terminals, and adds notable events to the timeline. It
+    /// runs after every simulation event, so that the result does not depend on how often the page
+    /// redraws.
     fn collect_output_and_moments(&mut self) {
         self.parts.serve(parts::Host {
             world: &mut self.world,
@@ -422,7 +424,7 @@ impl Playground {
         self.world.trace_hash()
     }
 
-    /// The recent frames and broker events.
+    /// Returns the simulation's recent network messages and broker events, for display.
     pub fn history(&self) -> HistoryView {
         history::of(&self.world, &self.terminals, self.watcher.deeds(), &|id| self.name_of_topic(id))
     }

@@ -45,7 +45,7 @@ impl Logs {
         lines.push_back(format!("[{}.{:03} s] {text}", ms / 1_000, ms % 1_000).into());
     }
 
-    /// Adds lines to the brokers' server logs for their start-ups, trace events and fatal errors.
+    /// Writes the simulated brokers' start-ups, trace events and fatal errors to their server logs.
     /// Call it after every simulation event.
     pub fn hear(&mut self, world: &mut Machines, traces: &[(Instant, i32, TraceEvent)]) {
         let now = world.now().monotonic;

@@ -69,9 +69,9 @@ impl Losses {
         self.lost.iter().map(|(_, loss)| loss.clone()).collect()
     }
 
-    /// Checks whether a leader change has lost acknowledged records. If a replica has newly lost
-    /// records, returns all of that replica's losses so far. The check runs at most once per
-    /// `LOOK_US`, unless there is new metadata.
+    /// Checks whether a leader change has lost acknowledged records. On finding a new loss, returns
+    /// the affected replica's total losses so far. Without new metadata, the check runs at most
+    /// once every `LOOK_US` microseconds.
     pub fn look(&mut self, world: &Machines, has_new_metadata: bool) -> Option<LossView> {
         let now_us = world.now().monotonic.0;
         if now_us < self.look_at_us && !has_new_metadata {
@@ -99,7 +99,8 @@ impl Losses {
         grown
     }
 
-    /// Starts tracking the batches that a Produce response acknowledges.
+    /// Remembers the batches that the Produce response `answer` acknowledges, so that their later
+    /// loss can be detected. Returns `None` if it stops early, for example at an unknown topic.
     fn track_acknowledged(&mut self, world: &Machines, answer: &Flight) -> Option<()> {
         let Party::Host(broker) = answer.from else { return None };
         let image = &view::newest(world)?.image;
@@ -130,8 +131,8 @@ impl Losses {
     }
 }
 
-/// Adds newly lost acknowledged records to their replica's running total in `all`, and returns that
-/// total.
+/// Adds `loss`, a set of acknowledged records that a replica has just lost, to that replica's total
+/// in `all`. Returns the new total.
 fn add(all: &mut Vec<(Uuid, LossView)>, topic: Uuid, loss: LossView) -> LossView {
     let replica = (topic, loss.partition, loss.broker);
     let Some((_, sum)) = all.iter_mut().find(|(id, sum)| (*id, sum.partition, sum.broker) == replica) else {
@@ -162,8 +163,8 @@ impl Batch {
         Some(!is_there && self.offset >= log.log_start_offset())
     }
 
-    /// Builds the view that shows this batch as lost. The records to show are decoded from the
-    /// batch's Produce request, if that request was kept.
+    /// Describes a produced batch that the cluster has lost, for the playground to draw. Its
+    /// records are decoded from its Produce request, if that is still available.
     fn loss(&self, topic: &TopicImage) -> LossView {
         let request = self.request.as_ref().and_then(frames::body::<ProduceRequest>);
         let topics = request.iter().flat_map(|request| &request.topic_data);

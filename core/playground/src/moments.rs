@@ -88,7 +88,8 @@ const COMMIT_PAUSE_US: u64 = 5_000_000;
 /// The most broker events that are kept; the oldest go first.
 const DEEDS_MAX: usize = 300;
 
-/// A broker's action or state change as the page shows it, with its virtual time and its partition.
+/// A broker's action or state change, for display in the playground, with its simulated time and
+/// the partition concerned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeedView {
     /// When, virtual µs.
@@ -98,7 +99,8 @@ pub struct DeedView {
     pub partition: String,
 }
 
-/// A kind of broker action or state change, recorded for display.
+/// A kind of broker event that the playground displays, such as appending records, becoming leader
+/// or going down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeedKind {
     /// The broker has appended records.
@@ -135,8 +137,8 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// Creates a watcher that takes the cluster's initial brokers as known, so that they are not
-    /// announced as added.
+    /// Creates the watcher that announces notable events in the playground's cluster. Brokers that
+    /// already exist will not be announced as added.
     pub fn new(world: &Machines) -> Self {
         let mut watcher = Self::default();
         watcher.scaling.look(world);
@@ -149,7 +151,7 @@ impl Watcher {
         take(&mut self.found)
     }
 
-    /// Returns the brokers' recent events, oldest first.
+    /// Returns the brokers' recent actions and state changes, oldest first.
     pub fn deeds(&self) -> impl Iterator<Item = &DeedView> {
         self.deeds.iter()
     }
@@ -163,8 +165,7 @@ impl Watcher {
         self.deeds.push_back(DeedView { at_us, broker, kind, partition });
     }
 
-    /// Adds an entry of this `kind` to the playground's timeline, described by the text `what`. The
-    /// entry carries no structured `Event`.
+    /// Adds a text-only entry, `what`, to the playground's timeline at the simulated time `at_us`.
     pub fn note(&mut self, at_us: u64, kind: MomentKind, what: String) {
         self.add(Moment { at_us, kind, what, event: None });
     }
@@ -309,7 +310,8 @@ impl Watcher {
         }
     }
 
-    /// Records the controller, leader and ISR changes in the metadata that `host` has published.
+    /// Adds changes of the controller, leaders and ISRs to the timeline at the time `at`, as the
+    /// metadata of the node `host` shows them.
     fn look_at_partitions(&mut self, world: &Machines, at: u64, host: i32) {
         let node = world.hosts().find(|(id, _)| *id == host).and_then(|(_, host)| host.node());
         let Some(published) = node.map(|node| &node.published) else { return };
@@ -347,7 +349,8 @@ impl Watcher {
         }
     }
 
-    /// Records an election if the partition's leader has changed, or else any change of its ISR.
+    /// Compares a partition with its last seen state, and adds an event to the playground's
+    /// timeline for a new leader, or else for a changed ISR.
     fn look_at_partition(
         &mut self,
         at: u64,

@@ -230,6 +230,7 @@ fn broker_config(id: i32, controllers: &[i32]) -> BrokerConfig {
     }
 }
 
+/// Returns the port on which the simulated node `id` serves ZooKeeper clients.
 pub fn zookeeper_port(id: i32) -> u16 {
     port(ZOOKEEPER_PORT, id)
 }

@@ -100,8 +100,8 @@ impl FileEdit {
 }
 
 impl OwnFiles {
-    /// Handles the page's request about the user's files: updates them, saves or discards unsaved
-    /// changes, or sets whether the next session is trusted.
+    /// Handles the page's request to update, save or discard edits to the user's own playground
+    /// files, or to trust the next session with those files.
     pub fn handle(&mut self, request: FileRequest) {
         match request {
             FileRequest::Update(changes) => {
@@ -129,8 +129,8 @@ impl OwnFiles {
         self.unsaved.iter().map(|edit| edit.path.clone()).collect()
     }
 
-    /// Returns the path and text of each Python file that came with a shared link and is not the
-    /// visitor's own, so that the editor can show them.
+    /// Returns the path and text of each Python file that came from someone else's shared
+    /// playground link, for the editor to show.
     pub fn link_programs(&self, session: &Session) -> Vec<(String, String)> {
         let programs = session.playground().files.all().filter(|file| {
             !self.is_trusted
@@ -141,8 +141,9 @@ impl OwnFiles {
         programs.map(|(path, text)| (path.to_owned(), text.to_owned())).collect()
     }
 
-    /// Resets the tracking of file changes for a newly loaded session. Also records whether the
-    /// session is trusted, meaning that it holds only built-in inputs and the visitor's own.
+    /// Restarts the tracking of edits to the user's files when a playground session is loaded. It
+    /// also notes whether the session is trusted to edit them without asking. It is trusted if all
+    /// its inputs are built in or the user's own, unlike a shared link's.
     pub fn begin(&mut self, session: &Session) {
         self.pause();
         self.brought = session.inputs().inputs.len();
@@ -156,9 +157,9 @@ impl OwnFiles {
         self.seen = None;
     }
 
-    /// Returns an extra session input, to be applied before `next`, that copies the user's saved
-    /// files into the playground. Returns `None` if `next` uses no files, or the playground already
-    /// has them all.
+    /// Prepares the user's saved files for `next`, the user's upcoming action in the playground.
+    /// Returns an input, to be applied first, that copies the files in. Returns `None` if `next`
+    /// uses no files, or none needs copying.
     pub fn supply(&mut self, session: &Session, next: &Input) -> Option<Input> {
         let playground = session.playground();
         self.brought = self.brought.min(session.position());
@@ -176,8 +177,8 @@ impl OwnFiles {
         (!changes.is_empty()).then_some(Input::Files { terminal, changes, keeps_others })
     }
 
-    /// Returns the id of the terminal in which `input` was entered, if that input may read or write
-    /// the user's files stored in the browser. Otherwise returns `None`.
+    /// Checks whether `input` may access the user's files stored in the browser, and if so returns
+    /// the id of its terminal.
     fn terminal_using_files(&self, playground: &Playground, input: &Input) -> Option<u8> {
         match input {
             Input::ShellLine { terminal, text } => {
@@ -199,8 +200,8 @@ impl OwnFiles {
         self.seen = Some((files.changes(), snapshot_files(files)));
     }
 
-    /// Finds the files that the session has changed since the last call, and queues the changes for
-    /// storage. In a session opened from a link, they first need the visitor's consent.
+    /// Queues the playground's file changes since the last call, to be saved in the browser. If the
+    /// session was opened from a shared link, saving first needs the user's consent.
     pub fn collect(&mut self, session: &Session) {
         let playground = session.playground();
         if let Some((_, before)) = self.seen.take_if(|(count, _)| *count != playground.files.changes()) {
@@ -278,9 +279,8 @@ impl OwnFiles {
 }
 
 impl Playground {
-    /// Writes the visitor's stored files into the playground, for an `Input::Files`. A file that
-    /// came with a shared link may have the same path. With `keeps_others` it is renamed rather
-    /// than overwritten.
+    /// Loads the user's saved files into the playground's file system. With `keeps_others`, a file
+    /// that a shared link has put at the same path is renamed rather than overwritten.
     pub(crate) fn put_files(&mut self, terminal: u8, changes: &FileChanges, keeps_others: bool) {
         let others = if keeps_others { changed_paths(&self.files) } else { Vec::new() };
         self.with_terminal(terminal, |shell, _, files| {
@@ -325,8 +325,8 @@ pub(crate) fn changed_paths(files: &Files) -> Vec<String> {
         .collect()
 }
 
-/// Lists the edits to the visitor's persisted files since the snapshot `before`, which holds paths
-/// and contents. A lesson's files are left out.
+/// Lists how the visitor's saved files have changed since `before`, a list of paths and contents.
+/// Files that a lesson supplies are left out.
 fn differences(before: &[(String, String)], playground: &Playground) -> Vec<FileEdit> {
     let before: SmallMap<&str, &str> =
         before.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();

@@ -61,16 +61,16 @@ pub trait Parts: Debug + Send {
     /// Starts a command's process, or returns its output if it exits at once.
     fn start(&mut self, host: &mut Host<'_>, command: &Command) -> Result<Box<dyn Process>, Exit>;
 
-    /// Passes pending requests and responses between the simulated Connect and SQL processes and
-    /// their clients, and writes their files. It runs after every simulation event.
+    /// Performs the pending I/O of the simulated Connect and SQL processes: their clients'
+    /// requests, their responses and their file writes. It runs after every simulation event.
     fn exchange(&mut self, host: &mut Host<'_>);
 
     /// Fills the empty Connect and SQL tabs in `boards` with the state of the running processes.
     /// `cluster` supplies the topics.
     fn draw(&self, sight: Sight<'_>, cluster: &View, boards: &mut Boards);
 
-    /// Tells whether a lesson goal about Connect or SQL is met. `goal` holds its words, whose
-    /// syntax is already checked.
+    /// Tells whether the learner has met a playground lesson's goal about Connect or SQL. `goal` is
+    /// the goal's condition split into words, with its syntax already checked.
     fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &[&str]) -> bool;
 }
 
@@ -121,8 +121,8 @@ pub enum PartJob {
     Ended(i32),
 }
 
-/// The playground's optional Connect and SQL components, if they are loaded. It also counts the
-/// commands and lessons that needed them while they were not.
+/// A holder for the playground's Connect and SQL components, which may not be loaded. It counts how
+/// often a command or lesson found them missing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartsSlot {
     pub(crate) parts: Option<Box<dyn Parts>>,
@@ -131,9 +131,9 @@ pub(crate) struct PartsSlot {
 }
 
 impl PartsSlot {
-    /// Starts the Connect and SQL commands that the user has typed in the playground's terminals.
-    /// Then delivers the requests that the running Connect and SQL processes have sent to each
-    /// other.
+    /// Carries out the pending work of the playground's Connect and SQL services. It starts the
+    /// commands newly typed in terminals, and delivers the requests that their processes have sent
+    /// to each other.
     pub(crate) fn serve(&mut self, mut host: Host<'_>) {
         while let Some((id, command, input)) = host.next_pending_command() {
             let started = match &mut self.parts {
@@ -150,8 +150,8 @@ impl PartsSlot {
         }
     }
 
-    /// Requests that the playground's Connect and SQL code be loaded, if it is missing and one of a
-    /// new lesson's `goals` needs it.
+    /// Asks for the playground's lazily loaded Connect and SQL code, if a lesson's `goals` need it
+    /// and it is not loaded yet.
     pub(crate) fn expect<'a>(&mut self, mut goals: impl Iterator<Item = &'a Goal>) {
         self.misses += u32::from(self.parts.is_none() && goals.any(|goal| matches!(goal, Goal::Part(_))));
     }
@@ -181,9 +181,9 @@ fn unavailable_command_exit(name: &str, is_simulated: bool) -> Exit {
     Exit { stdout: String::new(), stderr: format!("{name}: {reason}\n"), code: 127 }
 }
 
-/// Returns the view to show while the playground downloads Connect and SQL. In it, a loading notice
-/// replaces the "not loaded" error on a terminal's last line. Returns `None` if no terminal ends
-/// with that error.
+/// Adapts `view` for display while the playground downloads its Connect and SQL code. A terminal's
+/// final "not loaded" error becomes a "Loading" notice. Returns `None` if no terminal ends with
+/// that error.
 pub fn while_loading(mut view: View) -> Option<View> {
     let has_missed = |line: &mut LineView| line.kind == LineKind::Err && line.text.ends_with(NOT_LOADED);
     let terminal =
@@ -224,13 +224,16 @@ impl PartJob {
         if let Self::Running(process) = self { process.take_effects() } else { Vec::new() }
     }
 
+    /// Returns the exit code of this playground Connect or SQL program, or `None` if it has not
+    /// exited.
     pub(crate) fn exit_code(&self) -> Option<i32> {
         if let Self::Ended(code) = self { Some(*code) } else { self.process()?.exit_code() }
     }
 }
 
 impl Job {
-    /// Returns the job's running Connect or SQL process, if it has one.
+    /// Returns the process behind this terminal job if it runs a Connect or SQL program. Those
+    /// optional components of the playground are called parts.
     pub(crate) fn part(&self) -> Option<&dyn Process> {
         if let Self::Part(job) = self { job.process() } else { None }
     }
@@ -271,8 +274,8 @@ pub(crate) fn is_internal(topic: &str) -> bool {
         || topic.starts_with("_ottla-sql-")
 }
 
-/// Parses a lesson goal about Connect or SQL. Returns `None` if the first word names no such goal,
-/// and an error if its arguments are wrong.
+/// Parses a lesson goal (a condition that the learner must bring about) for Connect or SQL. Returns
+/// `None` if the first word names no such goal, and an error if its arguments are wrong.
 pub(crate) fn parse_goal(text: &str) -> Option<Result<Goal, String>> {
     let words: Vec<_> = text.split_whitespace().collect();
     let form = GOALS.iter().find(|form| form.split(' ').next() == words.first().copied())?;

@@ -60,8 +60,9 @@ pub fn is_container(host: &str) -> bool {
     host.starts_with("kafka-")
 }
 
-/// The simulated application behind `sim producer` or `sim consumer`. It writes records at a steady
-/// rate, or processes a record too slowly to stay in its group.
+/// The scripted behaviour of a demo client in the playground. `sim producer` writes records at a
+/// steady rate. `sim consumer` spends longer than `max.poll.interval.ms` on a record, and so drops
+/// out of its group.
 #[derive(Clone, Copy, Debug)]
 pub enum Script {
     /// Writes `rate` records a second: these lines in turn, or else records with keys.
@@ -75,8 +76,8 @@ pub enum Script {
 }
 
 impl ToolProgram {
-    /// Wraps a job as a simulated program. With `is_on_host` it runs on the Docker host, where
-    /// container names do not resolve.
+    /// Wraps a command-line tool's `job` as a process of the simulation. With `is_on_host` it acts
+    /// as if run outside Docker, so it cannot resolve container names.
     pub fn new(job: Job, is_on_host: bool) -> Self {
         Self {
             job,
@@ -118,7 +119,7 @@ impl ToolProgram {
         Some(consumer.group())
     }
 
-    /// Whether it is a console consumer that has printed a record.
+    /// Tells whether this program is a console consumer that has printed at least one record.
     pub fn has_polled(&self) -> bool {
         matches!(&self.job, Job::Tool(Tool::ConsoleConsumer(consumer)) if !consumer.first_read().is_empty())
     }

@@ -26,8 +26,9 @@ const LINKS_MAX: usize = 64;
 /// Short frames that a later one can refer to.
 const RECENT_MAX: usize = 32;
 
-/// A Python program's actions at one instant, recorded so that its run can be replayed. The
-/// encoding must not change, since it is part of the URLs that share a playground session.
+/// One recorded step of a Python program in the playground: the actions that it took at one
+/// instant, kept for replay. The encoding must not change, since it is part of the URLs that share
+/// a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
     /// How many more of its events it has been given since its last turn.
@@ -80,8 +81,8 @@ pub(crate) enum Stop {
     TooMuch,
 }
 
-/// The displayed state of a Python program's Kafka consumer, or of its producer if it has no
-/// consumer.
+/// A summary of a Python program's Kafka client, for the playground to display. If the program has
+/// both a consumer and a producer, it describes the consumer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Client {
     pub(crate) is_consumer: bool,
@@ -107,8 +108,8 @@ pub(crate) enum Frame {
 struct RecentFrames(VecDeque<Vec<u8>>);
 
 impl RecentFrames {
-    /// Encodes a Kafka frame as its byte differences from a recent frame of the same length, or
-    /// keeps it whole if that is no larger. Also adds it to the recent frames.
+    /// Compresses a Kafka frame to the bytes that differ from a recent frame of the same length, if
+    /// that saves space. Remembers the frame as a base for later calls.
     fn shorten(&mut self, frame: Vec<u8>) -> Frame {
         let changes = |old: &[u8]| {
             Vec::from_iter(
@@ -126,8 +127,9 @@ impl RecentFrames {
             .map_or(Frame::Whole(frame), |(at, changes)| Frame::Like(at, changes))
     }
 
-    /// Decodes a network frame that `shorten` has stored either whole or as its differences from a
-    /// recent frame. Returns `None` if the differences refer to an unknown frame or position.
+    /// Restores the bytes of a network frame that may be delta-encoded against a recent frame, and
+    /// remembers them for later deltas. Returns `None` if the delta refers to an unknown frame or
+    /// byte position.
     fn expand(&mut self, frame: Frame) -> Option<Vec<u8>> {
         let (mut frame, changes) = match frame {
             Frame::Whole(frame) => (frame, Vec::new()),
@@ -140,8 +142,9 @@ impl RecentFrames {
         Some(frame)
     }
 
-    /// Adds a request frame to the recent ones against which later requests are delta-encoded,
-    /// dropping the oldest if the list is full. Ignores a frame of more than 255 bytes.
+    /// Remembers a Python client's request frame, so that later requests can be stored as
+    /// differences from it. Evicts the oldest frame if the list is full. Frames over 255 bytes are
+    /// ignored.
     fn keep(&mut self, frame: &[u8]) {
         if u8::try_from(frame.len()).is_ok() {
             self.0.truncate(RECENT_MAX - 1);
@@ -191,8 +194,8 @@ impl Process {
         self.events.push_back(event);
     }
 
-    /// Marks the Python program as started. Also drops the first `seen` of its queued events, which
-    /// its interpreter has already received.
+    /// Records that the interpreter has started this Python program and received its first `seen`
+    /// queued events, which are removed from the queue.
     pub(crate) fn begin_turn(&mut self, seen: usize) {
         self.command = None;
         self.events.drain(..seen.min(self.events.len()));

@@ -85,8 +85,8 @@ impl Receipts {
         self.records.drain(..surplus);
     }
 
-    /// Notes what a producer has sent in a Produce request. For each partition it keeps the first
-    /// record, with the send time and `acks`.
+    /// Remembers when and with which `acks` the batches of a Produce request were sent, for
+    /// checking lesson goals. Each batch is identified by its first record.
     fn record_request(&mut self, world: &Machines, flight: &Flight) {
         let Some(request) = frames::body::<ProduceRequest>(flight) else { return };
         for topic in &request.topic_data {
@@ -106,7 +106,8 @@ impl Receipts {
         }
     }
 
-    /// Whether a record was sent more than once, and acknowledged.
+    /// Tells whether the producer sent the record shown as `cell` more than once, and received an
+    /// acknowledgement for its offset.
     pub fn is_resent(&self, topic: &str, cell: &CellView) -> bool {
         self.sent.iter().filter(|sent| sent.matches_record(topic, cell)).count() > 1
             && self.of_topic(topic).any(|receipt| receipt.offset == cell.offset)
@@ -118,14 +119,16 @@ impl Receipts {
         self.sent.iter().any(|sent| sent.topic == topic && sent.is_idempotent && !seen.insert(&sent.record))
     }
 
-    /// Tells whether the record `cell` was sent to `broker` with `acks=all`, at or before the
-    /// virtual time `before_us`.
+    /// Tells whether a record was sent to `broker` with `acks=all`, at or before the virtual time
+    /// `before_us`. `cell` is the record as the playground displays it.
     pub fn has_asked_all(&self, topic: &str, broker: i32, cell: &CellView, before_us: u64) -> bool {
         let mut sent = self.sent.iter().filter(|sent| sent.matches_record(topic, cell));
         sent.any(|sent| sent.to == Party::Host(broker) && sent.acks == -1 && sent.at_us <= before_us)
     }
 
-    /// Records the acknowledged records and the errors of a Produce response.
+    /// Notes which records a simulated Produce response acknowledges, and which errors it reports.
+    /// Returns `None` if it stops early, because a message cannot be decoded or a partition is
+    /// unknown.
     fn record_response(&mut self, world: &Machines, answer: &Flight, topics: &[TopicView]) -> Option<()> {
         let names = |id| view::name_of_topic(world, id);
         let request: ProduceRequest = frames::body(request_of(world, answer)?)?;
@@ -204,7 +207,8 @@ impl Receipts {
     }
 }
 
-/// Returns whether this is a Produce request or response that is no longer in flight.
+/// Tells whether a simulated network frame is a Produce request or response that is no longer in
+/// transit.
 fn is_produce(flight: &Flight) -> bool {
     flight.is_over && flight.question.is_some_and(|question| question.api == ApiKey::Produce)
 }
@@ -237,8 +241,8 @@ fn values(records: &Bytes) -> Vec<String> {
     records.map(|record| record.value.as_deref().map(view::text).unwrap_or_default()).collect()
 }
 
-/// A console consumer's process and group, with the topic, partition and offset of the first
-/// records that it printed.
+/// The history of one console consumer's run, against which lesson goals are checked. It holds the
+/// consumer's group, and the topic, partition and offset of the first records that it printed.
 #[derive(Clone, Debug)]
 pub struct Reading {
     pub process: ProcessId,

@@ -16,9 +16,9 @@ pub enum Removal {
 }
 
 impl Removal {
-    /// Checks whether a trace event shows that a partition's leader, the broker `host`, has removed
-    /// records. If so, returns the cause, the topic and a headline for the page. Returns `None` for
-    /// other events and for internal topics.
+    /// Recognises a trace event in which the broker `host`, as a partition's leader, removed
+    /// records, as by compaction or retention. Returns the cause, the topic and a headline for the
+    /// playground's page. Returns `None` for other events and for internal topics.
     pub fn of<'a>(world: &Machines, host: i32, event: &'a TraceEvent) -> Option<(Self, &'a str, Headline)> {
         let (partition, (removal, headline)) = match event {
             TraceEvent::LogCleaned { partition, records_before, records_after, .. }
@@ -40,8 +40,8 @@ impl Removal {
     }
 }
 
-/// Tells whether the name is that of an internal topic of the brokers, Streams or Connect, whose
-/// constant cleanup is not announced.
+/// Tells by its name whether a topic is internal to the brokers, Streams or Connect. The playground
+/// does not announce record removals in such topics, since they happen all the time.
 fn is_internal_topic(topic: &str) -> bool {
     ["_", "connect-"].iter().any(|start| topic.starts_with(start))
         || ["-changelog", "-repartition"].iter().any(|end| topic.ends_with(end))

@@ -38,7 +38,7 @@ struct Move {
 
 impl Scaling {
     /// Checks the cluster's metadata for changes since the last call. Returns a caption for the
-    /// page if a broker has left or joined, or a reassignment has completed.
+    /// playground if a broker has left or joined, or a reassignment has completed.
     pub fn look(&mut self, world: &Machines) -> Option<Headline> {
         let image = &view::newest(world)?.image;
         let now_us = world.now().monotonic.0;
@@ -102,8 +102,8 @@ impl Scaling {
         has_news
     }
 
-    /// Returns a headline that sums up the partition reassignments of the last `TOGETHER_US`
-    /// microseconds, or `None` if there were none.
+    /// Builds one caption for the playground that sums up the partition reassignments just
+    /// completed, within the last `TOGETHER_US`. Returns `None` if there were none.
     fn reassignment_headline(
         &self,
         world: &Machines,

@@ -58,8 +58,8 @@ struct Checkpoint {
     playground: Rc<Playground>,
 }
 
-/// The contents of the page's timeline: the session's time span, its notable events and its other
-/// branches.
+/// The contents of the playground's timeline: the simulation's time span, its notable events, and
+/// the alternative histories that branch off it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimelineView {
     /// Where it begins, virtual µs.
@@ -104,10 +104,10 @@ impl Session {
         session
     }
 
-    /// Encodes the session's recorded inputs for a shareable URL. The recording up to now comes
-    /// first. Each other branch of the timeline follows as `.FORK.RECORDING`, where `FORK` is its
-    /// branching time in µs. After a rewind, the inputs not yet replayed are saved as one more
-    /// branch.
+    /// Encodes the session's recorded inputs for a shareable URL. The history up to now comes
+    /// first. Each alternative history left by a rewind follows as `.FORK.RECORDING`, where `FORK`
+    /// is the time in µs at which it diverged. Inputs that a rewind has put in the future count as
+    /// one such history.
     pub fn link(&mut self) -> String {
         let mut text = self.record().to_text();
         let ahead = (self.position < self.branch.inputs.len()).then_some((self.now_us(), &self.branch));
@@ -123,8 +123,8 @@ impl Session {
         text
     }
 
-    /// Lists the paths of the visitor's saved files that a [`link`](Self::link) to this session
-    /// would contain. Files that were deleted later are included.
+    /// Lists the visitor's files that sharing a [`link`](Self::link) to this session would reveal.
+    /// This includes deleted files, since the link holds the session's whole history.
     #[doc(hidden)]
     pub fn shared_files(&self) -> Vec<String> {
         let mut paths = Vec::new();
@@ -151,8 +151,8 @@ impl Session {
         Some(session)
     }
 
-    /// Returns the virtual time in µs of the next partition leader change up to `until_us`, found
-    /// by running a copy of the session ahead.
+    /// Predicts the virtual time, in µs, at which a partition's leader next changes, by running a
+    /// copy of the simulation ahead. Returns `None` if none changes by `until_us`.
     pub fn next_election(&self, until_us: u64) -> Option<u64> {
         let mut ahead = self.clone();
         while ahead.advance_to_moment(until_us) {
@@ -205,7 +205,8 @@ impl Session {
         &self.playground
     }
 
-    /// Returns a counter that grows whenever the timeline changes other than by time passing.
+    /// Returns a change counter for the session's timeline, by which a caller can tell that its
+    /// copy is stale. The mere passing of simulated time does not increase it.
     pub fn revision(&self) -> u32 {
         self.revision
     }
@@ -362,7 +363,8 @@ impl Session {
         self.revision += 1;
     }
 
-    /// Restores the last checkpoint at or before `at_us`.
+    /// Restores the simulation to its last checkpoint at or before `at_us`, in simulated
+    /// microseconds.
     fn restore(&mut self, at_us: u64) {
         let mut checkpoints = self.branch.checkpoints.iter();
         let first = checkpoints.clone().next();

@@ -205,8 +205,8 @@ impl Terminal {
         next.map(String::as_str).or_else(joined).map(str::to_owned)
     }
 
-    /// Returns and clears the topic that the user last worked with in this terminal. That is the
-    /// `--topic` of the program most recently started or given a line of input.
+    /// Takes the name of the topic that the user last worked with in this terminal. Starting a
+    /// program, or typing a line into it, counts as working with its `--topic`.
     pub fn take_named_topic(&mut self) -> Option<String> {
         self.named_topic.take()
     }
@@ -244,8 +244,9 @@ impl Terminal {
         self.ran.contains(&process)
     }
 
-    /// Returns the topic, partition and offset of the first records that each of this terminal's
-    /// console consumers has printed.
+    /// Returns which records this terminal's recent consumers have printed, for checking a lesson's
+    /// goals. Each consumer lists its first `FIRST_READ_MAX` records by topic, partition and
+    /// offset.
     pub fn readings(&self) -> &[Reading] {
         &self.readings
     }
@@ -286,8 +287,9 @@ impl Terminal {
         self.lines.push_back(LineView { kind, text: line.to_owned() });
     }
 
-    /// Handles a typed line: passes it to the running program, queues it, or runs it as a command.
-    /// Only its first pipeline runs here; `Terminal::run_next` runs the others.
+    /// Handles a typed line: passes it to the running program, queues it if the terminal is busy,
+    /// or runs it as a command. Of a list such as `a; b`, only `a` starts here;
+    /// `Terminal::run_next` starts the rest.
     pub fn line(&mut self, world: &mut Machines, files: &mut Files, text: &str, dialect: Dialect) {
         if dialect == Dialect::Current && text.contains('\n') {
             return self.paste(world, text);
@@ -335,8 +337,8 @@ impl Terminal {
         self.running.is_none() && self.unfinished.is_none()
     }
 
-    /// Tells whether a typed line would be input to the running program, and so would not be a
-    /// shell command that may read files.
+    /// Tells whether the next typed line goes to the running program's standard input rather than
+    /// to the shell.
     pub fn feeds_program(&self, world: &Machines) -> bool {
         self.running.is_some() && self.is_reading_input(world)
     }
@@ -361,7 +363,8 @@ impl Terminal {
         Ok(())
     }
 
-    /// Reports a syntax error with exit code 2, adding a hint for an unfilled placeholder.
+    /// Prints a shell syntax error, and sets exit code 2. Adds a hint if the user left a
+    /// placeholder such as `<topic>` in the command.
     fn report_syntax_error(&mut self, error: SyntaxError) {
         if error == SyntaxError::Placeholder {
             self.explain(
@@ -513,7 +516,8 @@ impl Terminal {
         self.running = Some((id, tool.to_owned()));
     }
 
-    /// Prints the output of a tool that has exited at once.
+    /// Prints the output and records the exit code of a command that finished immediately, as on a
+    /// usage error.
     fn print_exit(&mut self, Exit { stdout, stderr, code }: Exit) {
         self.print(LineKind::Out, &stdout);
         self.print(LineKind::Err, &stderr);
@@ -537,8 +541,9 @@ impl Terminal {
         }
     }
 
-    /// Adds the records that a consumer has printed to the terminal's list of recent consumer runs.
-    /// The newest entry is replaced if it is from the same process.
+    /// Saves `reading`, the records that a console consumer has printed, in the terminal's history
+    /// of recent consumers. If the last entry is from the same consumer process, `reading` replaces
+    /// it.
     fn store_printed_records(&mut self, reading: Reading) {
         self.readings.pop_if(|last| last.process == reading.process);
         self.readings.push(reading);
@@ -556,8 +561,8 @@ impl Terminal {
         Some((name, 137))
     }
 
-    /// Prints in the terminal any new output of its running program. Once the program has exited,
-    /// returns the program's name and exit code.
+    /// Prints any new output of the terminal's running program. Returns the program's name and exit
+    /// code once it has exited.
     pub fn listen(&mut self, world: &mut Machines, files: &mut Files) -> Option<(String, i32)> {
         self.watch_stop(world, files);
         let id = self.process()?;

@@ -109,8 +109,8 @@ pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<
     Ok(done?)
 }
 
-/// Fails with "that message is not in flight" unless `was` is true. `was` says whether the network
-/// message that a `sim` command refers to was still in flight.
+/// Fails a `sim` command whose target network message is no longer in flight. `was` tells whether
+/// the message was found in flight.
 fn on_its_way(was: bool) -> Result<(), String> {
     was.then_some(()).ok_or_else(|| "that message is not in flight".to_owned())
 }

@@ -29,8 +29,8 @@ pub struct Sheet {
     width: u16,
 }
 
-/// A diagram laid out as texts and SVG paths for the page to draw. Without shapes there is nothing
-/// to draw.
+/// A diagram laid out as text labels and SVG paths, ready for the playground's page to draw. It may
+/// be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Sketch {

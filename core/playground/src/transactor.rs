@@ -34,8 +34,9 @@ pub struct Transactor {
 }
 
 impl Transactor {
-    /// Creates the producer of `sim transaction`, which writes to `topic` with the transactional id
-    /// `id`.
+    /// Creates the producer behind the playground's `sim transaction` command, which writes input
+    /// lines to `topic` with the transactional id `id`. With `has_keys`, a line's first character
+    /// is its key.
     pub fn new(topic: &str, id: &str, has_keys: bool, rng: Rng) -> Self {
         let mut config = ProducerConfig { linger_ms: 0, ..ProducerConfig::default() };
         config.session.bootstrap =
@@ -53,8 +54,9 @@ impl Transactor {
         }
     }
 
-    /// Ticks the producer, reports a finished transaction and handles the next input line. Returns
-    /// `None` if no line was handled, because there is none or the producer is busy or has failed.
+    /// Advances the interactive transactional producer by one input line: a record, `commit` or
+    /// `abort`. Also prints the outcome of a finished transaction. Returns `None` if there is no
+    /// line, or the producer is busy or has failed.
     fn step(&mut self, cx: &mut ToolCx<'_>) -> Option<()> {
         self.producer.tick(cx.now, cx.compressors);
         match self.producer.transaction_status()? {
@@ -94,8 +96,8 @@ impl Transactor {
     }
 }
 
-/// Yields `commit` or `abort` for each completed transaction reported in the output of `sim
-/// transaction`.
+/// Parses the output of the playground's `sim transaction` command, yielding `commit` or `abort`
+/// for each completed transaction.
 pub fn ends(stdout: &str) -> impl Iterator<Item = &'static str> {
     stdout.split_inclusive('\n').filter_map(|line| match line {
         COMMITTED => Some("commit"),

@@ -50,8 +50,8 @@ struct ObservedCommit {
 }
 
 impl Verdicts {
-    /// Notes the offset commits in the brokers' trace events, so that a repeated commit of the same
-    /// offset is counted.
+    /// Notes which partitions have had offset commits, from the brokers' trace events. Comparing
+    /// offsets alone would miss a consumer that commits the same offset again.
     pub fn hear(&mut self, traces: &[(Instant, i32, TraceEvent)]) {
         for (.., event) in traces {
             if let TraceEvent::OffsetCommitted { group, partition, .. } = event
@@ -66,8 +66,8 @@ impl Verdicts {
         }
     }
 
-    /// Feeds the groups' current offsets and membership to the lag tracker, and refreshes the
-    /// report of their statuses.
+    /// Updates the report on the health of the playground's consumer groups, from their current
+    /// offsets and members.
     pub fn look(&mut self, world: &Machines, groups: &[GroupView]) {
         let now = world.now().wall;
         let all =
@@ -115,8 +115,8 @@ impl Verdicts {
             .collect()
     }
 
-    /// Gives the lag tracker a partition's current log offsets. For a real cluster only the end
-    /// offset is known.
+    /// Feeds a partition's current log end offset to the consumer lag tracker. In a simulated
+    /// cluster, it also feeds the leader's log start offset and last stable offset.
     fn sample(&mut self, world: &Machines, offset: &OffsetView) {
         let partition = (offset.topic.clone(), offset.partition);
         let topic = view::newest(world).and_then(|newest| newest.image.topic(&offset.topic));
@@ -158,9 +158,9 @@ impl Verdicts {
         self.report.group(group)?.partitions.iter().find(|partition| partition.status.name() == status)
     }
 
-    /// Builds the playground's headline saying that a consumer group has the lag status `status`,
-    /// highlighting the oldest unread record. Returns `None` if `status` is OK or none of the
-    /// group's partitions has it.
+    /// Builds the playground's announcement that `group` has a bad lag `status`, such as `WARN`. It
+    /// highlights the oldest unread record. Returns `None` if `status` is `OK`, or if none of the
+    /// group's partitions has that status.
     pub fn headline(&self, group: &str, status: &str) -> Option<Headline> {
         let (found, group) = (
             self.find(group, status).filter(|partition| partition.status > Status::Ok)?,

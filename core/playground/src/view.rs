@@ -180,8 +180,8 @@ impl CellView {
 }
 
 impl ReplicaView {
-    /// Returns whether a record's transaction is open, committed or aborted, going by its
-    /// producer's next marker; `None` if it is not transactional.
+    /// Returns whether the transaction of the record `cell` is open, committed or aborted; `None`
+    /// if the record is not transactional.
     pub fn fate(&self, cell: &CellView) -> Option<Fate> {
         let producer_id = cell.transactional?.producer_id;
         let later = self
@@ -331,8 +331,8 @@ pub struct FlightView {
     pub partition: Option<String>,
 }
 
-/// The number of network frames from one endpoint to another that the view has no room to list
-/// individually.
+/// A summary of the network traffic from one endpoint to another: a count of the frames that are
+/// too many to show individually.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EdgeView {
     pub from: Place,
@@ -340,7 +340,7 @@ pub struct EdgeView {
     pub count: u32,
 }
 
-/// Completes a view of the cluster with the playground's open terminals, the clients that run in
+/// Adds to `view`, a view of the cluster, the playground's open terminals, the clients that run in
 /// them, and the network traffic.
 pub fn of(mut view: View, world: &Machines, terminals: &[Terminal]) -> View {
     let open = terminals.iter().filter(|terminal| terminal.is_open());
@@ -367,7 +367,8 @@ pub fn name_of_topic(world: &Machines, id: Uuid) -> Option<String> {
     newest(world)?.image.topic_by_id(id).map(|topic| topic.name.to_string())
 }
 
-/// Builds the view of the brokers, the groups and the wanted topics.
+/// Takes a snapshot of the simulated cluster for display: its brokers, its groups, and the topics
+/// whose names pass `is_wanted`.
 pub fn of_cluster(world: &Machines, is_wanted: impl Fn(&str) -> bool) -> View {
     let mut view =
         View { now_us: world.now().monotonic.0, applications: applications(world), ..View::default() };
@@ -404,7 +405,7 @@ fn active_controller(world: &Machines) -> Option<i32> {
 }
 
 /// Describes a request or response in flight, for the page to draw. Returns `None` if its API is
-/// unknown, or its client belongs to none of `terminals`.
+/// unknown, or its client was not started from any of `terminals`.
 pub fn of_flight(number: u64, flight: &Flight, terminals: &[Terminal]) -> Option<FlightView> {
     let place = |party: Party| match party {
         Party::Host(id) => Some(Place::Broker(id)),
@@ -524,8 +525,8 @@ fn view_positions<'a>(view: &mut View, programs: impl Iterator<Item = (ProcessId
     }
 }
 
-/// Lists the groups by name, as their coordinators know them. A replaced coordinator that has not
-/// noticed it yet is ignored.
+/// Lists the simulated cluster's groups, sorted by id. Each is read from its current coordinator,
+/// never from a former one with stale state.
 pub fn groups(world: &Machines) -> Vec<GroupView> {
     let Some(newest) = newest(world) else { return Vec::new() };
     let image = &newest.image;
@@ -606,6 +607,8 @@ fn view_offsets(
     views.collect()
 }
 
+/// Converts a classic group member's stored metadata to the form that the playground displays,
+/// decoding its assigned partitions.
 fn view_member(member: &ottla_protocol::records::group::group_metadata_value::MemberMetadata) -> MemberView {
     let partitions = assigned_partitions(&member.assignment);
     MemberView {
@@ -716,8 +719,8 @@ fn without_window(key: Bytes) -> Bytes {
     }
 }
 
-/// Formats a key or value for display, truncated to `VALUE_MAX` characters. Eight bytes that begin
-/// with three zeros are shown as a `long`, such as a count.
+/// Formats a record's key or value for display, truncated to `VALUE_MAX` characters. Exactly eight
+/// bytes with three leading zeros are probably a serialised Java `long`, and are shown as a number.
 pub fn text(bytes: &[u8]) -> String {
     if let Ok(long @ [0, 0, 0, ..]) = <[u8; 8]>::try_from(bytes) {
         return i64::from_be_bytes(long).to_string();

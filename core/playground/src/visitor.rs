@@ -31,7 +31,8 @@ pub enum Harm {
 impl Harm {
     pub const ALL: [Self; 5] = [Self::Kill, Self::Stop, Self::Pause, Self::Cut, Self::Unplug];
 
-    /// Returns the `sim` subcommands that inject and heal this fault, such as `pause` and `resume`.
+    /// Returns the playground's `sim` subcommands that inject and heal this fault, such as `pause`
+    /// and `resume`.
     fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Kill => ("kill", "start"),
@@ -56,7 +57,7 @@ impl Promise {
     pub const ALL: [Self; 2] = [Self::AcknowledgedIsKept, Self::BecomesWhole];
 }
 
-/// The producers' `acks`.
+/// The `acks` setting of the playground's producers: `1` or `all`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
     /// `acks=1`: a record that only the leader has is lost with it.

@@ -16,7 +16,8 @@ mod generated {
 
 pub use generated::ApiKey;
 
-/// The static properties of an API key.
+/// The static properties of a Kafka API: its name, its message specifications, whether brokers or
+/// controllers serve it, and whether it is unstable.
 struct Facts {
     name: &'static str,
     specs: generated::Specs,
@@ -36,8 +37,9 @@ impl ApiKey {
     #[doc(hidden)]
     pub const UNREGISTER_CONTROLLER: i16 = 94;
 
-    /// Looks up a numeric API key from a request header, and returns its `ApiKey` and its name in
-    /// Kafka. UnregisterController keeps its own name but maps to `UnregisterBroker`.
+    /// Looks up the API key number in a request header, and returns its `ApiKey` and its name in
+    /// Kafka. UnregisterController has no variant of its own, so it gives its own name with
+    /// `UnregisterBroker`, which has the same layout.
     #[doc(hidden)]
     pub fn on_wire(key: i16) -> Option<(Self, &'static str)> {
         match key {

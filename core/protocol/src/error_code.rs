@@ -10,7 +10,8 @@ mod generated {
 
 pub use generated::ErrorCode;
 
-/// The static properties of an error code.
+/// A Kafka error code's name and default message, and whether it calls for a retry or a metadata
+/// refresh.
 struct Facts {
     name: &'static str,
     message: &'static str,
@@ -28,6 +29,7 @@ impl ErrorCode {
         generated::ALL
     }
 
+    /// Returns the error's numeric code in Kafka's protocol.
     pub const fn code(self) -> i16 {
         self as i16
     }

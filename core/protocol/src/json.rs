@@ -37,7 +37,8 @@ pub fn write_with(out: &mut String, message: &dyn Struct, version: i16, embedded
     out.push('}');
 }
 
-/// Writes a field as a JSON name and value.
+/// Writes a protocol message's field as a JSON `"name":value` pair. `embedded` may supply decoded
+/// JSON for a field of raw bytes.
 fn member(out: &mut String, field: &Field, value: Ref<'_>, version: i16, embedded: Embedded<'_>) {
     let mut name = field.name.to_owned();
     if let Some(first) = name.get_mut(..1) {
@@ -61,7 +62,8 @@ fn member(out: &mut String, field: &Field, value: Ref<'_>, version: i16, embedde
     }
 }
 
-/// Appends a field's value as JSON. Bytes are written in base64, and record batches as `null`.
+/// Appends a Kafka message field's value to `out` as JSON. Record batches become `null`. Bytes
+/// become base64, unless the callback `embedded` supplies JSON for that field of a nested struct.
 fn value(out: &mut String, value: Ref<'_>, version: i16, embedded: Embedded<'_>) {
     let _ = match value {
         Ref::Null | Ref::Records(_) => write!(out, "null"),
@@ -131,6 +133,7 @@ fn float(out: &mut String, value: f64) {
     };
 }
 
+/// Appends `bytes` to `out` as a quoted JSON string in Base64.
 fn base64(out: &mut String, bytes: &[u8]) {
     out.push('"');
     BASE64_STANDARD.encode_string(bytes, out);

@@ -48,7 +48,8 @@ pub fn field_tree(
     message_tree(spec, version, &mut Decoder::new(body))
 }
 
-/// Returns the fields of the header and body of a request frame (without its size).
+/// Decodes a request's header and body into a tree of fields for display. `frame` excludes the size
+/// prefix. On failure, returns the fields read so far with the error.
 pub fn request_tree(frame: Bytes) -> (Vec<Node>, Option<DecodeError>) {
     let mut decoder = Decoder::new(frame);
     let (api, header) = match decode_request_header(&mut decoder.clone()) {
@@ -68,7 +69,8 @@ pub fn request_tree(frame: Bytes) -> (Vec<Node>, Option<DecodeError>) {
     }
 }
 
-/// Returns the fields of the header and body of a response frame (without its size).
+/// Decodes a response frame, given without its size prefix, into a tree of its header and body
+/// fields. If decoding fails, returns the fields read so far with the error.
 pub fn response_tree(api: ApiKey, version: i16, frame: Bytes) -> (Vec<Node>, Option<DecodeError>) {
     let mut decoder = Decoder::new(frame);
     let header_version = api.response_header_version(version);
@@ -115,7 +117,8 @@ impl Builder {
         self.done
     }
 
-    /// Starts a child node at byte offset `at`, unless the tree has reached `NODES_MAX`.
+    /// Starts a node for the field `name`, at byte offset `at`, in the tree that shows a decoded
+    /// message's structure. The field is skipped if the tree already has `NODES_MAX` nodes.
     #[cold]
     fn open(&mut self, name: fmt::Arguments<'_>, at: usize) {
         if self.count >= NODES_MAX {
@@ -152,7 +155,8 @@ impl Builder {
 
 /// With tracing off, decoding pays one comparison for each field. The builder's methods are cold.
 impl Trace {
-    /// Starts a field's node at byte offset `at`, if a tree is being built.
+    /// Starts the node for the field `name`, at byte offset `at`, in the tree that displays a
+    /// decoded message. Does nothing in ordinary decoding, which builds no tree.
     #[inline]
     pub(crate) fn open(&mut self, name: &str, at: usize) {
         if let Self::Tree(builder) = self {
@@ -168,7 +172,8 @@ impl Trace {
         }
     }
 
-    /// Ends the innermost open node at byte offset `at`, if a tree is being built.
+    /// Marks byte offset `at` as the end of the current field in the tree that shows a message's
+    /// wire layout. Does nothing if no tree is being built.
     #[inline]
     pub(crate) fn close(&mut self, at: usize) {
         if let Self::Tree(builder) = self {

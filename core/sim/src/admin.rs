@@ -40,8 +40,8 @@ pub enum Subject {
     Offset(Str, i32),
 }
 
-/// The values that a partition count or committed offset may have, judging by the admin client's
-/// acknowledged and unanswered requests.
+/// The values that the simulator accepts as correct for a partition count or a committed offset.
+/// Besides the last acknowledged value, any unanswered request may have taken effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Known {
     /// The last acknowledged value; `None` when a power loss may have undone it.
@@ -58,23 +58,24 @@ impl Known {
         self.acknowledged == Some(is) || self.or.contains(&is)
     }
 
-    /// Adds a value to those that the simulation accepts as correct, because an unacknowledged
-    /// admin request may have set it.
+    /// Records that the cluster may now hold `value`, because an admin request to set it was never
+    /// acknowledged. The simulation's checks then accept that value too.
     fn add_possible(&mut self, value: i64) {
         if !self.or.contains(&value) {
             self.or.push(value);
         }
     }
 
-    /// Records that the cluster has acknowledged a change to `value`. Forgets the other values that
-    /// unconfirmed requests had made possible.
+    /// Records that the cluster has acknowledged setting a partition count or committed offset to
+    /// `value`. The checks now expect exactly that value, and no longer the results of earlier
+    /// unanswered requests.
     fn set_acknowledged(&mut self, value: i64) {
         *self = Self { acknowledged: Some(value), or: Vec::new() };
     }
 
-    /// Records that a simulated admin client's deletion got a "not found" response, so the value is
-    /// now expected to be absent. The earlier value remains possible too. As in Apache Kafka, the
-    /// response may come from a coordinator that does not know it has been replaced.
+    /// Updates the simulation's expectation after a deletion got a "not found" response: the value
+    /// should now be absent. The earlier value is still accepted, since the response may come from
+    /// a stale coordinator, as in Apache Kafka.
     fn is_not_found(&mut self) {
         if let Some(before) = self.acknowledged.replace(ABSENT) {
             self.add_possible(before);
@@ -82,7 +83,8 @@ impl Known {
     }
 }
 
-/// An operation for the admin client.
+/// An operation that the simulated admin client performs, such as creating a topic or deleting a
+/// group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Chore {
     /// Create a topic with this many partitions.
@@ -126,8 +128,8 @@ pub struct AdminClient {
 }
 
 impl Chore {
-    /// Returns the state expected after this admin operation: a topic's partition count, or a
-    /// group's committed offsets. A deleted topic or offset has the value `ABSENT`.
+    /// Returns what the cluster should hold after this admin operation: a topic's partition count,
+    /// or a group's committed offsets. A deleted topic or offset has the value `ABSENT`.
     fn results(&self) -> Vec<(Subject, i64)> {
         match self {
             Self::CreateTopic(topic, count) | Self::GrowTopic(topic, count) => {
@@ -277,7 +279,7 @@ impl Chore {
 }
 
 impl AdminClient {
-    /// Creates an idle admin client.
+    /// Creates an idle simulated admin client. The topics that it creates get `replication_factor`.
     pub fn new(config: SessionConfig, replication_factor: i16) -> Self {
         Self {
             session: Session::new(config),
@@ -308,8 +310,9 @@ impl AdminClient {
         self.chores.front()
     }
 
-    /// Returns the possible values of each topic's partition count and of each committed offset.
-    /// There may be several, since an unanswered request may or may not have taken effect.
+    /// Returns what the simulated admin client expects each topic's partition count and each
+    /// committed offset to be. Each may have several possible values, since an unanswered request
+    /// may or may not have taken effect.
     pub fn ledger(&self) -> &BTreeMap<Subject, Known> {
         &self.ledger
     }

@@ -8,8 +8,8 @@ use ottla_base::tree::BTreeMap;
 /// An event's time and sequence number. Events of one instant happen in the order of scheduling.
 pub type Place = (Instant, u64);
 
-/// The simulation's event queue, ordered by time and then by sequence number. An event that a fault
-/// reschedules keeps its sequence number.
+/// The simulation's queue of future events. Events due at the same time run in the order in which
+/// they were first scheduled, even if a fault has since delayed them.
 #[derive(Clone, Debug)]
 pub struct Agenda<E> {
     events: BTreeMap<Place, E>,
@@ -19,6 +19,7 @@ pub struct Agenda<E> {
 }
 
 impl<E> Agenda<E> {
+    /// Creates an empty queue of scheduled simulation events.
     pub fn new() -> Self {
         Self { events: BTreeMap::new(), next_number: 0, last: (Instant(0), 0) }
     }
@@ -39,7 +40,7 @@ impl<E> Agenda<E> {
         Some(first.remove_entry())
     }
 
-    /// Returns how many events have been taken since simulated time last advanced. A very large
+    /// Returns how many events have been dequeued since simulated time last advanced. A very large
     /// count reveals a state machine that keeps waking itself.
     pub fn taken_at_once(&self) -> u32 {
         self.last.1

@@ -221,9 +221,9 @@ pub struct Checkers {
 }
 
 impl Checkers {
-    /// Creates the invariant checkers with the weaker rules that hold for several brokers. Only
-    /// idempotent producers are guaranteed order, and uncommitted records may vanish. Each replica
-    /// also runs retention and compaction by itself.
+    /// Creates the invariant checkers for a multi-broker simulation, which guarantees less than a
+    /// single broker. Only idempotent producers keep their order, uncommitted records may vanish,
+    /// and replicas run retention and compaction independently.
     pub fn of_cluster() -> Self {
         Self { is_cluster: true, ..Self::default() }
     }
@@ -233,13 +233,15 @@ impl Checkers {
         &self.exercised
     }
 
+    /// Returns the invariant violations found in the simulation so far, each with its checker and
+    /// message.
     pub fn violations(&self) -> &[(Checker, String)] {
         &self.violations
     }
 
-    /// Records that a bit flip was injected into the batch at `offset`. `fresh_from` is where the
-    /// log will end if recovery truncates that batch. `is_cold` means that the batch was synced, so
-    /// recovery need not read it.
+    /// Tells the checkers that the simulation has corrupted the batch at `offset`. `fresh_from` is
+    /// the log end offset if recovery truncates that batch. `is_cold` means that the batch was
+    /// already synced, so recovery may skip it and miss the damage.
     pub fn damaged(&mut self, topic: &str, partition: i32, offset: i64, fresh_from: i64, is_cold: bool) {
         let partition = TopicPartition { topic: topic.into(), partition };
         self.damage = Some(Damage { partition, offset, fresh_from, is_cold, is_told: false });
@@ -257,8 +259,9 @@ impl Checkers {
         self.damage.as_ref().is_some_and(is_it)
     }
 
-    /// Notes that the broker has truncated or refused the log of partition `name`. Returns true if
-    /// this was expected, because the simulation had flipped a bit in that log.
+    /// Notes that the broker has found the log of partition `name` corrupt, and has truncated or
+    /// rejected it. Returns true if that was expected, because the simulation had flipped a bit in
+    /// that log.
     pub fn refused(&mut self, name: &str) -> bool {
         let Some(damage) = &mut self.damage else { return false };
         let is_it = damage.partition.to_string() == name;
@@ -266,8 +269,8 @@ impl Checkers {
         is_it
     }
 
-    /// Counts the host's failed partitions in the log directory with the index `device`. Returns 0
-    /// if the host is missing or not running.
+    /// Counts the host's failed partitions in its log directory number `device`. Returns 0 if the
+    /// host is missing or not running.
     pub fn failed_in(&self, host: Option<&Host<SimDisk>>, device: usize) -> usize {
         let shards = host.and_then(|host| host.node()).map(|node| node.shards.iter()).into_iter().flatten();
         shards
@@ -290,17 +293,17 @@ impl Checkers {
         self.acknowledged.extend(records);
     }
 
-    /// Tells the checkers that a producer is about to send the record `order`. Only tombstones are
-    /// noted. Until one is acknowledged, the checkers accept its key as either present or deleted.
+    /// Tells the checkers that a producer is about to send the record `order`. This matters only
+    /// for a tombstone: until it is acknowledged, its key may validly be present or deleted.
     pub fn ordered(&mut self, order: &Order) {
         let Some(key) = order.key_bytes().filter(|_| order.padding.is_none()) else { return };
         let partition = TopicPartition { topic: order.topic.into(), partition: order.partition };
         self.histories.entry(partition).or_default().deletes(digest(&[&key]));
     }
 
-    /// Notes that an administrator or retention deletes the records before offset `below`, so that
-    /// a group that skips them violates no invariant. This holds even if the next leader still has
-    /// them, since an isolated leader can advance its log start alone.
+    /// Tells the checkers that consumers may skip the offsets before `below`, because an
+    /// administrator or retention deleted them. This holds even if the next leader still has those
+    /// records, since an isolated leader can advance its log start alone.
     pub fn deletes_records(&mut self, partition: &TopicPartition, below: i64) {
         let pass = |up_to: &mut i64| *up_to = (*up_to).max(below);
         pass(self.forgiven.entry(partition.clone()).or_default());
@@ -309,14 +312,14 @@ impl Checkers {
         }
     }
 
-    /// Stores the partition counts and committed offsets that the admin client expects, for later
-    /// snapshots to be checked against.
+    /// Stores the partition counts and committed offsets that the simulated admin client expects.
+    /// The broker's actual state is later checked against them.
     pub fn told(&mut self, ledger: &BTreeMap<Subject, Known>) {
         self.ledger.clone_from(ledger);
     }
 
-    /// Checks that a producer whose records were all delivered never needed a new producer id.
-    /// `times` is how often it got one. That is allowed only after a power loss or injected
+    /// Checks `times`, the number of times that a producer whose records were all delivered needed
+    /// a new producer id. It must be zero unless the simulation has injected a power loss or
     /// corruption.
     pub fn renewed(&mut self, producer: u32, times: u64) {
         let holds = times == 0 || self.power_losses > 0 || self.damage.is_some();
@@ -325,8 +328,8 @@ impl Checkers {
         });
     }
 
-    /// Tells whether each of the consumer `groups` has read the record identified by `tag`. Also
-    /// returns true if they may skip that record because of a power loss or a deletion.
+    /// Tells whether all consumer `groups` have read the record identified by `tag`. A record that
+    /// was deleted, or that a power loss may have destroyed, counts as read.
     pub fn all_have_read(&self, tag: Tag, groups: &[(&'static str, usize)]) -> bool {
         let is_forgiven = |ack: &Acknowledged| {
             let below = self.forgiven.get(&ack.partition).copied().unwrap_or(0);
@@ -339,8 +342,9 @@ impl Checkers {
         groups.iter().all(|(group, _)| self.read_tags.get(group).is_some_and(|tags| tags.contains(&tag)))
     }
 
-    /// Checks and records the events that a consumer group member has reported, such as
-    /// assignments, revocations and errors.
+    /// Checks the simulation's invariants against a group member's assignments, revocations and
+    /// errors, such as that a partition has one owner per generation. Remembers the events for
+    /// later checks.
     pub fn read(&mut self, group: &'static str, member: usize, events: Vec<Read>) {
         for event in events {
             match event {
@@ -398,10 +402,10 @@ impl Checkers {
         }
     }
 
-    /// Counts a group member's rewind from the offset `next` to `offset`, and returns whether it is
-    /// allowed. One rewind is allowed per power loss. On a topic whose records get deleted, one per
-    /// restart is allowed if that is more. There an isolated leader may advance its log start
-    /// offset alone, so a reader may later reset to another leader's lower start offset.
+    /// Records that a consumer read `offset` when `next` was expected, and tells whether the
+    /// injected faults excuse this rewind. Each power loss excuses one. On a topic with retention,
+    /// the limit is the number of restarts if that is higher. An isolated leader may advance its
+    /// log start offset alone, so the consumer may later reset to another leader's lower one.
     fn may_go_back(&mut self, member: usize, partition: &TopicPartition, offset: i64, next: i64) -> bool {
         let times = self.went_back.entry((member, partition.clone())).or_default();
         *times += 1;
@@ -659,7 +663,8 @@ impl Checkers {
         }
     }
 
-    /// Checks the lookup by timestamp for some of a log's records.
+    /// Checks that looking up a timestamp in `log` finds the first record at or after it. Tries the
+    /// timestamps of a sample of `records`.
     fn check_timestamp_lookups(
         &mut self,
         name: &TopicPartition,
@@ -678,23 +683,24 @@ impl Checkers {
         }
     }
 
-    /// Checks that a corrupt batch still found at `offset` is the one with the injected bit flip.
-    /// It must also have been synced before the flip, since recovery may skip only synced batches.
+    /// Checks that recovery was allowed to miss the corrupt batch at `offset`. It must be the batch
+    /// in which the simulation flipped a bit, and must have been synced before that, since recovery
+    /// rechecks all unsynced batches.
     fn check_corrupt_batch(&mut self, name: &TopicPartition, offset: i64) {
         let Some(damage) = self.damage.clone() else { return };
         let holds = damage.is_cold && damage.offset == offset;
         self.check(Checker::CorruptionRefused, holds, || format!("{name}: {damage:?} is still there"));
     }
 
-    /// Returns the first offset at which the partition may hold records written after the simulator
-    /// corrupted its log. Returns 0 if the log was not corrupted.
+    /// Returns the offset from which the partition's records may be newer than the corruption that
+    /// the simulator injected. Returns 0 if its log was not corrupted.
     fn fresh_from(&self, name: &TopicPartition) -> i64 {
         let is_it = |damage: &&Damage| damage.partition == *name;
         self.damage.as_ref().filter(is_it).map_or(0, |damage| damage.fresh_from)
     }
 
-    /// Adds newly acknowledged records to their partitions' expected histories, and reports any
-    /// that contradict those.
+    /// Adds the records acknowledged to producers since the last call to the model of what each
+    /// partition must contain. Reports a violation if a record contradicts that model.
     pub fn learn_acknowledged(&mut self) {
         let fresh = self.acknowledged.split_off(self.acknowledged_known);
         for ack in fresh {
@@ -758,8 +764,9 @@ impl Checkers {
         }
     }
 
-    /// Checks that a log has the same records before and after a restart, where their offsets
-    /// overlap.
+    /// Checks that a restart has not changed a log's records, in the offset range that `before` and
+    /// `after` share. `kept` says how much data had to survive the restart. A compacted log may
+    /// have fewer records afterwards.
     fn check_same_records(
         &self,
         name: &TopicPartition,
@@ -798,14 +805,14 @@ impl Checkers {
         }
     }
 
-    /// Counts a restart of the simulated broker, before it takes place.
+    /// Tells the invariant checkers that the simulated broker is about to restart.
     pub fn starts_again(&mut self) {
         self.restarts += 1;
     }
 
     /// Checks that a node has kept its data across a kill and restart, by comparing snapshots of
-    /// its logs. `death` says whether each whole log must survive, or only its synced prefix.
-    /// `weak` is the index of a failed disk, on which only synced data must survive.
+    /// its logs. `death` says how much must survive: everything, or only what was synced. On the
+    /// failed disk with index `weak`, only synced data must survive.
     pub fn restarted(&mut self, before: &Snapshot, after: &Snapshot, death: Kept, weak: Option<usize>) {
         for (name, log) in &after.logs {
             self.check(Checker::NothingLeftOver, log.leftovers.is_empty(), || {
@@ -891,7 +898,8 @@ impl Checkers {
         });
     }
 
-    /// Checks at the end of a run that every group has read every record.
+    /// Checks at the end of a simulation that each of the consumer groups has read every record in
+    /// `last`, the final state of the logs.
     pub fn finish(&mut self, last: &Snapshot, groups: &[(&'static str, usize)]) {
         for (group, _) in groups {
             let tags = self.read_tags.get(group).cloned().unwrap_or_default();
@@ -921,9 +929,9 @@ impl Snapshot {
         Some((log.device, log.recovery_point))
     }
 
-    /// Looks up the value that `subject` has in this snapshot: a topic's partition count or a
-    /// group's committed offset. Also returns the invariant that checks that value. Returns `None`
-    /// if the group has no coordinator.
+    /// Returns the topic's partition count or the group's committed offset that `subject` names, as
+    /// of this snapshot of the cluster. It comes with the checker that reports a wrong value.
+    /// Returns `None` if the group has no coordinator.
     fn at(&self, subject: &Subject) -> Option<(Checker, i64)> {
         match subject {
             Subject::Topic(name) => {

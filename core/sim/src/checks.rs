@@ -11,7 +11,8 @@ pub struct Checks<P> {
 }
 
 impl<P: Copy + Ord> Checks<P> {
-    /// Counts one check of an invariant, and records a violation unless `is_kept`.
+    /// Counts one check of the invariant `promise`. If `is_kept` is false, records a violation with
+    /// the message that `sentence` builds.
     pub fn check(&mut self, promise: P, is_kept: bool, sentence: impl FnOnce() -> String) {
         *self.exercised.entry(promise).or_default() += 1;
         if !is_kept {

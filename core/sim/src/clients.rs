@@ -43,7 +43,7 @@ impl Clients {
         Self { bootstrap, admin, producers: Vec::new(), members: Vec::new(), next_member: 0 }
     }
 
-    /// Starts the producers and the groups.
+    /// Starts the simulation's producers and the members of its consumer groups.
     pub fn start(&mut self, world: &mut World, rng: &mut Rng) {
         for (id, _) in (0..).zip(PRODUCERS) {
             self.producers.push((world.spawn(Client::producer(&self.bootstrap, id, rng.fork())), id));
@@ -58,8 +58,8 @@ impl Clients {
         world.program(self.admin).is_some_and(Client::is_idle)
     }
 
-    /// Passes the consumers' events to the invariant checkers, and replaces any consumer that was
-    /// refused. Reports each refused admin operation as a violation.
+    /// Reports to the invariant checkers what the simulated consumers have read, and any rejected
+    /// admin operation as a violation. A consumer that the broker has rejected is replaced.
     pub fn listen(&mut self, world: &mut World, checkers: &mut Checkers) {
         for index in 0..self.members.len() {
             let Member { process, group, number } = self.members[index];
@@ -110,8 +110,9 @@ impl Clients {
         Member { process: world.spawn(client), group, number }
     }
 
-    /// Sends one last record from each producer to each partition for which `is_wanted` holds, and
-    /// returns their tags. All groups must eventually read them.
+    /// Sends a final record from each producer to each partition, and returns the tags that
+    /// identify those records. All consumer groups must eventually read them. `is_wanted` filters
+    /// by topic, partition and producer id.
     pub fn send_last(
         &self,
         world: &mut World,
@@ -131,8 +132,9 @@ impl Clients {
         last
     }
 
-    /// Describes the clients' unfinished work: busy producers, a pending admin operation, and the
-    /// first record in `last` that some group has not read.
+    /// Describes what the simulated clients have yet to finish. There is a line for each busy
+    /// producer, and for a pending admin operation. A further line names the first of the records
+    /// `last` that a consumer group has yet to read.
     pub fn waiting(&self, world: &World, checkers: &Checkers, last: &[Tag]) -> Vec<String> {
         let is_busy = |process| !world.program(process).is_some_and(Client::is_idle);
         let producers = self.producers.iter().filter(|(process, _)| is_busy(*process));

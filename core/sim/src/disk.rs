@@ -41,8 +41,8 @@ pub trait Disk: LogStore + Clone {
         Ok((formatted.cluster_id, formatted.directories))
     }
 
-    /// Takes the copy of the disk that was saved when an injected crash interrupted the process's
-    /// writes. Returns `None` if there was no such crash.
+    /// Takes the snapshot of the disk made when an injected crash interrupted the process's writes.
+    /// Returns `None` if there was no such crash.
     fn take_remains(&mut self) -> Option<Self> {
         None
     }

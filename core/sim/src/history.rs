@@ -110,7 +110,8 @@ pub struct Findings {
 }
 
 impl History {
-    /// Counts a tombstone that was sent for `key`.
+    /// Notes that a simulated producer has sent a tombstone for `key`, which is not yet
+    /// acknowledged.
     pub fn deletes(&mut self, key: u64) {
         *self.deletions.entry(key).or_default() += 1;
     }
@@ -138,16 +139,17 @@ impl History {
         }
     }
 
-    /// Returns whether `record` matches what the log was earlier seen to hold at its offset. Also
-    /// returns true if nothing is known about that offset, since a record may be written and
-    /// removed between two snapshots of the log.
+    /// Tells whether `record` agrees with what the simulation earlier saw at its offset in the log.
+    /// An offset that was never seen counts as agreeing, since a record may be written and removed
+    /// between two inspections.
     pub fn has_held(&self, record: &Stored) -> bool {
         let is_it = |known: &KnownRecord| known.key == record.key && known.tag == record.tag;
         record.offset < self.log_start_offset || self.known.get(&record.offset).is_none_or(is_it)
     }
 
-    /// Stops expecting the unsynced records that a fault has removed. `before` and `after` are the
-    /// log's contents before and after the fault.
+    /// Removes from the simulation's expected log the unsynced records that a fault has destroyed,
+    /// since losing them is allowed. `before` and `after` are the log's contents before and after
+    /// the fault.
     pub fn lost(&mut self, before: &StoredLog, after: &StoredLog) {
         self.known.retain(|offset, _| {
             // A record that was missing before the fault was not lost to it.
@@ -209,7 +211,8 @@ impl History {
     }
 
     /// Checks that compaction has kept each key's newest record, and adds the results to
-    /// `findings`. A tombstone may be missing only after `delete.retention.ms`.
+    /// `findings`. If that record is a tombstone, it may be gone once `delete.retention.ms` has
+    /// passed.
     fn look_at_keys(&self, log: &StoredLog, now: Timestamp, findings: &mut Findings) {
         let mut newest: BTreeMap<u64, (i64, &KnownRecord)> = BTreeMap::new();
         for (offset, known) in &self.known {

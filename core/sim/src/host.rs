@@ -55,7 +55,8 @@ pub struct Host<S: LogStore> {
 }
 
 impl<S: LogStore + Clone> Host<S> {
-    /// Creates a machine whose broker is not running yet.
+    /// Creates a simulated machine whose broker is not running yet. `planted` selects any
+    /// deliberate bug to inject into the broker.
     pub fn new(config: Arc<BrokerConfig>, store: S, planted: Planted) -> Self {
         // A single node's default listener is for clients on its own machine, and there are none
         // here.
@@ -83,7 +84,8 @@ impl<S: LogStore + Clone> Host<S> {
         self.node.as_ref()
     }
 
-    /// Returns the running broker, or its state when its process ended, for display.
+    /// Returns the state of this simulated host's broker, for display. If the broker's process has
+    /// ended, this is its final state.
     pub fn last_node(&self) -> Option<&Node<S>> {
         self.node.as_ref().or(self.remains.as_ref())
     }
@@ -93,7 +95,8 @@ impl<S: LogStore + Clone> Host<S> {
         self.incarnation
     }
 
-    /// Starts the broker.
+    /// Starts the node on this simulated host, and returns its first effects for the simulation to
+    /// perform.
     pub fn start(&mut self, now: Now, seed: u64) -> Result<Vec<Effect<S>>, String> {
         self.incarnation += 1;
         self.is_let_in = false;
@@ -164,8 +167,8 @@ impl<S: LogStore + Clone> Host<S> {
         self.effects = Effects::default();
     }
 
-    /// Discards the copy of the broker's state that was kept when its process ended. Call it when
-    /// that copy no longer matches the disk.
+    /// Discards the simulator's copy of the broker's state from when its process ended. Call it
+    /// once the disk has changed and no longer matches that copy.
     pub fn forget(&mut self) {
         self.remains = None;
     }
@@ -207,8 +210,8 @@ impl<S: LogStore + Clone> Host<S> {
     }
 
     /// Returns the name of the listener on `port`, if it accepts connections now. A controller
-    /// listener accepts them once the node has started up. A broker listener also waits until the
-    /// cluster has admitted the broker.
+    /// listener does so once the node has started up, and a broker listener only once the cluster
+    /// has also admitted the broker.
     pub fn admits(&mut self, port: u16) -> Option<&str> {
         if !self.is_open() {
             return None;
@@ -230,7 +233,8 @@ impl<S: LogStore + Clone> Host<S> {
         listener.map(|listener| listener.name.as_str())
     }
 
-    /// Handles an event on an outgoing link of one of the node's state machines.
+    /// Delivers a network event from one of the simulated node's outgoing connections to `owner`,
+    /// the state machine that opened that connection.
     pub fn linked(&mut self, now: Now, owner: LinkOwner, event: LinkEvent) -> Vec<Effect<S>> {
         self.deliver(now, linked(owner, event))
     }
@@ -263,8 +267,8 @@ impl<S: LogStore + Clone> Host<S> {
         self.node.as_ref().and_then(Node::deadline)
     }
 
-    /// Clones the running broker and its disk, and opens every partition log in the clone that is
-    /// not open yet. Checkers can then inspect all logs without affecting the run.
+    /// Returns a clone of the running broker and its disk, with every partition log opened.
+    /// Checkers can inspect the clone without affecting the simulation.
     pub fn all_open(&self) -> Option<(Node<S>, S)> {
         let (mut node, mut store) = (self.node.clone()?, self.store.clone());
         let (mut effects, mut traces) = (Effects::default(), Traces::default().with(self.traces.planted()));

@@ -41,7 +41,9 @@ impl Host<SimDisk> {
     }
 }
 
-/// Returns `log_dirs` with the one at `index` replaced by an empty directory, or dropped.
+/// Returns the `log.dirs` list of a node that has lost the directory at `index`. The entry is
+/// removed if `is_dropped`. Otherwise it points to an empty directory, as if its disk were not
+/// mounted.
 pub(crate) fn without_log_dir(log_dirs: &[String], index: usize, is_dropped: bool) -> Vec<String> {
     let mut left = log_dirs.to_vec();
     left.splice(index..=index, (!is_dropped).then(|| UNMOUNTED.to_owned()));
@@ -49,9 +51,9 @@ pub(crate) fn without_log_dir(log_dirs: &[String], index: usize, is_dropped: boo
 }
 
 impl Scenario {
-    /// Restarts the simulated broker with one of its log directories missing. Checks that the
-    /// broker either keeps every record, or refuses to start and changes no file. After a refusal,
-    /// starts it with all its directories listed in a different order.
+    /// Tests a restart of the simulated broker with one log directory missing. The broker must
+    /// either keep every record, or refuse to start without changing a file. After a refusal, it
+    /// must start with all its directories back, even in a different order.
     pub(super) fn mix_up_disks(&mut self) {
         let own = self.host().map(|host| host.config.log_dirs.clone()).unwrap_or_default();
         if own.len() < 2 {

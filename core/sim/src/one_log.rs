@@ -55,8 +55,9 @@ pub enum LogFault {
 }
 
 impl LogFault {
-    /// Returns all faults to inject. Crashes at directory creation or file truncation are not
-    /// listed separately, since those operations happen only while a log is being opened.
+    /// Lists the faults that the single-log simulation injects. `DeathOpening` stands for the
+    /// crashes at directory creation and file truncation, which happen only while a log is being
+    /// opened.
     pub fn all() -> Vec<Self> {
         let only_opening = |op: &DiskOp| matches!(op, DiskOp::CreateDirectory | DiskOp::Truncate);
         let ops = DiskOp::ALL.into_iter().filter(|op| !only_opening(op));
@@ -383,8 +384,8 @@ impl Run {
         log.settle(&mut self.disk)
     }
 
-    /// Syncs the files and directories of a flush plan, or sometimes the whole data directory, and
-    /// checks that this succeeds.
+    /// Syncs the files and directories in `plan` on the simulated disk, and checks that this
+    /// succeeds. One call in four, at random, syncs the whole data directory instead.
     fn sync(&mut self, plan: &Plan) {
         let files = plan.files.iter().copied().map(SyncTarget::File);
         let directories = plan.directories.iter().cloned().map(SyncTarget::Directory);
@@ -397,7 +398,7 @@ impl Run {
         self.check(LogChecker::Opens, outcome == SyncOutcome::Done, || format!("{outcome:?}"));
     }
 
-    /// Stops or kills the log's process in a random way, and opens the log again.
+    /// Simulates a clean stop, crash or power loss, chosen at random, and then reopens the log.
     fn end(&mut self) {
         let is_power_loss = self.rng.chance(1, 2);
         let op = DiskOp::ALL[usize::try_from(self.random_below(DiskOp::ALL.len() as i64)).unwrap_or(0)];
@@ -442,8 +443,8 @@ impl Run {
         self.open(flipped, is_power_loss || at_least);
     }
 
-    /// Simulates a power loss on the log's disk. Sometimes it also leaves a stale clean-shutdown
-    /// marker.
+    /// Simulates a power loss on the log's disk. Sometimes it also marks the shutdown as clean, to
+    /// test recovery with a stale marker.
     fn lose_power(&mut self) {
         let mut rng = self.rng.fork();
         self.disk.power_loss(&mut rng);
@@ -454,9 +455,9 @@ impl Run {
         }
     }
 
-    /// Runs random log operations until the simulated process dies. Returns the expected batches,
-    /// durable offset and checkpoint from before the fatal operation, or `None` if the process
-    /// survives `DYING_STEPS` operations.
+    /// Runs random log operations until the simulated process crashes. Returns the log's expected
+    /// state just before the last operation: its batches, durable offset and checkpoint. Returns
+    /// `None` if there is no crash within `DYING_STEPS` operations.
     fn run_until_dead(&mut self) -> Option<(Vec<AppendedBatch>, i64, Checkpoint)> {
         for _ in 0..DYING_STEPS {
             let before = (self.model.clone(), self.durable, self.checkpoint);

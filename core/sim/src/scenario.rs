@@ -338,8 +338,8 @@ impl Scenario {
         self.enter_down_phase(left, death)
     }
 
-    /// Kills the broker as `death` specifies, and returns `Phase::Down`. `left` is the number of
-    /// load steps that remain in the run.
+    /// Kills the simulated broker in the manner `death`, and returns the scenario's next phase,
+    /// `Phase::Down`. `left` is the number of workload steps still to run.
     fn enter_down_phase(&mut self, left: u64, death: Death) -> Phase {
         let (before, kept) = self.kill(death);
         Phase::Down { left, death, kept, before: before.map(Box::new) }
@@ -373,7 +373,8 @@ impl Scenario {
         usize::try_from(self.rng.below(bound as u64)).unwrap_or(0)
     }
 
-    /// Draws a random record for a producer to send.
+    /// Generates a random instruction for a simulated producer: the topic, partition, key and size
+    /// of one record to send.
     fn random_record(&mut self) -> Order {
         let topic = TOPICS[self.random_below(TOPICS.len())];
         let key = is_compacted(topic).then(|| self.rng.below(KEYS));
@@ -387,7 +388,8 @@ impl Scenario {
         i32::try_from(self.rng.below(PARTITIONS.unsigned_abs().into())).unwrap_or(0)
     }
 
-    /// Gives the admin client a random task on a scratch topic or group, or sometimes none.
+    /// Gives the simulated admin client a random operation, such as deleting a group, on a topic or
+    /// group reserved for that purpose. Sometimes it randomly does nothing.
     fn administer(&mut self) {
         let chore = match self.rng.below(8) {
             0 | 1 => self.random_topic_task(),
@@ -550,8 +552,8 @@ impl Scenario {
         (before, kept)
     }
 
-    /// Shuts the broker down cleanly, and checks that it exits in time. Returns a copy of its host
-    /// from just before the exit.
+    /// Shuts the simulated broker down cleanly, and checks that it exits in time. Returns a
+    /// snapshot of the broker's simulated machine from just before the exit.
     fn stop(&mut self) -> Option<Host<SimDisk>> {
         self.world.stop_host(BROKER);
         let before = self.run_until_dead(STOP_MAX_US);
@@ -569,15 +571,16 @@ impl Scenario {
         }
     }
 
-    /// Arranges for the broker to die after a random number of disk operations of the kind `op`.
+    /// Arranges for the simulated broker to crash after a random number of disk operations of the
+    /// kind `op`.
     fn plan_death(&mut self, op: DiskOp) {
         let most = if op == DiskOp::Write { DYING_WRITES } else { DYING_OTHERS };
         let after = self.rng.below(most);
         self.with_disk(|disk| disk.die_at(op, after));
     }
 
-    /// Cancels the broker crash that was scheduled for a disk operation. Returns `true` if one was
-    /// scheduled and had not happened.
+    /// Cancels the broker crash that was set to happen at a future disk operation. Returns `true`
+    /// if such a crash was still pending.
     fn live_on(&mut self) -> bool {
         self.world.host_mut(BROKER).is_some_and(|host| host.store.live_on())
     }
@@ -618,9 +621,9 @@ impl Scenario {
         self.checkers.learn_acknowledged();
     }
 
-    /// Restarts the broker after a random downtime, and compares its data with the snapshot
-    /// `before`. `kept` says how much must have survived. A bit flip may be injected first, or
-    /// another crash during the start.
+    /// Restarts the broker after a random downtime, and checks what data survived. `before` is the
+    /// data before the stop, and `kept` says how much must remain. May also inject a bit flip on
+    /// disk, or a second crash during start-up.
     fn start_again(&mut self, death: Death, mut kept: Kept, mut before: Option<Box<Snapshot>>) {
         self.advance_while_down();
         let mut weak = self.repair(death);
@@ -657,9 +660,9 @@ impl Scenario {
         self.check_restart(before.as_deref(), kept, weak);
     }
 
-    /// Checks that a restarted broker still has the data in the snapshot `before`; `kept` says how
-    /// much must survive. `weak` is the index of a failed disk, on which only synced data must
-    /// survive. Returns `false` if the broker is not running.
+    /// Checks that a broker's restart has lost no more data than `kept` allows, compared with the
+    /// snapshot `before`. `weak` is the index of a failed disk, which may lose all unsynced data.
+    /// Returns `false` if the broker is not running.
     pub(super) fn check_restart(
         &mut self,
         before: Option<&Snapshot>,

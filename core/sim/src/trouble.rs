@@ -16,7 +16,7 @@ const SOUND_MAX: u64 = 20;
 /// The bytes at the start of a batch that its checksum does not cover.
 const UNCHECKED_BYTES: usize = 21;
 
-/// The fault injected into a device.
+/// A fault injected into a simulated disk, and whether it has made an operation fail yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Injected {
     pub device: usize,
@@ -26,8 +26,8 @@ pub struct Injected {
 }
 
 impl Scenario {
-    /// Injects a random disk fault, unless one is already active. If the active fault is a full
-    /// disk and no partition has failed on that disk, frees the space instead.
+    /// Injects a random disk fault, if none is active. If an earlier call filled a disk, this call
+    /// frees the space instead, unless a partition has already failed on that disk.
     pub(super) fn inject_disk_fault(&mut self) {
         if let Some(Injected { fault: Fault::DiskFull, device, .. }) = self.trouble {
             // There is room again.
@@ -53,9 +53,9 @@ impl Scenario {
         self.trouble = Some(Injected { device, fault, has_struck: false });
     }
 
-    /// Advances time, and checks the effects of any active disk fault. Returns `None` if the broker
-    /// still runs. Otherwise returns `Phase::Down`, with `left` as the number of simulation steps
-    /// that remain. The broker may exit only if a log directory that it needs has failed.
+    /// Advances the simulation by `microseconds`, checking that an injected disk fault stops the
+    /// broker only if it needs the failed log directory. Returns `None` if the broker still runs,
+    /// and otherwise `Phase::Down` with `left` steps to go.
     pub(super) fn pass_in_trouble(&mut self, left: u64, microseconds: u64) -> Option<Phase> {
         let Some(trouble) = self.trouble else {
             self.advance(microseconds);
@@ -81,8 +81,8 @@ impl Scenario {
         Some(Phase::Down { left, death, kept: Kept::AtLeastEverything, before: before.map(Box::new) })
     }
 
-    /// Adds the injected disk fault to the run's fault counts, the first time that it is seen to
-    /// have made a disk operation fail.
+    /// Counts the currently injected disk fault in the simulation's statistics, once it has
+    /// actually made an operation fail. Each injected fault is counted only once.
     pub(super) fn count_disk_fault(&mut self) {
         let Some(mut trouble) = self.trouble.filter(|trouble| !trouble.has_struck) else { return };
         if self.host().is_some_and(|host| host.store.refusals(trouble.device) > 0) {
@@ -134,7 +134,9 @@ impl Scenario {
         (was_stopped && death.is_power_loss).then_some(device)
     }
 
-    /// Flips a bit in a record while the broker is down. Only some runs do this, and at most once.
+    /// Simulates disk corruption by sometimes flipping a bit in a stored record while the broker is
+    /// down, at most once in a run. `before` describes the logs before the broker stopped; without
+    /// it nothing happens.
     pub(super) fn flip_a_bit(&mut self, before: Option<&Snapshot>) {
         let Some(before) = before.filter(|_| !self.checkers.has_damage() && self.rng.chance(1, 6)) else {
             return;

@@ -37,12 +37,12 @@ pub const DELETE_RETENTION_MS: i64 = 1_500;
 /// The number of keys in a compacted partition.
 pub const KEYS: u64 = 9;
 
-/// Returns whether a topic is compacted.
+/// Tells, by its name, whether one of the simulated workload's topics is compacted.
 pub fn is_compacted(topic: &str) -> bool {
     matches!(topic, "latest-topic" | "ledger-topic" | OFFSETS_TOPIC)
 }
 
-/// Returns whether retention deletes a topic's old records.
+/// Tells whether this is one of the simulation's topics whose old records are deleted by retention.
 pub fn is_shortened(topic: &str) -> bool {
     matches!(topic, "other-topic" | "ledger-topic")
 }
@@ -92,8 +92,8 @@ impl Tag {
         Some(Self { producer: u32::from_be_bytes(*producer), number: u32::from_be_bytes(*number) })
     }
 
-    /// Reads the producer and number that identify a workload's record. They come from its `value`,
-    /// or from its first `header` if it is a tombstone.
+    /// Reads a simulated record's identity, its producer and record number, from `value`. A
+    /// tombstone has no value, so its identity is read from its first header.
     pub fn of<'a>(value: Option<&'a [u8]>, header: Option<&'a [u8]>) -> Option<Self> {
         Self::read(value.or(header)?)
     }
@@ -133,7 +133,8 @@ pub const PRODUCERS: [ProducerKind; 4] =
 const SEQUENCES_LEFT: i32 = 4;
 
 impl ProducerKind {
-    /// Returns the kind of the producer with this id.
+    /// Returns the kind of the simulated producer with this id. Consecutive ids cycle through a
+    /// fixed list of kinds.
     pub fn of(producer: u32) -> Self {
         PRODUCERS[producer as usize % PRODUCERS.len()]
     }
@@ -196,7 +197,8 @@ struct SentRecord {
     timestamp: Timestamp,
 }
 
-/// A group member that collects its events for the checkers.
+/// A simulated member of a consumer group. It records what it reads, for the simulation's invariant
+/// checks.
 #[derive(Clone, Debug)]
 pub struct ConsumerClient {
     /// The group id.
@@ -354,14 +356,14 @@ impl ProducerClient {
         self.id
     }
 
-    /// Returns how often the producer took a new producer id, after a refused or abandoned sequence
-    /// number.
+    /// Returns how often the producer took a new producer id because a batch was refused or
+    /// abandoned, breaking its sequence numbers.
     pub fn renewed(&self) -> u64 {
         self.renewed
     }
 
-    /// Produces the record that `order` describes, tagged with this producer's id and a serial
-    /// number, and remembers it for the checks.
+    /// Produces one test record as `order` specifies. The record is tagged with this producer's id
+    /// and a serial number, so that the simulator's checks can recognise it later.
     fn send(&mut self, now: Now, compressors: &Compressors, order: Order) {
         let tag = Tag { producer: self.id, number: self.next };
         self.next += 1;
@@ -411,7 +413,7 @@ impl ProducerClient {
 }
 
 impl ConsumerClient {
-    /// Returns whether the member has had a fatal error.
+    /// Tells whether this simulated consumer has had a fatal error.
     pub fn is_refused(&self) -> bool {
         self.is_refused
     }
@@ -512,8 +514,8 @@ pub fn broker(rng: &mut Rng, directories: &[&str]) -> Arc<BrokerConfig> {
     configured(rng, directories, &[])
 }
 
-/// Builds a simulated broker's configuration, as [`broker`] does, with the log directories
-/// `directories` and the additional settings `more`.
+/// Builds a simulated broker's configuration from the workload's standard settings, the log
+/// `directories` and the extra settings `more`.
 pub fn configured(rng: &mut Rng, directories: &[&str], more: &[(&str, String)]) -> Arc<BrokerConfig> {
     const SETTINGS: [(&str, &str); 18] = [
         ("offsets.topic.num.partitions", "3"),

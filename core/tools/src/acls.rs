@@ -122,7 +122,7 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     Ok(Runner::with_admin(admin, Change { action, left, is_cleared: false }))
 }
 
-/// Rejects missing and conflicting options.
+/// Rejects missing and conflicting command-line options of `kafka-acls`.
 fn check(options: &Options) -> Result<(), String> {
     let has = |name| options.has(name);
     match (has("bootstrap-server"), has("bootstrap-controller")) {

@@ -46,8 +46,8 @@ pub struct Admin {
     exit_code: Option<i32>,
 }
 
-/// The access to the cluster that a tool needs when it is run with `--zookeeper`. It may need only
-/// metadata, at least one running broker, or connections to the brokers.
+/// The minimum that a tool run with `--zookeeper` needs from the cluster: just metadata, a running
+/// broker to place replicas on, or connections to the brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClusterRequirement {
     Metadata,
@@ -103,8 +103,8 @@ impl Admin {
         }
     }
 
-    /// Creates an admin client for a tool that accepts `--zookeeper`. It sends its Kafka requests
-    /// to that option's address, `connect`, since Ottla also serves them on its ZooKeeper port. It
+    /// Creates an admin client for a tool that accepts `--zookeeper`, whose value is `connect`.
+    /// Ottla's ZooKeeper port also answers Kafka admin requests, so the client sends them there. It
     /// uses the brokers instead if `connect` is `None` or `needs` is `ClusterRequirement::Brokers`.
     pub(crate) fn by_zookeeper(
         config: SessionConfig,
@@ -117,8 +117,7 @@ impl Admin {
         Self { port, patience: connect.map(Patience::new), ..Self::with(config) }
     }
 
-    /// Returns the ZooKeeper connection string if the tool reaches the cluster through the
-    /// ZooKeeper port, and otherwise `None`.
+    /// Returns the connection string if the tool was told to reach the cluster with `--zookeeper`.
     pub(crate) fn zookeeper(&self) -> Option<&str> {
         self.port.as_deref().map(ZooKeeperPort::connect)
     }
@@ -157,8 +156,8 @@ impl Admin {
         self.record_failure(now, &trouble);
     }
 
-    /// Handles a reply to a probe of the `--zookeeper` addresses. Switches to an ordinary broker
-    /// session if a broker answered.
+    /// Handles a reply while finding out what kind of server is at the `--zookeeper` addresses. If
+    /// it turns out to be a Kafka broker, the tool carries on as an ordinary Kafka client.
     fn handle_probe_reply(&mut self, now: Instant, reply: &Reply) {
         let Some(port) = &mut self.port else { return };
         match port.answered(now, reply) {
@@ -174,7 +173,8 @@ impl Admin {
     }
 
     /// Records a failed attempt to reach the cluster, so that the tool eventually warns and gives
-    /// up. Does nothing unless the tool was given `--zookeeper`.
+    /// up. Applies only with `--zookeeper`, where the tool waits for servers that may still be
+    /// starting.
     fn record_failure(&mut self, now: Instant, trouble: &Trouble) {
         if let Some(patience) = &mut self.patience {
             patience.failed(self.step_began.unwrap_or(now), now, trouble);
@@ -235,8 +235,8 @@ impl Admin {
         Turn::Wait
     }
 
-    /// Tells whether the tool can stop waiting for its current requests: all have been answered or
-    /// have failed, or one had no node to go to.
+    /// Tells whether the tool can stop waiting for its current requests. It can once every request
+    /// has a response or has failed, or if no destination was found for some request.
     fn is_answered(&self) -> bool {
         self.unaddressed
             || self.asked.iter().all(|call| self.requests.has_ended(call))
@@ -269,8 +269,8 @@ impl Admin {
         Turn::Answers(replies)
     }
 
-    /// Sends an admin request to `to`, in an API version within the range `versions`. The request
-    /// joins the current group of requests, whose replies `Admin::turn` returns together.
+    /// Sends an admin request to `to`, in an API version within the range `versions`. `Admin::turn`
+    /// later returns the replies to all outstanding requests together.
     pub fn ask<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -304,8 +304,8 @@ impl Admin {
         self.port.as_ref().map_or_else(|| self.requests.session().cluster(), |port| &port.cluster)
     }
 
-    /// Returns the destination of a request that any broker can answer. A tool that is connected to
-    /// controllers must send it to the active controller.
+    /// Returns where to send a request that needs no particular node. That is any broker, or the
+    /// active controller if the tool was bootstrapped from controllers.
     pub fn anyone(&self) -> Destination {
         match self.requests.session().cluster().controller {
             Some(active) if self.requests.session().config().controllers => Destination::Node(active),
@@ -318,8 +318,8 @@ impl Admin {
         self.cluster().brokers.keys().copied().collect()
     }
 
-    /// Schedules the tool's next group of requests for `now`, and restarts the time-out for giving
-    /// up.
+    /// Starts the command-line tool's next step: its requests become due at `now`, with a fresh
+    /// deadline for retries.
     pub fn proceed(&mut self, now: Instant) {
         self.state = State::Due(now);
         self.give_up = Some(now.plus_ms(PATIENCE_MS));

@@ -202,9 +202,9 @@ impl Steps for BalancerTool {
 }
 
 impl BalancerTool {
-    /// Handles the responses to the standard Kafka requests that are sent when the controller has
-    /// no balancer. It then shows the cluster's status, or unregisters a node that is ready for
-    /// removal.
+    /// Continues the command on a cluster without Ottla's balancer, where the tool falls back to
+    /// standard Kafka requests. From their `replies`, it shows the cluster's status or goes on to
+    /// unregister a node that is ready for removal.
     fn handle_fallback_replies(
         &mut self,
         cx: &mut ToolCx<'_>,

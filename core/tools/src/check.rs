@@ -108,7 +108,8 @@ impl Check {
     }
 }
 
-/// The file store, compression codecs and report that one check of the log directories works with.
+/// The context of one integrity check of the log directories: file access, compression codecs and
+/// the report of findings.
 struct Run<'a, S> {
     store: &'a mut S,
     compressors: &'a Compressors,

@@ -35,7 +35,8 @@ pub fn admin_session(options: &Options, environment: &Environment) -> Result<Ses
     Ok(SessionConfig { bootstrap: addresses(servers)?, controllers: controllers.is_some(), ..session })
 }
 
-/// Builds the client of an administrative tool that accepts `--zookeeper`.
+/// Builds the admin client for a tool that also accepts the legacy `--zookeeper` option. With that
+/// option, `needs` says whether metadata is enough or brokers must be running.
 pub(crate) fn admin(
     options: &Options,
     environment: &Environment,
@@ -135,7 +136,8 @@ impl Properties {
         self.0.consumer(client_id)
     }
 
-    /// Returns a consumer's group protocol. Rejects settings of the other protocol, as Kafka does.
+    /// Returns the protocol that `group.protocol` selects: classic or consumer (KIP-848). As in
+    /// Kafka, settings that apply only to the other protocol are rejected.
     pub fn group_protocol(&self, rng: &mut Rng) -> Result<GroupProtocol, String> {
         self.0.group_protocol(rng)
     }

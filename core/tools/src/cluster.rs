@@ -94,7 +94,7 @@ enum ClusterTool {
     Endpoints { controllers: bool, with_fenced: bool },
 }
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-cluster`, and starts that tool.
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let (command, mut options) = GRAMMAR.read(arguments).map_err(|misread| misread.exit(GRAMMAR.name, 1))?;
     let mut greeting = Output::default();

@@ -11,7 +11,8 @@ fn mapping_error(sentence: String) -> Refusal {
     Refusal::new("JsonMappingException", sentence)
 }
 
-/// Parses the JSON of a plan file. An error names the file and the position in it.
+/// Parses a JSON file given to a tool, such as a reassignment plan. An error names the file and the
+/// position in it.
 pub fn plan(path: &str, text: &str) -> Result<Json, Refusal> {
     const SENTENCE: &str = "The input string is not a valid JSON";
     let refused = |why: String| Refusal::new("AdminOperationException", format!("{SENTENCE}: {path}:{why}"));
@@ -56,7 +57,7 @@ pub fn number<N: std::str::FromStr>(value: &Json, name: &str) -> Result<N, Refus
     read.ok_or_else(|| mapping_error(format!("Expected `{name}` value, received {value}")))
 }
 
-/// Checks that a plan's version is 1, which is also the default.
+/// Checks that the `version` field of a tool's JSON input is 1 or absent.
 pub fn check_version(plan: &Json) -> Result<(), Refusal> {
     let version: i32 = object(plan)?.get("version").map_or(Ok(1), |version| number(version, "Integer"))?;
     match version {

@@ -167,7 +167,8 @@ impl Steps for Action {
 }
 
 impl Action {
-    /// Returns the response's error code, and the text to print on success.
+    /// Decodes the response to this delegation token command. Returns its error code, and the text
+    /// to print on success.
     fn read(&self, reply: &Reply) -> Result<(i16, String), Refusal> {
         let completed = |name, end| format!("Completed {name} operation. New expiry date : {}", date(end));
         Ok(match self {
@@ -232,7 +233,7 @@ fn token_row<'a>(
     line([id, &BASE64.encode(hmac), &owner, &requester, &renewers, &issued, &expires, &most])
 }
 
-/// Pads the cells of one row of the token table.
+/// Formats one row of the delegation token table, with fixed-width columns.
 fn line([id, hmac, owner, requester, renewers, issued, expires, most]: [&str; 8]) -> String {
     format!(
         "\n{id:15} {hmac:30} {owner:15} {requester:15} {renewers:25} {issued:15} {expires:15} {most:15}\n"

@@ -43,7 +43,7 @@ struct DeleteRecords {
     leaders: Option<ByLeader>,
 }
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-delete-records` and starts the tool.
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let failed = |refusal: Refusal| Exit { stdout: String::new(), stderr: refusal.complaint(), code: 1 };
     let options =

@@ -167,7 +167,8 @@ impl DumpLog {
         &self.files
     }
 
-    /// Dumps the files, passing the output to `say` as it is produced. Returns the exit code.
+    /// Runs `kafka-dump-log` on the chosen files, and returns the exit code. `say` receives the
+    /// output as it is produced. `lent` supplies the compression codecs and the working directory.
     pub fn run<S: LogStore>(&self, store: &mut S, lent: DumpLent<'_>, say: &mut dyn FnMut(Output)) -> i32 {
         let mut store = ReadOnly(store);
         let mut dump = Dump { tool: self, store: &mut store, lent, say, complaints: Mismatches::default() };
@@ -297,6 +298,7 @@ impl<S: LogStore> Dump<'_, S> {
         Ok(())
     }
 
+    /// Opens a file for `kafka-dump-log` to print. The error names the path.
     fn open(&mut self, path: &str) -> Result<S::File, Refusal> {
         self.store.open(path).map_err(|error| storage_error(path, &error))
     }
@@ -309,6 +311,7 @@ impl<S: LogStore> Dump<'_, S> {
         }
     }
 
+    /// Writes text to the standard output of `kafka-dump-log`.
     fn print(&mut self, stdout: String) {
         (self.say)(Output { stdout, ..Output::default() });
     }

@@ -18,12 +18,14 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Creates an error with a message and no exception class.
+    /// Creates a tool error that is printed as a plain message, without the Java exception class
+    /// that Kafka's tools often show.
     pub fn terse(message: impl Into<String>) -> Self {
         Self { class: String::new(), message: message.into() }
     }
 
-    /// Wraps an error from the cluster in an `ExecutionException`, as a Java future does.
+    /// Wraps a Kafka error in an `ExecutionException`, so that it prints as it does in Kafka's Java
+    /// tools. Other errors are unchanged.
     pub fn executed(self) -> Self {
         if !self.class.starts_with(ERRORS) {
             return self;
@@ -31,8 +33,8 @@ impl Refusal {
         Self { class: "java.util.concurrent.ExecutionException".into(), message: self.to_string() }
     }
 
-    /// Formats the error as most of Kafka's tools print it. The first line is the message. If the
-    /// error has a Java exception class, a second line gives that class and the message again.
+    /// Formats the error as most of Kafka's tools print it: the message, then a line
+    /// `ExceptionClass: message` if the error has a Java exception class.
     pub fn complaint(&self) -> String {
         let message = &self.message;
         if self.class.is_empty() { format!("{message}\n") } else { format!("{message}\n{self}\n") }

@@ -205,7 +205,8 @@ fn version_mapping(options: &Options) -> OutputResult {
     mapping(release).map_err(|sentence| (String::new(), sentence))
 }
 
-/// Formats the `metadata.version` and default feature levels of a Kafka release, one per line.
+/// Formats the output of `kafka-features version-mapping`: a Kafka release's `metadata.version` and
+/// default feature levels, one per line.
 pub fn mapping(release: &str) -> Result<String, String> {
     let version = metadata_version(release)?;
     let mut text = format!("metadata.version={version} ({release})\n");
@@ -235,8 +236,9 @@ fn dependencies_of(feature: &str) -> Result<String, String> {
         .map_err(|known| known.unwrap_or_else(|| format!("No feature:{name} with feature level {level}")))
 }
 
-/// Formats the dependencies of a feature level. Fails with a message for an unknown feature or
-/// `metadata.version` level, and with `None` for an unknown level of another feature.
+/// Formats the text that says which other features `name` requires at `level`. An unknown feature
+/// or `metadata.version` level gives `Err(Some(message))`. An unknown level of any other feature
+/// gives `Err(None)`, leaving the message to the caller.
 pub fn requirements(name: &str, level: i16) -> Result<String, Option<String>> {
     let release = |level: i16| releases().find(|(other, _)| *other == level).map(|(_, release)| release);
     if name == METADATA_VERSION {
@@ -335,8 +337,8 @@ fn description(answer: &ApiVersionsResponse) -> String {
 }
 
 impl Update {
-    /// Prints the outcome for each feature, and fails if any update did. Retries after a retriable
-    /// top-level error.
+    /// Prints each feature's outcome from an UpdateFeatures response, and fails if any update
+    /// failed. If the top-level error is retriable, asks for a retry instead.
     fn done(&self, output: &mut Output, answer: &UpdateFeaturesResponse) -> Result<Next, Refusal> {
         let overall = ErrorCode::of(answer.error_code);
         if overall.is_retriable() {

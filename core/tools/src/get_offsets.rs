@@ -71,7 +71,7 @@ enum PartitionSelection {
     Range(i32, i32),
 }
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-get-offsets` and starts it.
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let occurred = |refusal: &Refusal| Exit {
         stdout: String::new(),

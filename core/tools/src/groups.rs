@@ -84,8 +84,8 @@ impl Groups {
     }
 }
 
-/// Decodes ListGroups responses into each group's id, type, protocol type and state. Returns `None`
-/// while a coordinator is loading or unavailable.
+/// Decodes ListGroups responses into one `[id, type, protocol type, state]` row for each group.
+/// Returns `None` while a coordinator is loading or unavailable.
 pub fn listed(replies: &[Reply]) -> Result<Option<Vec<[Str; 4]>>, Refusal> {
     let mut groups = Vec::new();
     for reply in replies {

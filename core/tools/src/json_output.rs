@@ -15,8 +15,8 @@ pub fn is_wanted(options: &Options) -> bool {
     options.value("output") == Some("json")
 }
 
-/// Checks that `--output`, if given, is `json`, `table` or `text`. `applies` says whether the
-/// chosen action can print JSON. If not, `--output json` is refused as valid only with `--list`.
+/// Validates the `--output` option, which may be `json`, `table` or `text`. `json` is accepted only
+/// if `applies`, meaning that the chosen action, such as `--list`, can print JSON.
 pub fn check(options: &Options, applies: bool) -> Result<(), String> {
     match options.value("output") {
         Some("json") if !applies => Err("--output json goes only with --list.".into()),
@@ -34,7 +34,7 @@ pub fn string(text: &str) -> Json {
     Json::Text(text.to_owned())
 }
 
-/// Wraps a number, a Boolean or `null` as a JSON value that is printed without quotes.
+/// Builds a JSON value that is printed without quotes: a number, a Boolean or `null`.
 pub fn word(value: impl std::fmt::Display) -> Json {
     Json::Word(format!("{value}"))
 }

@@ -318,8 +318,9 @@ impl Tool {
         each!(self, tool => tool.exit_code())
     }
 
-    /// Returns the `zookeeper.connect` string if the newly started tool will send its requests to
-    /// the ZooKeeper port. Its connections then need that port's TLS settings, not the brokers'.
+    /// Returns the ZooKeeper connection string if this tool connects to ZooKeeper rather than to
+    /// brokers. Call it on a newly started tool, to choose between ZooKeeper's TLS settings and the
+    /// brokers'.
     #[doc(hidden)]
     pub fn zookeeper(&self) -> Option<&str> {
         match self {

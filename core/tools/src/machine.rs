@@ -16,7 +16,8 @@ pub trait Machine: Debug + Send + Sync + Duplicate {
     /// Returns the time of the next tick that the tool needs.
     fn deadline(&self) -> Option<Instant>;
 
-    /// Takes the pending effects on the tool's connections.
+    /// Takes the network operations, such as connecting and sending, that the caller must perform
+    /// for the tool.
     fn take_effects(&mut self) -> Vec<LinkEffect>;
 
     /// Returns the exit code, once the tool has exited.
@@ -27,7 +28,7 @@ pub trait Machine: Debug + Send + Sync + Duplicate {
         false
     }
 
-    /// Returns whether the tool must receive Ctrl-C, because it has work to finish before it exits.
+    /// Tells whether the tool handles Ctrl-C itself, because it has work to finish before it exits.
     fn ends_by_interrupt(&self) -> bool {
         false
     }

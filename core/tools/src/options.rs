@@ -97,8 +97,8 @@ impl Options {
         self.order.push(name);
     }
 
-    /// Stores a `zookeeper.connect` string, and derives `--bootstrap-server` from it. Does nothing
-    /// if that option was already given.
+    /// Makes the tool reach the cluster by the ZooKeeper address `connect`, from which
+    /// `--bootstrap-server` is derived. Does nothing if `--bootstrap-server` was given explicitly.
     pub(crate) fn set_zookeeper(&mut self, connect: Option<String>) {
         if let Some(connect) = connect.filter(|_| !self.has(BOOTSTRAP.name)) {
             self.give(BOOTSTRAP.name, servers_behind(&connect));
@@ -178,22 +178,24 @@ pub struct Manual {
 }
 
 impl Manual {
-    /// Parses the arguments into options. Returns an `Exit` for `--help`, `--version` or no
-    /// arguments. After a parse error, calls `unread` with the message to build the `Exit`.
+    /// Parses a tool's command line. Returns an `Exit`, with the text to print, for `--help`,
+    /// `--version`, no arguments or invalid ones. For invalid arguments, the callback `unread`
+    /// builds that `Exit` from the error message.
     pub fn read(&self, arguments: &[String], unread: impl Fn(String) -> Exit) -> Result<Options, Exit> {
         self.read_with(&[], arguments, unread)
     }
 
-    /// Parses the arguments of a tool whose `--list` also takes `--output json`.
+    /// Parses a tool's command-line arguments, accepting the extra option `--output json` together
+    /// with `--list`.
     pub(crate) fn read_listing(&self, arguments: &[String]) -> Result<Options, Exit> {
         let options = self.read_with(&json_output::OUTPUT, arguments, |message| self.usage(&message))?;
         json_output::check(&options, options.has("list")).map_err(|message| Exit::error(&message))?;
         Ok(options)
     }
 
-    /// Parses the arguments, also accepting the options in `more`. Returns an `Exit` for `--help`,
-    /// `--version` or no arguments. After a parse error, calls `unread` with the message to build
-    /// the `Exit`.
+    /// Parses a tool's command line, accepting the options in `more` besides the tool's own.
+    /// Returns an `Exit` for `--help`, `--version` or no arguments. For a parse error, `unread`
+    /// turns the message into the `Exit`.
     fn read_with(
         &self,
         more: &'static [OptionSpec],
@@ -218,8 +220,7 @@ impl Manual {
     }
 }
 
-/// Converts a `zookeeper.connect` string to a list of `host:port` addresses for
-/// `--bootstrap-server`.
+/// Derives a `--bootstrap-server` list of `host:port` addresses from a `zookeeper.connect` string.
 pub fn servers_behind(connect: &str) -> String {
     let (servers, fallback) = zookeeper_addresses(connect);
     let servers = servers.into_iter().chain(fallback);
@@ -246,8 +247,8 @@ pub const ZOOKEEPER: OptionSpec = value("zookeeper", "host:port", "In the place 
 /// The `--broker-list` option, which some tools accept in place of `--bootstrap-server`.
 pub const BROKER_LIST: OptionSpec = value("broker-list", "host:port", "In the place of --bootstrap-server.");
 
-/// Finds an option by its name or by a prefix of it. Earlier lists are searched first, so that an
-/// option that was added to a tool later does not make an existing abbreviation ambiguous.
+/// Finds a command-line option by its name or an abbreviation. `lists` are tried in order, so that
+/// newer options, in a later list, cannot make an existing abbreviation ambiguous.
 fn find(lists: &[&'static [OptionSpec]], name: &str) -> Result<&'static OptionSpec, String> {
     if let Some(spec) = lists.iter().copied().flatten().find(|spec| spec.name == name) {
         return Ok(spec);

@@ -41,7 +41,7 @@ impl Pattern {
         Ok(Self { text: Some(text.to_owned()), kind: Kind::Regex(regex) })
     }
 
-    /// Returns the pattern as the user wrote it.
+    /// Returns the regular expression as the user wrote it, or `None` if the user gave none.
     pub fn text(&self) -> Option<&str> {
         self.text.as_deref()
     }

@@ -160,7 +160,8 @@ impl Reader {
         }
     }
 
-    /// Takes the pending effects on the reader's connections.
+    /// Takes the network operations, such as connecting and sending, that the caller must perform
+    /// for the reader.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.session().take_effects()
     }

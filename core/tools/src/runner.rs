@@ -27,9 +27,9 @@ pub enum Next {
     Exit(i32),
 }
 
-/// The logic of an administrative tool. For each step the [`Runner`] calls [`Steps::ask`], and then
-/// [`Steps::answered`] once all responses have arrived. A step without requests is answered at
-/// once.
+/// The logic of an admin command-line tool, as rounds of requests and responses. In each round the
+/// [`Runner`] calls [`Steps::ask`] to send requests, and [`Steps::answered`] once all responses
+/// have arrived. If no request was sent, `answered` is called at once.
 pub trait Steps: Debug + Send + Sync + Boxed {
     /// Sends the admin requests that the command-line tool needs answered next. This method is
     /// called again for each retry.
@@ -50,8 +50,8 @@ pub trait Steps: Debug + Send + Sync + Boxed {
         Next::Proceed
     }
 
-    /// Tells whether the tool prints JSON on standard output. If so, errors are printed on standard
-    /// error instead, with exit code 1.
+    /// Tells whether the tool's standard output is JSON. To keep that output parseable, errors then
+    /// go to standard error, with exit code 1.
     fn prints_json(&self) -> bool {
         false
     }
@@ -173,8 +173,8 @@ impl Runner {
         }
     }
 
-    /// Prints the tool's error and returns its exit code. If the tool's output is JSON, the error
-    /// always goes to standard error.
+    /// Prints the tool's error and returns its exit code. If the tool prints JSON, the error always
+    /// goes to standard error, to keep the JSON valid.
     fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {
         if !self.steps.prints_json() {
             return self.steps.refused(output, refusal);
@@ -197,7 +197,8 @@ impl Runner {
         self.admin.deadline()
     }
 
-    /// Takes the pending effects on the tool's connections.
+    /// Takes the network operations, such as connecting and sending, that the caller must perform
+    /// for the tool.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.admin.take_effects()
     }

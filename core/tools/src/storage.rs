@@ -62,7 +62,8 @@ const LETTERS: &[(char, &str)] = &[
     ('I', "initial-controllers"),
 ];
 
-/// Declares a subcommand of `kafka-storage` that has no typed or mutually exclusive options.
+/// Declares a subcommand of `kafka-storage`. Its options may be freely combined, and the parser
+/// does not check their values' types. `required` names those that must be given.
 const fn command(
     name: &'static str,
     help: &'static str,
@@ -131,8 +132,8 @@ pub trait Disks {
     /// for the user.
     fn configured(&mut self, file: Option<&str>, overrides: &[String]) -> Result<BrokerConfig, String>;
 
-    /// Returns whether a configured log directory exists and is a directory, with its
-    /// `meta.properties` if it has one.
+    /// Inspects a configured log directory. Reports whether the path exists and is a directory, and
+    /// its `meta.properties` if it has one.
     fn look(&mut self, config: &BrokerConfig, directory: &str) -> Found;
 
     /// Formats the node's log directories durably. Returns the cluster id, and the formatted
@@ -204,8 +205,9 @@ pub fn no_such_file(path: &str) -> String {
     format!("Exception in thread \"main\" java.nio.file.NoSuchFileException: {path}")
 }
 
-/// Formats a node's storage directories, as `kafka-storage format` does. `is_lenient` selects the
-/// defaults of `ottla format` instead.
+/// Formats a node's storage directories, as `kafka-storage format` does. `is_lenient` is set for
+/// `ottla format`, which requires fewer options: for example, a controller need not be given its
+/// initial voters.
 fn format(options: &Options, is_lenient: bool, disks: &mut impl Disks) -> Exit {
     let command = match read_format(options, is_lenient) {
         Ok(command) => command,
@@ -214,8 +216,8 @@ fn format(options: &Options, is_lenient: bool, disks: &mut impl Disks) -> Exit {
     format_directories(command, disks).map_or_else(|sentence| Exit::error(&sentence), success_exit)
 }
 
-/// Parses the options of the `format` command. `is_lenient` selects the defaults of `ottla format`
-/// instead of those of `kafka-storage`.
+/// Parses the options of `kafka-storage format`. `is_lenient` selects the defaults of `ottla
+/// format`, which does not require the initial voters to be given.
 fn read_format(options: &Options, is_lenient: bool) -> Result<FormatCommand, Exit> {
     let metadata_version = match options.value("release-version") {
         None => MetadataVersion::LATEST,

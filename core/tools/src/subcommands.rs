@@ -33,8 +33,8 @@ pub struct Command {
     pub exclusive: &'static [(&'static [&'static str], bool)],
 }
 
-/// A constraint on a command-line option's value: it must be an integer, a long, a double, or one
-/// of a list of integers.
+/// The type that a command-line option's value must have: an integer, a long, a double, or one of a
+/// list of integers.
 #[derive(Clone, Copy, Debug)]
 pub enum Typed {
     Integer,
@@ -45,8 +45,8 @@ pub enum Typed {
 }
 
 impl Typed {
-    /// Checks the command-line value `given` against this type, such as an integer or a list of
-    /// choices. Returns the error message, or `None` if it is valid.
+    /// Returns the error message if the command-line value `given` does not fit this argument type,
+    /// such as an integer or one of several choices.
     fn fault(self, given: &str) -> Option<String> {
         let (name, is_read) = match self {
             Self::Integer | Self::Choice(_) => ("Integer", given.parse::<i32>().is_ok()),
@@ -75,7 +75,8 @@ pub const CLUSTER: [OptionSpec; 2] = [
     ),
 ];
 
-/// A parse error or a request for help, with the usage of the command in question.
+/// The reason why a command line is not run: a parse error or a request for help. It carries the
+/// usage text to print.
 #[derive(Debug)]
 pub struct Misread {
     /// Printed before the error, or as the help.
@@ -180,7 +181,8 @@ impl Grammar {
         Ok((found, options))
     }
 
-    /// Builds the exit for a usage error that the tool detects after parsing.
+    /// Builds a failed exit that prints the subcommand's usage and `error`, for a mistake in the
+    /// arguments that is found after parsing.
     pub fn refuse(&self, command: &Command, error: &str) -> Exit {
         Misread { usage: self.usage(Some(command)), error: Some(error.to_owned()) }.exit(self.name, 1)
     }
@@ -260,9 +262,8 @@ impl Grammar {
 }
 
 impl Misread {
-    /// Builds the output and exit code of the tool `name` when parsing its arguments ended early.
-    /// An error prints the usage and the message, with code 1. A request for help prints the help,
-    /// with `help_code`.
+    /// Turns an argument error or a request for help into the output and exit code of the tool
+    /// `name`. An error gives the usage and the message, with code 1. Help exits with `help_code`.
     pub fn exit(self, name: &str, help_code: i32) -> Exit {
         match self.error {
             None => Exit { stdout: self.usage, stderr: String::new(), code: help_code },

@@ -32,9 +32,8 @@ pub fn columns(layout: &[Column], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Formats a table whose first column, `GROUP`, repeats the id `group` in every row. `heads`
-/// describes the other columns: each has a title, a layout, and a flag that is true if it is shown
-/// only with `verbose`.
+/// Formats a text table about one group, adding a first column, `GROUP`, with its id. Each entry of
+/// `heads` describes another column as `(title, layout, verbose_only)`.
 pub fn of_group<const N: usize>(
     group: &str,
     heads: [(&str, Column, bool); N],

@@ -56,8 +56,9 @@ impl Bucket<'_> {
         self.builder_with_token(None)
     }
 
-    /// Checks the settings and returns a builder for the store. The session token, if given, is
-    /// used with the access key, whether that comes from the settings, the environment or a file.
+    /// Validates the bucket's settings and returns an S3 client builder. `token` is an AWS session
+    /// token. It applies wherever the access key comes from: the settings, the environment or a
+    /// file.
     pub fn builder_with_token(&self, token: Option<&str>) -> Result<AmazonS3Builder, Fault> {
         let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         let timeout = variable("AWS_TIMEOUT").unwrap_or_else(|| REQUEST_TIMEOUT.to_owned());
@@ -124,8 +125,10 @@ fn validate_name(name: &str, setting: Setting) -> Result<&str, Fault> {
     }
 }
 
-/// Chooses the credentials. The given keys come first. Then, as in AWS's libraries: environment
-/// variables, a web identity, the credentials file, the container's role and the instance's role.
+/// Creates an S3 client builder with the first credentials available. `given`, an access key id and
+/// its secret, comes first. The rest follow the order of AWS's libraries: environment variables
+/// (read through `variable`), a web identity, the credentials file, the container's role and the
+/// instance's role.
 fn with_credentials(
     given: (Option<&str>, Option<&str>),
     token: Option<&str>,

@@ -36,7 +36,8 @@ impl Profile {
         Some(Self { file, name, token: token.map(str::to_owned), last_read: Mutex::new(Arc::new(keys)) })
     }
 
-    /// Rereads the profile's credentials, falling back to the last ones read if that fails.
+    /// Rereads the AWS profile's credentials from its file. If that fails, returns the credentials
+    /// last read.
     fn keys(&self) -> Arc<AwsCredential> {
         let mut last_read = self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(keys) = read(&self.file, &self.name, self.token.as_deref()) {

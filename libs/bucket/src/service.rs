@@ -108,8 +108,9 @@ impl HttpService for Service {
     }
 }
 
-/// Classifies an HTTP client error as `Connect`, `Request` or `Interrupted`. `object_store` always
-/// retries the first two, and `Interrupted` only for an idempotent request.
+/// Classifies an HTTP client error so that `object_store` can decide whether to retry. A failed
+/// connection attempt or a prematurely closed connection is always retried. Any other error is
+/// `Interrupted`, which is retried only for an idempotent request.
 fn classify_error(error: &legacy::Error) -> Kind {
     match error.source().and_then(|cause| cause.downcast_ref::<hyper::Error>()) {
         _ if error.is_connect() => Kind::Connect,

@@ -28,9 +28,9 @@ impl Upload {
     }
 }
 
-/// Waits until a request has made no progress for too long. The allowed pause is `limit` plus the
-/// time that the request has already taken. The extra time is needed because the last megabytes of
-/// an upload leave the socket buffers without signalling progress.
+/// Completes when an upload has stalled, that is, `progress` has been silent for `limit` plus the
+/// time that the upload had already taken. The extra time lets the last megabytes drain from the
+/// socket buffers, which signals no progress.
 pub(crate) async fn wait_for_stall(mut progress: watch::Receiver<()>, limit: Duration) {
     let began = Instant::now();
     loop {

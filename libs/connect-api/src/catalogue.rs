@@ -175,7 +175,8 @@ impl Catalogue {
         all.keys().iter().filter(|key| config.contains_key(&key.name)).cloned().collect()
     }
 
-    /// Resolves a connector's transforms and converters.
+    /// Looks up the plugins and settings of a connector's transforms and its key, value and header
+    /// converters. The `worker` settings supply the default converters.
     pub(crate) fn steps(&self, config: &Properties, worker: &Properties) -> Result<Steps> {
         let transforms = aliases(config, "transforms").map(|alias| self.transform_step(alias, config));
         let converter = |role| self.converter(role, config, worker).map(Some);
@@ -185,7 +186,8 @@ impl Catalogue {
         })
     }
 
-    /// Resolves the transform `alias` together with its optional predicate and `negate` setting.
+    /// Builds one step of a connector's transform chain from the `transforms.{alias}.*` settings:
+    /// the transform, and any predicate that decides when it applies.
     pub(crate) fn transform_step(&self, alias: &str, config: &Properties) -> Result<TransformStep> {
         let mut transform = self.transform(alias, config)?;
         let (predicate_key, negate_key) = (transform.key("predicate"), transform.key("negate"));
@@ -247,7 +249,8 @@ impl Catalogue {
         Ok(Step { is_inherited: true, ..self.step(classes, key, prefix, &inherited)? })
     }
 
-    /// Looks up the plugin class named by the setting `class_key`, and pairs it with the settings
+    /// Resolves one step of a connector's pipeline, such as a transform or converter, to its plugin
+    /// and settings. The setting `class_key` names the plugin's class, and its settings are those
     /// under `prefix`. Fails if the class is not found.
     fn step<P: Clone>(
         &self,
@@ -274,8 +277,9 @@ impl Catalogue {
         })
     }
 
-    /// Returns whether a connector prefers built-in plugins to installed ones of the same class.
-    /// The connector's runtime setting decides; without it, the worker's default applies.
+    /// Tells whether a connector should use Ottla's built-in plugins over installed plugins with
+    /// the same class name. It should if its `config` selects the `native` runtime. If it selects
+    /// no runtime, the worker's default applies.
     fn is_native(&self, config: &Properties) -> bool {
         let own = config.get(common::RUNTIME).map(|runtime| runtime.trim().eq_ignore_ascii_case("native"));
         own.unwrap_or(self.prefers_built_in)
@@ -288,7 +292,8 @@ impl Catalogue {
     }
 }
 
-/// Returns the non-empty items of the comma-separated list at `key`.
+/// Returns the names in the comma-separated setting `key`, such as the aliases in `transforms`.
+/// They are trimmed, and empty ones are skipped.
 pub(crate) fn aliases<'a>(config: &'a Properties, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     config
         .get(key)
@@ -298,7 +303,8 @@ pub(crate) fn aliases<'a>(config: &'a Properties, key: &str) -> impl Iterator<It
         .filter(|alias| !alias.is_empty())
 }
 
-/// Extracts the file paths from a value that is a path, a `file:` URL or a JDBC URL.
+/// Returns the local files that a connector setting's value refers to. The value may be a path, a
+/// `file:` URL or a JDBC URL.
 fn paths(value: &str) -> Vec<String> {
     let value = value.trim();
     if !value.starts_with("jdbc:") && !value.starts_with("file:") {

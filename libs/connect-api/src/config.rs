@@ -61,16 +61,17 @@ impl ConfigDef {
         keys.into_iter().zip(1..).fold(self, |all, (key, order)| all.define(key.in_group(group, order)))
     }
 
-    /// Marks keys of the original Java plugin as unsupported, so that a non-empty value is refused.
-    /// A name that ends with a dot is a prefix.
+    /// Declares configuration keys that the original Java plugin has but this plugin does not
+    /// implement. Giving such a key a non-empty value is an error. A name that ends with a dot is a
+    /// prefix.
     #[must_use]
     pub fn not_built(mut self, names: &[&str]) -> Self {
         self.not_built.extend(names.iter().map(|&name| (name.to_owned(), None)));
         self
     }
 
-    /// Marks a key of the original Java plugin as supported only with `value`, which is usually its
-    /// default. Other values are refused.
+    /// Declares that the Java plugin's setting `name` is implemented only for `value`, which is
+    /// usually its default. A configuration with any other value is rejected.
     #[must_use]
     pub fn only(mut self, name: &str, value: &str) -> Self {
         self.not_built.push((name.to_owned(), Some(value.to_owned())));
@@ -117,7 +118,8 @@ impl ConfigDef {
         self
     }
 
-    /// Returns each defined key's value or error, followed by the errors of unsupported keys.
+    /// Validates `properties`, and returns each defined key's value or error. Errors for keys that
+    /// are set but unsupported follow at the end.
     pub(crate) fn values(&self, properties: &Properties) -> Vec<ConfigValue> {
         let refused =
             |error: Error| ConfigValue::for_undefined_key(&error.key.unwrap_or_default(), error.message);
@@ -183,7 +185,7 @@ impl Config {
         }
     }
 
-    /// Returns the value of a short or int key.
+    /// Returns the value of a setting whose Connect type is `INT` or `SHORT`.
     pub fn int(&self, key: &str) -> i32 {
         i32::try_from(self.long(key)).unwrap_or_default()
     }
@@ -225,8 +227,9 @@ impl Config {
         self.values.get(key).unwrap_or(&ParsedValue::Null)
     }
 
-    /// Returns `T::default()`, the fallback of a typed getter when `key` has no value of that type.
-    /// In strict mode, panics if the key has a value of another type.
+    /// Returns `T::default()`, for a typed getter that found no value of its type under `key`.
+    /// Ottla's own debug builds panic instead if the key has a value of another type, to expose the
+    /// wrong getter.
     fn fallback_value<T: Default>(&self, key: &str) -> T {
         assert!(!self.is_strict || !self.has(key), "the ConfigDef has another type for {key}");
         T::default()

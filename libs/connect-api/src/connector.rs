@@ -37,8 +37,9 @@ pub trait Connector: Send + Sync {
     /// [`Config::originals`].
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task>;
 
-    /// Runs the checks that the definition cannot express, such as dependent keys or a login. It is
-    /// called only if all keys parse. Each error is shown at its key.
+    /// Runs the configuration checks that the `ConfigDef` cannot express, such as comparing
+    /// dependent keys or trying a login. It is called only if all keys parse. Each error is
+    /// reported under the key that it names.
     fn validate(&self, _config: &Config, _context: &Context) -> Vec<Error> {
         Vec::new()
     }
@@ -63,9 +64,10 @@ pub trait Connector: Send + Sync {
         None
     }
 
-    /// Validates a change of offsets requested through REST, while the connector is stopped. An
-    /// error refuses the change. Returns whether the connector has checked the offsets. A sink's
-    /// partitions have `kafka_topic` and `kafka_partition`, its offsets `kafka_offset`.
+    /// Lets a stopped connector validate a REST request to change its offsets. Return `true` if
+    /// they were checked, `false` if not, or an error to refuse the change. For a sink, each
+    /// partition has the keys `kafka_topic` and `kafka_partition`, and each offset has
+    /// `kafka_offset`.
     fn alter_offsets(&self, _config: &Config, _offsets: &[SourceOffset], _context: &Context) -> Result<bool> {
         Ok(false)
     }
@@ -75,14 +77,14 @@ pub trait Connector: Send + Sync {
         false
     }
 
-    /// Returns whether this source sets [`SourceRecord::boundary`], as
-    /// `transaction.boundary=connector` requires.
+    /// Tells whether this source connector chooses where its transactions end, by setting
+    /// [`SourceRecord::boundary`]. `transaction.boundary=connector` requires that.
     fn defines_transactions(&self, _config: &Config) -> bool {
         false
     }
 
-    /// Validates the connector's own keys, and returns each with its errors. A remote connector
-    /// does this in its own process.
+    /// Validates the configuration keys that this connector defines, and returns each key's value
+    /// and errors. A connector hosted in a separate plugin process is validated in that process.
     #[doc(hidden)]
     fn validate_keys(&self, config: &Properties, context: &Context) -> Result<Vec<ConfigValue>> {
         Ok(validation::validate_keys(self, config, context))

@@ -123,7 +123,7 @@ impl Context {
         &*self.0.environment.files
     }
 
-    /// Returns the worker's own settings.
+    /// Returns the configuration of the Connect worker that runs this plugin.
     pub fn worker(&self) -> &Properties {
         &self.0.environment.worker
     }
@@ -244,7 +244,8 @@ impl Context {
         self.0.stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Updates the cached source offsets; a null offset removes its partition.
+    /// Updates the task's cache of source offsets. A null offset deletes the entry for its source
+    /// partition.
     pub(crate) fn store(&self, offsets: &[SourceOffset]) {
         let mut stored = locked(&self.0.offsets);
         for offset in offsets {

@@ -75,8 +75,8 @@ impl Error {
         Self { kind, message: message.to_string(), key: None, notices: None }
     }
 
-    /// Sets the configuration key that the user should change to fix the error. Converters and
-    /// transforms give it without their prefix, such as `value.converter.`.
+    /// Names the setting that the user should change to fix the error. A converter or transform
+    /// omits its own prefix, giving `schemas.enable` rather than `value.converter.schemas.enable`.
     #[must_use]
     pub fn with_key(self, key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..self }
@@ -93,8 +93,8 @@ impl Error {
         Self { message: format!("{}{stop} {sentence}", self.message), ..self }
     }
 
-    /// Prepends `prefix`, such as `value.converter.`, to the configuration key that the error
-    /// blames. The prefix must end with a dot.
+    /// Prepends `prefix`, such as `value.converter.`, to the name of the setting that the error is
+    /// about. The prefix must end with a dot.
     pub(crate) fn below(self, prefix: &str) -> Self {
         Self { key: self.key.map(|key| format!("{prefix}{key}")), ..self }
     }

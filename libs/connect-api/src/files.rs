@@ -28,7 +28,8 @@ pub trait Files: Debug + Send + Sync {
         None
     }
 
-    /// Lists the rotated files of a log, oldest first.
+    /// Lists the older files that log rotation has made of the log file at the given path, oldest
+    /// first.
     #[doc(hidden)]
     fn rotated(&self, _path: &str) -> Vec<String> {
         Vec::new()

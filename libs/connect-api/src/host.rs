@@ -190,18 +190,18 @@ pub struct Notices {
 // `Command` and `Event` are public and exhaustive, so `TopicInfo` and `Notices` are carried in
 // existing variants.
 impl TopicInfo {
-    /// Builds the command that tells a sink task at which offset `partition` starts, along with the
-    /// topic's id and partition count. The task gets it before the first record of a newly opened
-    /// partition. If the topic is recreated, the task gets it again after processing all pending
-    /// `put` calls.
+    /// Builds the command that tells a sink task the offset from which it will receive `partition`,
+    /// plus the topic's id and partition count. It is sent before a newly opened partition's first
+    /// record. If the topic is recreated, it is sent again after all pending `put` calls.
     pub fn position(&self, partition: &TopicPartition, offset: i64) -> Command {
         let partition = json!({"topic": *partition.topic, "partition": partition.partition});
         let offset = json!({"offset": offset, "id": self.id, "partitions": self.partitions});
         Command::Committed(vec![SourceOffset::new(partition, offset)])
     }
 
-    /// Decodes a sink's partition, its start offset and its topic's metadata, which `position` has
-    /// packed into a single `SourceOffset`. Returns `None` if `offsets` has any other shape.
+    /// Unpacks what the worker tells a sink task about a partition: its name, its start offset and
+    /// its topic's metadata. The method `position` packs them into a single `SourceOffset`. Returns
+    /// `None` if `offsets` is not in that form.
     pub(crate) fn decode_position(offsets: &[SourceOffset]) -> Option<(TopicPartition, i64, Self)> {
         let [SourceOffset { partition, offset: Some(offset) }] = offsets else { return None };
         let partition = TopicPartition::new(
@@ -217,9 +217,8 @@ impl TopicInfo {
 }
 
 impl Notices {
-    /// Wraps the warnings and counters in an event for the Connect worker. They are attached to the
-    /// placeholder error of an `Event::Retrying`, so this event does not mean that anything failed
-    /// or is retried.
+    /// Packs these warnings and counters into an event for the Connect worker. `Event::Retrying`
+    /// with a dummy error serves only as their carrier: nothing has failed.
     pub(crate) fn into_event(self) -> Event {
         Event::Retrying(Error {
             notices: Some(Box::new(self)),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Config, ConfigDef, Context, Record, Result, SchemaAndValue, SourceOffset};
 
-/// Changes or drops single records.
+/// A Kafka Connect single message transform (SMT), which changes or drops one record at a time.
 pub trait Transform {
     /// Transforms a record, or returns `None` to drop it.
     fn apply(&mut self, record: Record) -> Result<Option<Record>>;
@@ -18,8 +18,9 @@ pub trait Transform {
     #[doc(hidden)]
     fn set_source_offset(&mut self, _offset: Option<&SourceOffset>) {}
 
-    /// Tells the transform the partition from which a sink's next record was read. Java plugins
-    /// need this, because their records include the original partition.
+    /// Tells the transform which partition the next sink record was consumed from, before any
+    /// transform rerouted it. Java transforms need this, because their records carry the original
+    /// partition.
     #[doc(hidden)]
     fn set_original_partition(&mut self, _partition: &crate::TopicPartition) {}
 }
@@ -73,12 +74,13 @@ pub trait Converter {
         self.encode(topic, data)
     }
 
-    /// Sets the name of the header that is converted next.
+    /// Tells a header converter the key of the record header whose value it converts next. The
+    /// default ignores it.
     #[doc(hidden)]
     fn set_header_name(&mut self, _name: &str) {}
 }
 
-/// The part of a record that a converter is made for.
+/// The part of a record that a converter handles: the key, the value or a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     /// The record's key (`key.converter`).

@@ -11,7 +11,7 @@ use crate::Error;
 use crate::host::ConsumedRecord;
 use crate::pipeline::{Failure, Stage};
 
-/// A header. Several may have the same key.
+/// A header of a Connect record. A record may have several headers with the same key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Header {
     /// The header's name.
@@ -102,8 +102,8 @@ pub struct SourceRecord {
     pub(crate) verdict: Option<EarlyOutcome>,
 }
 
-/// The outcome of a source record that was dropped or failed before it reached the worker's
-/// pipeline. The outcome is set by the task, or by a transform or converter in the plugin process.
+/// A marker that a source record was already dropped, or had failed, before it reached the worker's
+/// pipeline. The task may set it, as may a transform or converter in the plugin process.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a native worker has other processes"))]
 pub(crate) enum EarlyOutcome {

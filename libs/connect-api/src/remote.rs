@@ -65,7 +65,8 @@ impl Catalogue {
         });
     }
 
-    /// Resolves a `[provider, path, key]` reference with one of the worker's Java config providers.
+    /// Resolves a `${provider:path:key}` placeholder, given as its three parts, by calling a Java
+    /// config provider. `worker` holds the worker's settings.
     pub fn provide(&self, worker: &Properties, reference: [&str; 3]) -> Result<Option<String>> {
         let [provider, path, key] = reference.map(str::to_owned);
         let missing = || {
@@ -76,8 +77,8 @@ impl Catalogue {
         Session::call_with_timeout(jvm, &Call::Provide { worker: worker.clone(), provider, path, key })
     }
 
-    /// Registers the plugins that a child process provides, except Kafka's classes that are built
-    /// in.
+    /// Registers the Connect plugins that a child process, such as a JVM, provides. Skips any
+    /// `org.apache.kafka` class that the catalogue already has.
     fn add_process(&mut self, process: &Arc<Process>) -> Result<()> {
         let described: Vec<Described> = Session::describe(process)?;
         let steps: Arc<[_]> =

@@ -78,7 +78,8 @@ pub struct Sink {
 }
 
 impl<'a, T: Default> Harness<'a, T> {
-    /// Validates the settings as a worker would, and asks for the first task's configuration.
+    /// Creates a test harness for one task of `connector`. Like a worker, it validates `settings`,
+    /// starts the connector and obtains the task's configuration.
     fn new(connector: &'a dyn Connector, settings: Properties) -> Result<Self> {
         let (clock, files) = (Arc::new(AtomicI64::new(0)), MemoryFiles::default());
         let environment = Environment::new(clock.clone(), Arc::new(files.clone()), Properties::new());
@@ -208,7 +209,8 @@ impl<'a> SinkHarness<'a> {
         outcome
     }
 
-    /// Calls `pre_commit`, and returns the committed offsets of all partitions.
+    /// Simulates an offset commit, storing the offsets that the sink task's `pre_commit` allows.
+    /// Returns the committed offsets of all partitions.
     pub fn commit(&mut self) -> Result<&SinkOffsets> {
         let allowed = running_task(&mut self.state.task)?.pre_commit(&self.state.current)?;
         self.state.committed.extend(allowed);

@@ -59,7 +59,8 @@ impl Validation {
         values.flat_map(|value| value.errors.iter().map(|error| (value.name.as_str(), error.as_str())))
     }
 
-    /// Adds an error at a key, for the checks that only the worker can make.
+    /// Adds an error about the configuration key `key` to the validation result. The worker uses
+    /// this for checks that a connector cannot make itself.
     pub fn add_error(&mut self, key: &str, message: impl Into<String>) {
         match self.configs.iter_mut().find(|config| config.value.name == key) {
             Some(config) => config.value.errors.push(message.into()),
@@ -139,8 +140,8 @@ impl Catalogue {
 }
 
 impl Validation {
-    /// Adds validated values with their keys' definitions and groups. A key that is already present
-    /// is replaced, but keeps its earlier errors.
+    /// Merges the results of validating settings against `definition` into this report. A setting
+    /// that is already in the report is replaced, but keeps its earlier errors.
     fn add(&mut self, definition: &ConfigDef, values: Vec<ConfigValue>) {
         for group in definition.keys().iter().filter_map(|key| key.group.as_ref()) {
             if !self.groups.contains(group) {
@@ -161,10 +162,9 @@ impl Validation {
         }
     }
 
-    /// Validates the keys that select a transform's or predicate's class: `type` and
-    /// `plugin.version` under `prefix`. The keys in `more` are validated too. The results are
-    /// listed under the configuration group `group`, with `classes` as the recommended values for
-    /// `type`.
+    /// Validates the choice of a transform's or predicate's class in `config`, and adds the results
+    /// under the heading `group`. It covers `type` and `plugin.version` under `prefix`, plus the
+    /// keys in `more`. `classes` are the values to recommend for `type`.
     fn add_class(
         &mut self,
         group: &str,

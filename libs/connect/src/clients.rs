@@ -60,7 +60,7 @@ const CLASSES: [&str; 6] = [
     "value.deserializer",
 ];
 
-/// The kind of a Kafka client.
+/// The kind of a Kafka client: producer, consumer or admin client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClientRole {
     Producer,
@@ -68,7 +68,8 @@ pub(crate) enum ClientRole {
     Admin,
 }
 
-/// The settings of one Kafka client. Error messages name the key and where it was set.
+/// The configuration properties of one Kafka client. Each remembers where it was set, for error
+/// messages.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientKeys(pub(crate) Keys);
 
@@ -122,7 +123,8 @@ impl ClientKeys {
         Self(keys)
     }
 
-    /// Validates the settings for a client of this role.
+    /// Validates these Kafka client settings for the kind of client that `role` names, such as a
+    /// producer or consumer.
     pub(crate) fn check(&self, role: ClientRole) -> Result<(), String> {
         for key in COUNTS.split(' ') {
             let least = i64::from(!MAY_BE_ZERO.contains(&key));
@@ -161,7 +163,7 @@ impl ClientKeys {
         self.0.number(key, default)
     }
 
-    /// Returns a copy in which `group.id` defaults to `group_id`.
+    /// Returns a copy of these Kafka client settings in which `group.id` defaults to `group_id`.
     pub(crate) fn with_group(&self, group_id: &str) -> Self {
         let mut keys = self.clone();
         keys.0.set_default("group.id", group_id);
@@ -175,11 +177,13 @@ impl ClientKeys {
         Ok(session)
     }
 
-    /// Creates an admin client with these settings, which belongs to `owner`.
+    /// Creates a Kafka admin client from this configuration, and registers it with `io`. `owner` is
+    /// the connector, task or other part of the worker that uses it.
     pub(crate) fn admin(&self, io: &mut Io, owner: Id, client_id: &str) -> Result<Client<AdminLoop>, String> {
         Ok(io.register_client(owner, &self.0, AdminLoop::new(self.session(client_id)?)))
     }
 
+    /// Reads `transaction.timeout.ms` from these Kafka client settings. The default is 60 seconds.
     pub(crate) fn transaction_timeout_ms(&self) -> Result<i32, String> {
         self.properties(&[]).number("transaction.timeout.ms", 60_000)
     }
@@ -207,7 +211,8 @@ impl ClientKeys {
         Ok(io.register_client(owner, &self.0, producer.with_options(options)))
     }
 
-    /// Creates a sink's consumer, which joins the group in `group.id`.
+    /// Creates a sink task's consumer of `topics` from these client settings, and registers it with
+    /// `io` for `owner`. The consumer joins the group in `group.id`.
     pub(crate) fn sink_consumer(
         &self,
         io: &mut Io,
@@ -224,7 +229,8 @@ impl ClientKeys {
         Ok(io.register_client(owner, &self.0, consumer))
     }
 
-    /// Creates a consumer without a group that reads all committed records of these topics.
+    /// Creates a `read_committed` consumer that reads `topics` from the beginning, without a group.
+    /// It is registered with `io` on behalf of `owner`.
     pub(crate) fn reader(
         &self,
         io: &mut Io,
@@ -242,8 +248,9 @@ impl ClientKeys {
         Ok(io.register_client(owner, &self.0, consumer))
     }
 
-    /// Creates a consumer from `config` that subscribes to `topics`, with the
-    /// `retry.backoff.max.ms` of these settings.
+    /// Creates a consumer that subscribes to `topics`. It is configured by `config`, plus
+    /// `retry.backoff.max.ms` from these client settings, since `ConsumerConfig` has no field for
+    /// that.
     fn consumer(&self, config: ConsumerConfig, topics: Vec<Str>) -> Result<Consumer, String> {
         let mut options = ConsumerOptions::default();
         options.coordinator_backoff_ms = config.session.retry_backoff_ms;
@@ -252,7 +259,8 @@ impl ClientKeys {
         Ok(consumer)
     }
 
-    /// Converts the settings to client properties, adding `defaults` for the keys that are not set.
+    /// Converts the configuration of one of Connect's Kafka clients to `Properties`, filling in
+    /// `defaults` for whatever is not set.
     fn properties(&self, defaults: &[(&str, &str)]) -> properties::Properties {
         let mut properties = properties::Properties::from(&self.0);
         defaults.iter().for_each(|(key, value)| properties.set_default(key, value));
@@ -271,6 +279,8 @@ impl ClientKeys {
         Ok(SessionConfig { bootstrap: self.bootstrap()?, ..self.properties(&[]).session(client_id)? })
     }
 
+    /// Builds a producer's configuration from these client properties, with Connect's defaults for
+    /// any that are unset.
     fn producer_config(&self, client_id: &str) -> Result<(ProducerConfig, ProducerOptions), String> {
         let properties = self.properties(PRODUCER_DEFAULTS);
         let mut config = properties.producer(client_id)?;
@@ -308,8 +318,8 @@ fn is_monitoring_interceptor(class: &str) -> bool {
     .any(|package| class.starts_with(package))
 }
 
-/// Converts an error message from [`ClientKeys`] into a configuration error. The message already
-/// names the invalid setting.
+/// Wraps a message about an invalid Kafka client setting in a configuration error. The message
+/// already names the setting.
 pub(crate) fn setting_error(sentence: String) -> Error {
     Error::new(ErrorKind::Setting, sentence)
 }
@@ -328,7 +338,8 @@ pub(crate) fn broker_error(action: &str, right: &str, error: ErrorCode) -> Error
     }
 }
 
-/// Builds the error for a failed delivery. Its kind is `Record` if the record itself is at fault.
+/// Converts a producer's delivery failure to a Connect error. The error's kind is `Record` if the
+/// record itself is at fault, as when it is too large.
 pub(crate) fn delivery_error(topic: &str, error: &DeliveryError) -> Error {
     let failed = |why: &str| format!("KAFKA_PRODUCE failed at topic {topic}: {why}");
     match error {

@@ -69,7 +69,7 @@ struct Lease {
     next_probe: Instant,
 }
 
-/// The worker that may write to the config topic.
+/// The leader of the Connect cluster: the only worker that may write to the config topic.
 pub(crate) enum Leader<'a> {
     This,
     Other(&'a str),
@@ -115,6 +115,7 @@ impl Group {
         })
     }
 
+    /// Returns the generation id of the Connect workers' group, as this worker last saw it.
     pub(crate) fn generation(&self) -> i32 {
         self.generation
     }
@@ -150,9 +151,9 @@ impl Group {
         Some(if self.is_leader() { Leader::This } else { Leader::Other(&assignment.leader_url) })
     }
 
-    /// Returns whether this worker is the leader and the group has settled. That means that no
-    /// rebalance is under way, the assignment is up to date, and no revoked connector or task may
-    /// still be running.
+    /// Returns whether this worker leads the Connect group and the group is stable. Stable means
+    /// that no rebalance is under way, the assignment is up to date, and no revoked connector or
+    /// task may still be running.
     pub(crate) fn leads_at_rest(&self, config: &ConfigStore) -> bool {
         matches!(self.leader(), Some(Leader::This)) && !self.has_revoked && !self.is_outdated(config)
     }
@@ -169,7 +170,8 @@ impl Group {
         self.protocol() == Protocol::Sessioned
     }
 
-    /// Returns the protocol that the group has chosen, or else the configured one.
+    /// Returns the rebalance protocol that the Connect group has chosen, or else the one configured
+    /// for this worker.
     fn protocol(&self) -> Protocol {
         self.membership.embedded_protocol().and_then(Protocol::by_name).unwrap_or(self.settings.protocol)
     }
@@ -232,8 +234,8 @@ impl Group {
         self.membership.join_now();
     }
 
-    /// Handles a broker's response: records whether it confirms that this worker's session is
-    /// alive, and follows any change of membership.
+    /// Applies a broker's response to this worker's membership of the Connect group. A successful
+    /// heartbeat also counts as proof that the worker's session is still alive.
     fn handle_reply(&mut self, io: &mut Io, reply: &Reply) -> Result<()> {
         self.leaving.iter_mut().for_each(|request| _ = request.take_if(|id| *id == reply.id));
         if reply.body.is_err() {
@@ -368,8 +370,10 @@ impl Group {
         self.leading = None;
     }
 
-    /// Gives up this worker's connectors and tasks if the coordinator has not confirmed its session
-    /// within `LEASE_PERCENT` of the session timeout. Sends extra heartbeats during a rebalance.
+    /// Stops this worker's connectors and tasks before the group could reassign them, so that none
+    /// runs twice. That happens once the coordinator has not confirmed the session for
+    /// `LEASE_PERCENT` of its timeout. During a rebalance, sends extra heartbeats to obtain that
+    /// confirmation.
     fn maintain_lease(&mut self, io: &mut Io) {
         if self.assignment.is_none() {
             return;

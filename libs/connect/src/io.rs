@@ -18,8 +18,8 @@ use ottla_protocol::{ErrorCode, Request};
 use crate::rest::{Response, Unreachable};
 use crate::worker::{ClientId, Effect};
 
-/// The id of a running connector or task, a REST request or another part of the worker that owns
-/// Kafka clients or a plugin instance.
+/// The id of an owner of Kafka clients or of a plugin instance within a Connect worker. Owners
+/// include running connectors, tasks and REST requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Id(pub(crate) u64);
 
@@ -170,8 +170,8 @@ impl Io {
         }
     }
 
-    /// Returns whether `owner`, a running connector, task or request, has received input since the
-    /// last call.
+    /// Returns and clears the flag that says that something new has arrived in the mailbox of
+    /// `owner`, a connector, task or REST request.
     pub(crate) fn take_input_flag(&mut self, owner: Id) -> bool {
         self.mailbox_mut(owner).is_some_and(|mail| std::mem::take(&mut mail.has_news))
     }
@@ -209,7 +209,9 @@ impl Io {
         self.mailbox_mut(owner).into_iter().for_each(|mail| mail.has_instance = false);
     }
 
-    /// Registers a Kafka client for `owner`. `security` holds its TLS and SASL settings.
+    /// Registers the Kafka client `machine`, such as a producer or consumer, so that the worker
+    /// performs its network I/O. `owner` is the component that receives its events. `security`
+    /// holds its TLS and SASL settings.
     pub(crate) fn register_client<T>(&mut self, owner: Id, security: &Keys, machine: T) -> Client<T> {
         self.next_client = self.next_client.wrapping_add(1);
         let id = ClientId(self.next_client);
@@ -219,7 +221,8 @@ impl Io {
         Client { id, machine }
     }
 
-    /// Queues a connection's event for its client, and notifies the client's owner.
+    /// Queues a network event for the Kafka client whose connection it concerns, and wakes the part
+    /// of the worker that uses that client.
     pub(crate) fn take_link_event(&mut self, mut event: LinkEvent) {
         let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) =
             &mut event;
@@ -309,8 +312,8 @@ impl Client<AdminLoop> {
     }
 }
 
-/// Returns a request's response, or `None` if it is pending or lost. Fails if the broker does not
-/// support the request.
+/// Extracts the response from a Kafka request's `progress`. Returns `None` if the request is
+/// pending or was lost, and fails if the broker does not support it.
 fn response<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
     match progress {
         Progress::Answered(response) => Ok(Some(response)),

@@ -22,7 +22,8 @@ impl Job {
         Self { connector: connector.to_owned(), task: Some(task) }
     }
 
-    /// Returns the range that covers a connector and all its tasks.
+    /// Returns the key range that selects a connector and all its tasks from a collection sorted by
+    /// `Job`.
     pub(crate) fn connector_range(connector: &str) -> std::ops::RangeInclusive<Self> {
         Self::connector(connector)..=Self::task(connector, i32::MAX)
     }

@@ -91,8 +91,9 @@ fn run(arguments: &[String]) -> Result<(), String> {
     run_until_failure(workers, &["MirrorSourceConnector", "MirrorCheckpointConnector"])
 }
 
-/// Puts the config providers' placeholders back into the connectors' configurations, so that no
-/// secret reaches the config topic.
+/// Keeps secrets out of the config topic, by putting the `${...}` placeholders back into the
+/// connectors' configurations. `written` holds MirrorMaker's settings before the config providers
+/// resolved them, and `expanded` afterwards.
 fn restore_placeholders(workers: &mut [Dedicated], written: &Keys, expanded: &Keys) {
     let is_overridden = |key| expanded.origin(key) == Some("--override");
     for (key, placeholder) in
@@ -108,8 +109,8 @@ fn restore_placeholders(workers: &mut [Dedicated], written: &Keys, expanded: &Ke
     }
 }
 
-/// Validates the clusters and flows, and configures the workers of the flows into `targets`, or of
-/// all flows if that is empty.
+/// Validates MirrorMaker's settings, and configures a Connect worker for each enabled replication
+/// flow, such as `A->B`. A non-empty `targets` selects only the flows into those clusters.
 fn configure_workers(keys: &Keys, targets: &[String]) -> Result<Vec<Dedicated>, String> {
     let clusters = CLUSTERS.get(keys);
     if clusters.len() < 2 {
@@ -226,8 +227,9 @@ impl Flow<'_> {
         }
     }
 
-    /// Returns the settings of the cluster `alias`. Its connection settings are also the defaults
-    /// under `admin.`, `consumer.` and `producer.`.
+    /// Returns MirrorMaker's settings for the cluster named `alias`. Connection settings, such as
+    /// `bootstrap.servers`, are also copied under the prefixes `admin.`, `consumer.` and
+    /// `producer.`, unless already set there.
     fn cluster_settings(&self, alias: &str) -> Result<Properties, String> {
         let mut all = self.settings_with_prefixes(&OF_CLIENTS);
         all.extend(properties(&self.keys.below(&format!("{alias}."))));

@@ -60,7 +60,8 @@ Add a connector:
     run: distributed,
 };
 
-/// A distributed worker without a REST server, as MirrorMaker 2 runs one for each pair of clusters.
+/// The definition of a distributed Connect worker that has fixed connectors and no REST server.
+/// MirrorMaker 2's dedicated mode runs such a worker for each pair of clusters.
 #[derive(Clone, Debug)]
 pub struct Dedicated {
     /// The worker's name in the status of its jobs and in the log.
@@ -80,8 +81,8 @@ pub fn run_dedicated(workers: Vec<Dedicated>) -> Result<(), String> {
     run_until_failure(workers, &[])
 }
 
-/// Runs the workers until shutdown. Stops them and returns an error if a job of a connector in
-/// `vital` fails permanently.
+/// Runs the Connect workers until shutdown. `vital` names the connectors that must keep running: if
+/// one of them or of their tasks fails permanently, all workers stop and the error is returned.
 pub(crate) fn run_until_failure(workers: Vec<Dedicated>, vital: &[&str]) -> Result<(), String> {
     process::run(&mut Builder::new_current_thread(), async {
         let (mut shells, mut shared) = (Vec::new(), None);
@@ -156,8 +157,8 @@ fn distributed(arguments: &[String]) -> Result<(), String> {
     serve(Mode::Distributed, &options::settings(DISTRIBUTED.name, arguments, 1)?, |_| Ok(()))
 }
 
-/// Reads a connector's configuration file, and gives that connector to the worker to run. Config
-/// providers' placeholders are expanded only when it starts.
+/// Reads a connector's configuration file, and registers the connector with the worker. Config
+/// providers' `${…}` placeholders stay unresolved until the connector starts.
 fn load_connector(worker: &mut Worker, path: &str) -> Result<(), String> {
     let file = text::read(path).map_err(|error| format!("{path}: cannot be read: {error}"))?;
     let is_comment = |line: &str| line.trim_start().starts_with(['#', '!']);
@@ -197,8 +198,8 @@ fn serve(
     })
 }
 
-/// Expands the placeholders of Java config providers in the worker's own settings. Returns the
-/// plugin catalogue if it had to be loaded early for that.
+/// Resolves `${…}` placeholders in the worker's own settings, if they configure a Java config
+/// provider. That requires loading the plugin catalogue, which is returned for reuse.
 fn expand_by_jars(keys: &mut Keys) -> Result<Option<Arc<Catalogue>>, String> {
     if !Providers::of(|key| keys.get(key))?.has_installed() {
         return Ok(None);

@@ -9,7 +9,7 @@ use ottla_connect_api::{Catalogue, Properties};
 /// The minimum length of a secret to redact. A shorter one would match almost any text.
 const SECRET_BYTES_MIN: usize = 4;
 
-/// The keys of one connector whose values are secret.
+/// The names of a connector's configuration properties that hold secrets, such as passwords.
 pub(crate) struct PasswordKeys(Vec<String>);
 
 /// The secret values in one connector's configuration, each paired with the text to show in its
@@ -30,7 +30,8 @@ impl PasswordKeys {
         shown
     }
 
-    /// Returns whether any part of a value must be hidden.
+    /// Tells whether the value of the connector setting `key` is or contains a secret, such as a
+    /// password, that must be masked.
     pub(crate) fn is_secret(&self, key: &str, value: &str) -> bool {
         !self.ranges(key, value).is_empty()
     }
@@ -40,8 +41,8 @@ impl PasswordKeys {
         config.iter().map(|(key, value)| (key.clone(), self.hide(key, value))).collect()
     }
 
-    /// Returns the sorted, disjoint byte ranges of the secrets in a value. A config provider's
-    /// placeholder is not a secret.
+    /// Returns the sorted, disjoint byte ranges of the secrets in the value of the setting `key`,
+    /// for masking. A config provider's `${…}` placeholder is not a secret.
     fn ranges(&self, key: &str, value: &str) -> Vec<Range<usize>> {
         let mut ranges = match self.0.iter().any(|known| known == key) || is_secret_key(key) {
             true => Vec::from_iter(Some(0..value.len())),
@@ -53,7 +54,9 @@ impl PasswordKeys {
 }
 
 impl Secrets {
-    /// Collects a connector's secrets. `expanded` is `stored` with its placeholders resolved.
+    /// Collects the values in a connector's configuration that must be redacted: passwords, and
+    /// whatever config providers supplied. `stored` is the configuration with its `${…}`
+    /// placeholders, and `expanded` has them resolved.
     pub(crate) fn for_connector(catalogue: &Catalogue, stored: &Properties, expanded: &Properties) -> Self {
         let (passwords, mut secrets) = (PasswordKeys::for_connector(catalogue, expanded), Vec::new());
         for (key, value) in expanded {

@@ -18,7 +18,7 @@ pub(crate) use self::signature::Algorithm;
 use crate::job::Job;
 use crate::stores::config::{RestartOptions, TargetState};
 
-/// A request to a worker.
+/// An HTTP request to a Connect worker's REST API.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Request {
@@ -97,7 +97,8 @@ pub(crate) enum Operation {
     Fence(String),
 }
 
-/// The way that a request writes a connector's configuration. `Create` may carry an initial state.
+/// The way that a REST request writes a connector's configuration: create, replace or patch.
+/// `Create` may carry the connector's initial state, such as paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PutKind {
     Create(Option<TargetState>),
@@ -154,7 +155,8 @@ impl Response {
         Self::new(status, None, Bytes::new())
     }
 
-    /// Returns the error message, or `None` for a success.
+    /// Returns the error message of a Connect REST response, or `None` if its HTTP status is
+    /// below 300.
     pub(crate) fn refusal(&self) -> Option<String> {
         let body: serde_json::Value = serde_json::from_slice(&self.body).unwrap_or_default();
         let message = body["message"].as_str().map_or_else(|| format!("HTTP {}", self.status), str::to_owned);
@@ -163,7 +165,8 @@ impl Response {
 }
 
 impl Unreachable {
-    /// Creates the error. `is_unsent` means that no connection was established.
+    /// Creates the error for a REST request that could not reach a Connect worker. `is_unsent`
+    /// means that no connection was established, so the request cannot have taken effect.
     pub fn new(reason: impl ToString, is_unsent: bool) -> Self {
         Self { reason: reason.to_string(), is_unsent }
     }

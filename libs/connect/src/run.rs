@@ -51,8 +51,8 @@ pub(crate) struct Run {
     deadline: Option<Instant>,
 }
 
-/// The worker's state for one execution of a connector or task: first the preparation before its
-/// plugin starts, then the state of a running connector, source task or sink task.
+/// The phase of a connector or task on this worker, with that phase's state. It is either being set
+/// up, or running as a connector, a source task or a sink task.
 #[derive(Clone)]
 enum Phase {
     Preparing(Preparation),
@@ -129,11 +129,13 @@ impl Run {
         self.flow.is_ending
     }
 
+    /// Tells whether this instance of a connector or task is paused.
     pub(crate) fn is_paused(&self) -> bool {
         self.flow.is_paused
     }
 
-    /// Returns whether the stored task configurations match those that the connector generated.
+    /// Tells whether the task configurations that the running connector generated are now in
+    /// Connect's config store.
     pub(crate) fn has_published(&self) -> bool {
         matches!(&self.phase, Phase::Connector(publisher) if publisher.has_published())
     }

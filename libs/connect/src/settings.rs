@@ -70,8 +70,9 @@ pub(crate) enum ExactlyOnce {
 }
 
 impl Settings {
-    /// Writes the defaults of the bootstrap servers, the converters and the offset flush interval
-    /// into `keys`. The worker's plugins and HTTP server read these keys too.
+    /// Fills in the defaults of the bootstrap servers, the converters and the offset flush
+    /// interval. They are written into `keys` so that the worker's plugins and HTTP server see them
+    /// too.
     pub fn set_defaults(keys: &mut Keys) {
         BOOTSTRAP_SERVERS.set_default(keys);
         key::KEY_CONVERTER.set_default(keys);
@@ -145,6 +146,8 @@ impl Settings {
 }
 
 impl ClusterSettings {
+    /// Reads and validates the settings of a distributed Connect worker, such as its group id,
+    /// internal topics and timeouts.
     fn new(keys: &Keys) -> Result<Self, String> {
         let group_id = key::GROUP_ID.get(keys);
         // Two groups must never share a topic.
@@ -224,8 +227,8 @@ fn algorithms(keys: &Keys) -> Result<(Algorithm, Vec<Algorithm>), String> {
     }
 }
 
-/// The keys that configure an internal topic: its prefix, its replication factor, and its partition
-/// count (`None` if that is always 1).
+/// The worker settings for one of Connect's internal topics: their common prefix, the replication
+/// factor's key, and the partition count's key (`None` if the count is always 1).
 struct TopicKeys(Key<Prefix>, Key<OptionalNumber>, Option<Key<Number>>);
 
 const CONFIGS: TopicKeys = TopicKeys(key::CONFIG_STORAGE, key::CONFIG_REPLICAS, None);

@@ -84,7 +84,8 @@ impl SourceOffsets {
         })
     }
 
-    /// Returns the changes that would delete all known offsets, without applying them.
+    /// Returns the changes that would delete all known offsets of the source connector. The caller
+    /// applies them.
     pub(crate) fn reset(&self) -> Vec<SourceOffset> {
         self.known.reset()
     }
@@ -99,7 +100,8 @@ impl SourceOffsets {
         offsets.iter().map(|offset| self.known.entry(&self.connector, offset, &self.field_orders)).collect()
     }
 
-    /// Starts saving offsets, outside any transaction.
+    /// Starts a non-transactional write of a source task's offsets. They go to the worker's offset
+    /// store, and also to the connector's own offsets topic if it has one.
     pub(crate) fn save(&mut self, io: &mut Io, stores: &mut Stores, offsets: &[SourceOffset]) -> Result<()> {
         let (entries, mut written) = (self.entries(offsets), None);
         if let Some(own) = &mut self.own {
@@ -172,7 +174,8 @@ impl OwnTopic {
         }))
     }
 
-    /// Applies newly fetched records, and returns whether the topic has been read to its end.
+    /// Loads newly fetched source offsets from the connector's own offsets topic. Returns whether
+    /// the topic has been read to its end.
     fn read(&mut self, io: &mut Io) -> Result<bool> {
         if let Some(logs) = &mut self.logs {
             logs.tick(io, |_, record| {

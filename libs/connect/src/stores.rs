@@ -105,6 +105,7 @@ impl Entry {
         Self { key: key.into(), value: serde_json::to_vec(value).ok().map(Bytes::from) }
     }
 
+    /// Creates a record with no value, which deletes `key` from one of Connect's internal topics.
     fn tombstone(key: String) -> Self {
         Self { key: key.into(), value: None }
     }
@@ -177,9 +178,9 @@ impl Stores {
         }
     }
 
-    /// Returns whether a configuration change may be checked and written now. The config store must
-    /// first reflect all writes of this worker and of earlier leaders, so changes happen one at a
-    /// time.
+    /// Tells whether the worker may validate and write a configuration change now. It must first
+    /// have read back all earlier writes, by itself or by former leaders, so changes happen one at
+    /// a time.
     pub(crate) fn takes_config(&self) -> bool {
         match &self.backend {
             Backend::Local(_) => true,
@@ -219,8 +220,8 @@ impl Stores {
         Ticket::Done
     }
 
-    /// Applies a status entry locally at once and queues its write. It replaces any unsent entry
-    /// with the same key.
+    /// Updates a status in the worker's memory at once, and queues the entry for Connect's status
+    /// topic, if there is one. It replaces any unsent entry with the same key.
     pub(crate) fn write_status(&mut self, io: &mut Io, entry: Entry) {
         self.state.status.apply(&entry.key, entry.value.as_deref());
         if let Backend::Topics(topics) = &mut self.backend {

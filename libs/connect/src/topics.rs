@@ -38,7 +38,8 @@ pub(crate) struct NewTopic {
     pub(crate) must_have_one_partition: bool,
 }
 
-/// A state machine that creates a topic if it is missing. An existing topic needs no Create ACL.
+/// A state machine that creates a topic if it is missing. If the topic already exists, it succeeds
+/// even without permission to create topics.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicCreation {
     pub(crate) topic: NewTopic,
@@ -86,6 +87,7 @@ impl NewTopic {
 }
 
 impl TopicCreation {
+    /// Prepares to create `topic` if it does not exist. No request is sent yet.
     pub(crate) fn new(topic: NewTopic) -> Self {
         Self { topic, step: Step::Look, call: Call::default(), give_up: None }
     }
@@ -139,8 +141,9 @@ impl TopicCreation {
         }
     }
 
-    /// Sends `CreateTopics` and handles its response. Returns `None` while it is pending or must be
-    /// retried.
+    /// Advances the creation of the topic: sends `CreateTopics`, or handles its response. Returns
+    /// the next step, or `None` while the request is pending or must be retried. The number of
+    /// `brokers` caps the default replication factor.
     fn create(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>, brokers: usize) -> Result<Option<Step>> {
         let NewTopic { name, partitions, replication_factor, configs, .. } = &self.topic;
         let replicas = replication_factor.unwrap_or(brokers.clamp(1, REPLICAS) as i16);
@@ -224,8 +227,8 @@ impl TopicCreation {
         }
     }
 
-    /// Builds a configuration error that says why Connect cannot use this topic. The error names
-    /// the setting to change: the prefix of the topic's settings, followed by `key`.
+    /// Builds a configuration error that says `why` Connect cannot use this topic. `key` is the
+    /// setting to change, without its prefix such as `offset.storage.`.
     fn unsuitable_topic_error(&self, key: &str, why: &str) -> Error {
         Error::setting(format!("{}{key}", self.topic.prefix), format!("The topic {} {why}", self.topic.name))
     }

@@ -104,7 +104,8 @@ pub trait Surroundings: Send + Sync {
     /// Returns whether a path is under one of `ottla.connect.file.roots`.
     fn is_below_roots(&self, path: &str) -> bool;
 
-    /// Returns `length` cryptographically random bytes.
+    /// Generates a secret of `length` cryptographically random bytes. Returns `None` if the source
+    /// of randomness fails.
     fn secret(&self, length: usize) -> Option<Vec<u8>>;
 }
 
@@ -349,7 +350,8 @@ impl Worker {
         stored
     }
 
-    /// Formats an error, adding the file and line of its key if that is a worker setting.
+    /// Formats an error for display. An error about a worker setting also gets the configuration
+    /// file and line where that setting is given.
     fn format_error(&self, error: &Error) -> String {
         match error.key.as_deref().filter(|key| self.settings.keys.get(key).is_some()) {
             Some(key) => self.settings.keys.blame(key, &error.message),

@@ -55,7 +55,8 @@ impl ParsedTime {
     }
 }
 
-/// Returns the UTC offset of `zone` at an instant, both in microseconds.
+/// Returns the UTC offset of `zone`, in microseconds, at `instant` microseconds since the Unix
+/// epoch.
 pub(crate) fn offset_at(zone: &Zone, instant: i64) -> i64 {
     /// The bound for time zone lookups, which do not work beyond the year 9999.
     const KNOWN_MS: i64 = 250_000_000_000_000;
@@ -78,7 +79,7 @@ fn strip_era(text: &str) -> (&str, bool) {
     text.strip_suffix(" BC").map_or((text, false), |text| (text, true))
 }
 
-/// Parses `YYYY-MM-DD` into days since 1970.
+/// Parses `YYYY-MM-DD` into days since 1970. With `is_bc` the year is BC, as in 44 BC.
 fn parse_epoch_days(date: &str, is_bc: bool) -> Option<i64> {
     let mut parts = date.rsplitn(3, '-');
     let (day, month) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);

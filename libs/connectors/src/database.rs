@@ -93,7 +93,7 @@ pub(crate) struct DatabaseError {
     pub(crate) code: String,
 }
 
-/// The category of a database error.
+/// The category of a database error: transient, a refused login, a refused value, or anything else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// The connection is lost, or another session is in the way.
@@ -127,13 +127,14 @@ impl DatabaseError {
         Self::new(Cause::Transient, "the task was stopped while it waited for the database")
     }
 
-    /// Prefixes the message with the action that failed.
+    /// Prefixes the error's message with the action that failed.
     pub(crate) fn within(self, action: impl fmt::Display) -> Self {
         Self { message: format!("{action}: {}", self.message), ..self }
     }
 
-    /// Converts a failure to connect into a plugin error. A refused login is permanent and names
-    /// `password_key`; anything else is an outage at `address_key`, which the worker retries.
+    /// Converts a failure to connect to the database into a connector error that names the setting
+    /// at fault. A refused login is permanent, and blames the setting `password_key`. Any other
+    /// failure blames `address_key`, and the worker retries it.
     pub(crate) fn into_login_error(self, address_key: &str, password_key: &str) -> Error {
         match self.cause {
             Cause::Login => Error::setting(password_key, self),
@@ -157,7 +158,8 @@ impl From<DatabaseError> for Error {
     }
 }
 
-/// Turns a retriable error into one that restarts the task.
+/// Turns a retriable error into an outage error, so that the task restarts instead of retrying the
+/// call. Other errors are unchanged.
 pub(crate) fn without_retry(mut error: Error) -> Error {
     if error.kind == ErrorKind::Retriable {
         error.kind = ErrorKind::Outage;
@@ -165,7 +167,8 @@ pub(crate) fn without_retry(mut error: Error) -> Error {
     error
 }
 
-/// A list of case-insensitive regular expressions, each of which must match a whole name.
+/// A list of case-insensitive regular expressions that select names, such as those of tables. An
+/// expression matches only a whole name, never a part.
 #[derive(Debug, Default)]
 pub(crate) struct Patterns(Vec<JavaPattern>);
 

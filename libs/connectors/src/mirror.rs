@@ -44,7 +44,8 @@ impl PeriodicJob {
         Self { interval: interval.map(|seconds| Duration::from_secs(seconds.max(1))), due_ms: 0 }
     }
 
-    /// Does the work if it is due. Work that fails stays due.
+    /// Runs `work` if the job's interval has elapsed, and otherwise returns `T::default()`. If
+    /// `work` fails, the next call tries again.
     fn run_if_due<T: Default>(&mut self, now_ms: i64, work: impl FnOnce() -> Result<T>) -> Result<T> {
         let Some(interval) = self.interval.filter(|_| now_ms >= self.due_ms) else { return Ok(T::default()) };
         let outcome = work()?;
@@ -85,13 +86,15 @@ impl ByteSchemas {
         Self { required: Schema::bytes(), optional: Schema::bytes().optional() }
     }
 
-    /// Wraps the bytes as a Connect value, whose schema is optional only for null.
+    /// Converts raw bytes to a Connect value with a required `BYTES` schema. `None` becomes a null
+    /// with an optional schema.
     fn wrap(&self, bytes: Option<Bytes>) -> SchemaAndValue {
         let schema = if bytes.is_some() { &self.required } else { &self.optional };
         SchemaAndValue::new(schema.clone(), bytes.map_or(Value::Null, Value::Bytes))
     }
 
-    /// Builds a checkpoint or heartbeat record. Its source offset is a constant 0, as in Java.
+    /// Builds a record for MirrorMaker's checkpoint or heartbeat topic. `partition` is its Connect
+    /// source partition. Its source offset is always 0, as in Java.
     fn internal(
         &self,
         topic: &str,
@@ -106,7 +109,8 @@ impl ByteSchemas {
 }
 
 /// Validates the source offsets that a user sets through the REST API. Each source partition must
-/// have all the fields named in `keys`. Returns `Ok(true)` or an error, never `Ok(false)`.
+/// have all the fields named in `keys`. Success is always `Ok(true)`, which is how `alter_offsets`
+/// tells Connect that the offsets were checked.
 fn check_offsets(offsets: &[SourceOffset], keys: &[&str]) -> Result<bool> {
     for SourceOffset { partition, offset } in offsets {
         let Some(offset) = offset else { continue };

@@ -166,9 +166,9 @@ impl Connection {
         Ok(rows)
     }
 
-    /// Sends a statement, after any that are queued, with each parameter encoded by `write`. Call
-    /// `next_row` afterwards until it returns `None`; the server sends rows no faster than they are
-    /// read.
+    /// Sends a statement to PostgreSQL, after any queued statements, without waiting for the
+    /// result. `write` encodes each parameter. Then call `next_row` until it returns `None`; the
+    /// server sends rows no faster than they are read.
     pub(crate) fn start<T>(
         &mut self,
         sql: &str,
@@ -181,9 +181,9 @@ impl Connection {
         self.socket.send()
     }
 
-    /// Starts one of the connector's internal queries. If `restrict_search_path` was called, the
-    /// query runs with only `pg_catalog` in its search path. Read its rows with `next_row`; the
-    /// method `columns` does not describe its result.
+    /// Starts one of the connector's internal queries. After `restrict_search_path`, names resolve
+    /// only in `pg_catalog`, so that users' objects cannot shadow built-in ones. Read the rows with
+    /// `next_row`. `columns` is not valid for this query, which may be wrapped in other statements.
     pub(crate) fn start_restricted<'a>(
         &mut self,
         sql: &str,
@@ -208,8 +208,9 @@ impl Connection {
         self.start(sql, parameters.iter().copied().map(Some), write_text)
     }
 
-    /// Queues a prepared statement that returns no rows, without waiting for its result. Any error
-    /// is reported with the result of the next `start`.
+    /// Queues a prepared statement that returns no rows, without waiting for its result. `write`
+    /// encodes each parameter. If the server rejects the statement, the error comes with the result
+    /// of the next query sent by `start`.
     pub(crate) fn queue<T>(
         &mut self,
         sql: &str,
@@ -247,6 +248,8 @@ impl Connection {
         Ok(())
     }
 
+    /// Waits for the next result row of the query already sent to PostgreSQL. Returns `None` once
+    /// the query has finished.
     pub(crate) fn next_row(&mut self) -> Result<Option<Row>> {
         let mut failure = None;
         loop {

@@ -28,8 +28,9 @@ impl Default for Bodies {
 }
 
 impl Bodies {
-    /// Reads a whole body. A large one comes with a permit, which holds its share of the budget
-    /// until it is dropped. The error is a status with a message.
+    /// Reads a whole HTTP request body. A large body must reserve memory from a shared limit, and
+    /// the returned permit holds that reservation until dropped. Fails with an HTTP status and a
+    /// message.
     pub async fn read(
         &self,
         mut body: Body,
@@ -55,7 +56,8 @@ pub(crate) async fn read_small(mut body: Body) -> Result<Bytes, (StatusCode, Str
     if is_whole { Ok(bytes.into()) } else { Err(too_large(SMALL_BYTES_MAX)) }
 }
 
-/// Appends the body to `bytes`. Returns false if it stops early because there are over `bytes_max`.
+/// Appends an HTTP body to `bytes`, and returns whether its end was reached. Stops early once
+/// `bytes` is longer than `bytes_max`.
 async fn read_up_to(
     bytes_max: u64,
     body: &mut Body,

@@ -32,8 +32,8 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    /// Creates the default checks. `own_names` are the host names, in lower case, that the `Host`
-    /// header may have besides addresses and loopback names.
+    /// Creates the default checks on incoming HTTP requests. The `Host` header must be an IP
+    /// address, a loopback name or one of `own_names`, which must be in lower case.
     pub(crate) fn new(own_names: Vec<String>) -> Self {
         Self {
             own_names,

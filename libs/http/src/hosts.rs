@@ -24,8 +24,9 @@ pub(crate) fn local_name(headers: &HeaderMap) -> Option<String> {
     (!name.is_empty() && !name.contains('.')).then(|| name.to_ascii_lowercase())
 }
 
-/// Returns whether a request's `Origin` header is absent or acceptable. To be acceptable it must
-/// match the `Host`, or both must be loopback. The `Host` must then also name this server.
+/// Tells whether a request passes the check against cross-site requests. A request without an
+/// `Origin` header passes. Otherwise `Host` must name this server, and `Origin` must equal `Host`
+/// unless both are loopback addresses.
 pub fn allows_origin(headers: &HeaderMap, own_names: &[String]) -> bool {
     let mut origins = headers.get_all(header::ORIGIN).iter();
     let Some(origin) = origins.next() else { return true };
@@ -36,9 +37,9 @@ pub fn allows_origin(headers: &HeaderMap, own_names: &[String]) -> bool {
     is_own(headers, own_names) && (is_on_this_machine || origin.eq_ignore_ascii_case(host))
 }
 
-/// Returns whether the request's `Origin` is absent or exactly this server. With logins, even
-/// another local port counts as foreign, because a browser adds its user's login to any page's
-/// requests.
+/// Returns whether the request's `Origin` is absent or exactly this server. When authentication is
+/// on, even another local port must count as foreign, because a browser attaches the user's
+/// credentials to any page's requests.
 pub fn is_same_origin(headers: &HeaderMap) -> bool {
     let is_own = |origin: &str| {
         origin.split_once("://").is_some_and(|(_, host)| host.eq_ignore_ascii_case(authority(headers)))
@@ -53,9 +54,9 @@ pub fn is_on_this_machine(client: IpAddr, headers: &HeaderMap) -> bool {
     client.is_loopback() && is_loopback(host_of(authority(headers))) && !is_passed_on
 }
 
-/// Returns the addresses that a request has passed through, ending with the connection's own. An
-/// address that a proxy hides is `None`. ACLs must allow each one, so a forged header gains
-/// nothing.
+/// Lists the client and proxy addresses in a request's `Forwarded` and `X-Forwarded-For` headers,
+/// followed by the connection's peer, `client`. An address that a proxy hides is `None`. ACLs must
+/// allow every address, so forging a header gains nothing.
 #[doc(hidden)]
 pub fn addresses(client: IpAddr, headers: &HeaderMap) -> Vec<Option<IpAddr>> {
     const HOPS_MAX: usize = 8;
@@ -92,8 +93,8 @@ pub fn forwarded(addresses: &[Option<IpAddr>]) -> String {
     addresses.iter().map(entry).collect::<Vec<_>>().join(", ")
 }
 
-/// Adds the security headers of every response. Framing is forbidden: a framed page has this
-/// server's origin, so another site could trick a user into clicking or typing in it.
+/// Adds security headers to an HTTP response. They forbid embedding the page in an `iframe`, since
+/// another site could then trick a user into clicking or typing in it (clickjacking).
 pub async fn protect(mut response: Response<Body>) -> Response<Body> {
     let headers = response.headers_mut();
     headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("frame-ancestors 'none'"));

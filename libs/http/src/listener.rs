@@ -98,7 +98,8 @@ struct ActiveBody {
     _activity: Option<Arc<()>>,
 }
 
-/// Marks the connection as active until the response's body is dropped.
+/// Keeps an HTTP connection from counting as idle while a request is served. This middleware's
+/// effect lasts until the response body is dropped.
 async fn keep_active(State(activity): State<Activity>, request: Request, next: Next) -> Response<ActiveBody> {
     let activity = activity.upgrade();
     next.run(request).await.map(|body| ActiveBody { body, _activity: activity })
@@ -156,9 +157,8 @@ async fn serve_connection(stream: TcpStream, tls: Option<Arc<Acceptor>>, routes:
     }
 }
 
-/// Returns the TLS settings of `https://` listeners. Confluent's servers ask for client
-/// certificates by `ssl.client.authentication`, and the stricter of that and `ssl.client.auth`
-/// applies.
+/// Returns the TLS settings of `https://` listeners. Client certificates are mandatory if either
+/// Kafka's `ssl.client.auth` or Confluent's `ssl.client.authentication` requires them.
 fn https_keys(keys: &Keys) -> Result<Keys, String> {
     const KEY: &str = "ssl.client.authentication";
     let mut keys = keys.within("listeners.https");

@@ -138,8 +138,9 @@ impl Login {
 }
 
 impl Cluster {
-    /// Reads the bootstrap servers, TLS and login from this service's own Kafka client settings.
-    /// The error names the file, line and key at fault.
+    /// Creates the handle to the Kafka cluster that an HTTP service asks about its callers'
+    /// permissions. `keys` holds the service's bootstrap servers, TLS and login settings. An error
+    /// names the file, line and key at fault.
     pub fn new(keys: &Keys) -> Result<Self, String> {
         const KEY: &str = "bootstrap.servers";
         let target =
@@ -184,7 +185,8 @@ impl Cluster {
             .collect())
     }
 
-    /// Checks the login of a client that speaks another protocol than HTTP.
+    /// Authenticates a user name and password that arrived by a protocol other than HTTP, and
+    /// returns the caller's identity.
     pub async fn log_in_by_password(
         self: &Arc<Self>,
         client: IpAddr,
@@ -346,8 +348,9 @@ fn credentials(headers: &HeaderMap) -> Option<Credentials> {
     password_credentials(name, secret)
 }
 
-/// Builds credentials from a user name and a password, or returns `None` if either contains a zero
-/// byte. Their SASL mechanism is assumed to be PLAIN until the cluster has been asked.
+/// Builds SASL credentials from a user name and password. Returns `None` if either contains a zero
+/// byte, PLAIN's field separator. The mechanism is PLAIN until the cluster's supported mechanisms
+/// are known.
 fn password_credentials(name: &str, secret: &str) -> Option<Credentials> {
     // A zero byte would add a field to PLAIN's message.
     (!name.contains('\0') && !secret.contains('\0')).then(|| Credentials {

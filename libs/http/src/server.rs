@@ -80,8 +80,9 @@ impl Server {
         self
     }
 
-    /// Lets the routes below these paths authenticate requests themselves. They get a
-    /// [`Login`](crate::Login) in place of a [`Caller`].
+    /// Leaves authentication to the route handlers for URL paths that start with one of `prefixes`.
+    /// Those handlers get a [`Login`](crate::Login) with which to authenticate the request, instead
+    /// of an authenticated [`Caller`].
     #[doc(hidden)]
     #[must_use]
     pub fn with_own_logins(mut self, prefixes: &'static [&'static str]) -> Self {
@@ -118,8 +119,8 @@ impl Server {
         self.listen(routes).join_all().await;
     }
 
-    /// Adds `/metrics` to `routes`, and wraps all routes in middleware that checks each request's
-    /// `Host`, `Origin`, login and body size.
+    /// Builds the service's complete router from `routes` and a `/metrics` endpoint. Middleware
+    /// checks each request's `Host`, `Origin`, login and body size.
     #[doc(hidden)]
     pub fn checked(
         &self,

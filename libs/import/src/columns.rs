@@ -55,8 +55,9 @@ impl Interpretation {
         }
     }
 
-    /// Tells whether `result`, a cell in normalised form, is a number with a fraction or a date
-    /// with a time of day. If so, all values of its column are written in that longer form.
+    /// Tells whether the normalised cell text `result` is a number with a fraction, or a date with
+    /// a time of day. One such cell makes its whole column be written that way, so that `2` becomes
+    /// `2.0`.
     fn is_long(self, result: &str) -> bool {
         result.contains(if matches!(self, Self::Time(_)) { 'T' } else { '.' })
     }
@@ -151,8 +152,9 @@ impl Column {
         matches!(self.reading, None | Some(Interpretation::Time(_)))
     }
 
-    /// Normalises a field by the column's type; `None` for a null. Fails if it does not fit, which
-    /// means that the file has changed since it was checked.
+    /// Converts one cell of the imported file to the standard text of the column's type; `None` for
+    /// a null. The type was inferred in an earlier pass, so a cell that does not fit fails with
+    /// "the file has changed".
     pub(crate) fn convert<'a>(&self, field: &'a str, options: &Options) -> Result<Option<Cow<'a, str>>> {
         let text = if self.is_verbatim { field } else { field.trim() };
         let Some(reading) = self.reading else {
@@ -299,15 +301,15 @@ impl ColumnStatistics {
         }
     }
 
-    /// Lists the tallies of the candidate types and notations under which all of the column's
-    /// values parse.
+    /// Returns the candidate types, each with a format such as a date order, that fit every value
+    /// seen in the column.
     fn matching_candidates(&self) -> Vec<&CandidateTally> {
         self.trials.iter().filter(|trial| trial.fits > 0 && trial.misfits == 0).collect()
     }
 
-    /// Returns whether it is unsafe to assume a decimal comma, even if the column's values parse
-    /// with one. In a comma-separated file `1,2` may be a list, and `192.168.100.200` may be an
-    /// address.
+    /// Tells whether it is unsafe to guess that the column holds European-style numbers such as
+    /// `1.234,5`, even if its values parse that way. In a comma-separated file `1,2` may be a list.
+    /// A value with only dots, such as `192.168.100.200`, may be an IP address.
     fn is_comma_ambiguous(&self, table: &Table, options: &Options) -> bool {
         options.decimal.is_none() && (table.separator == b',' || self.first_with_comma.is_none())
     }
@@ -327,9 +329,9 @@ impl ColumnStatistics {
         }
     }
 
-    /// Chooses the column's type and notation, such as a decimal comma, or returns `None` for text.
-    /// The notations of the file's unambiguous columns, in `evidence`, break a tie. If the column
-    /// stays ambiguous, fails with a line number and a message.
+    /// Infers an imported column's type and notation, such as numbers with a decimal comma; `None`
+    /// means text. If several fit, prefers a notation in `evidence`, which lists those of the
+    /// file's unambiguous columns. If still ambiguous, fails with a line number and a message.
     fn choose(
         &self,
         name: &str,
@@ -427,8 +429,9 @@ fn is_null_marker(text: &str) -> bool {
     NULL_MARKERS.iter().any(|marker| marker.eq_ignore_ascii_case(text))
 }
 
-/// Tells whether a number in a column named like a date may be a spreadsheet's count of days
-/// from 1900. It accepts the years from 1954 to 2064.
+/// Tells whether `text` may be a spreadsheet's serial date, which is a count of days since 1900.
+/// The column's `name` must contain a word such as "date", and the day must fall between 1954
+/// and 2064.
 fn may_be_serial_date(name: &str, reading: Interpretation, text: &str) -> bool {
     let name = name.to_lowercase();
     let days = reading.read(text).and_then(|number| number.parse::<f64>().ok());
@@ -482,8 +485,8 @@ fn refuse_totals(input: &Input, last: &Row, first_line: u64) -> Result<()> {
     ))
 }
 
-/// Fails if the supposed header looks like a record: it has a number or date in every column of
-/// that type.
+/// Fails if the row taken as the file's header seems to be data. That is the case if the name of
+/// every numeric or date column itself parses as a number or date.
 fn refuse_missing_header(
     input: &Input,
     all: &[ColumnStatistics],
@@ -505,9 +508,9 @@ fn refuse_missing_header(
     Err(input.line_error(line, format_args!("this row looks like a record, and not like a header. {advice}")))
 }
 
-/// Fails if the line just above a CSV file's detected header might be the real header rather than a
-/// title. The line is accepted as a title if it has only one value, padded with separators. It is
-/// also accepted if any column has a type other than text.
+/// Fails if a CSV file's header is ambiguous: the line just above the detected header `line` could
+/// be a title or the real header. It counts as a title if it looks like `Report,,,`, or if any
+/// column below has a type other than text.
 fn refuse_doubtful_title(input: &Input, all: &[ColumnStatistics], table: &Table, line: u64) -> Result<()> {
     let Some((above, title)) = table.title.last().filter(|(above, _)| above + 1 == line) else {
         return Ok(());

@@ -66,8 +66,8 @@ impl<'a> Document<'a> {
         Ok(Self { input, options, layout: Layout::Csv { table, columns, key_columns } })
     }
 
-    /// Converts every record without sending it, to find errors and measure the count and largest
-    /// size. Fails if there are no records.
+    /// Does a dry run of the import, converting every record without sending it. Returns the number
+    /// of records and the size of the largest. Fails if a record is invalid or there are none.
     pub(crate) fn check(&self) -> Result<FileStatistics> {
         let mut contents =
             FileStatistics { has_keys: !self.options.keys.is_empty(), ..FileStatistics::default() };

@@ -84,8 +84,8 @@ impl Input {
         Ok(input)
     }
 
-    /// Keeps the assumed encoding if the whole file decodes, or else switches to CP949 if the file
-    /// is Korean, or else fails.
+    /// Determines the input file's text encoding. The current one is kept if the whole file is
+    /// valid in it. Otherwise CP949 is tried, and the call fails unless that yields Korean text.
     fn detect_encoding(&mut self) -> Result<()> {
         let Err(refusal) = self.text("Reading").and_then(|mut text| io::copy(&mut text, &mut io::sink()))
         else {
@@ -95,9 +95,9 @@ impl Input {
         if self.is_korean().unwrap_or(false) { Ok(()) } else { Err(self.error(&refusal)) }
     }
 
-    /// Tells whether the file, decoded as CP949, is Korean text, by its share of common Hangul
-    /// syllables. Most Chinese and Japanese text is valid CP949 too, but gives hanja and rare
-    /// syllables.
+    /// Guesses whether the file is Korean text in the CP949 encoding, from its share of common
+    /// Hangul syllables. Valid decoding is not enough: most Chinese and Japanese files also decode,
+    /// but into Chinese characters and rare syllables.
     fn is_korean(&self) -> io::Result<bool> {
         let (mut common, mut rare) = (0_u64, 0_u64);
         for line in self.text("Reading")?.lines() {
@@ -121,8 +121,8 @@ impl Input {
         name_of(self.encoding)
     }
 
-    /// Opens a reader that decodes the input to UTF-8 from its start. For a large input, a terminal
-    /// shows a progress bar labelled `activity`.
+    /// Opens the input from its start, transcoding it to UTF-8. Reading a large input shows a
+    /// progress bar labelled `activity` on the terminal.
     pub(crate) fn text(&self, activity: &'static str) -> io::Result<impl BufRead + use<>> {
         let bar =
             if self.length < BAR_BYTES_MIN { ProgressBar::hidden() } else { ProgressBar::new(self.length) };
@@ -180,7 +180,8 @@ fn unmarked_utf16(start: &[u8]) -> Option<&'static Encoding> {
     (even.max(odd) * 10 > start.len()).then_some(if odd > even { UTF_16LE } else { UTF_16BE })
 }
 
-/// Returns the encoding's name for messages. EUC-KR is called `CP949`.
+/// Returns the encoding's name for messages. `EUC_KR` is shown as `CP949`, the Windows superset
+/// that it really decodes.
 fn name_of(encoding: &'static Encoding) -> &'static str {
     if encoding == EUC_KR { "CP949" } else { encoding.name() }
 }

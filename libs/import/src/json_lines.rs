@@ -70,7 +70,8 @@ pub(crate) fn records<'a>(
     }))
 }
 
-/// Yields the lines that are not blank, trimmed and with their numbers.
+/// Yields the input's non-blank lines, trimmed, each with its line number. `activity` labels the
+/// progress display.
 fn lines(input: &Input, activity: &'static str) -> Result<impl Iterator<Item = Result<(u64, String)>>> {
     let text = input.text(activity).map_err(|error| input.error(&error))?;
     Ok((1..).zip(text.lines()).filter_map(|(line, text)| match text {

@@ -43,8 +43,8 @@ impl<R: BufRead> QuoteValidator<R> {
         Self { text, separator, state, line: 1, opening_line: 1, first_line, prepared }
     }
 
-    /// Buffers the next line with its quotes validated and the spaces around quoted fields removed.
-    /// Returns false after the last one.
+    /// Reads the next CSV line into the buffer, validating its quotes and removing the spaces
+    /// around quoted fields. Returns false at the end of the input.
     fn prepare(&mut self) -> io::Result<bool> {
         let (mut line, mut prepared) = (Vec::new(), Vec::new());
         if self.text.read_until(b'\n', &mut line)? == 0 {

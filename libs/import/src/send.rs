@@ -76,8 +76,8 @@ pub(crate) async fn send(
     }
 }
 
-/// Creates the topic if it is missing, and checks that its settings allow every record of the file
-/// to import. Returns the size in bytes of the largest batch needed.
+/// Prepares the topic for importing a file: creates it, or checks that its settings accept all of
+/// the file's records. Returns the batch size in bytes that the largest record needs.
 async fn prepare_topic(
     document: &Document<'_>,
     contents: &FileStatistics,
@@ -179,7 +179,8 @@ impl Sender {
         self.stored
     }
 
-    /// Counts a record as stored, or remembers its error if that is the first.
+    /// Notes the result of producing the record from `line` of the imported file. Successes are
+    /// counted, and only the first error is kept.
     fn record_outcome(&mut self, line: u64, outcome: std::result::Result<(), ottla_kafka::Error>) {
         match outcome {
             Ok(()) => self.stored += 1,

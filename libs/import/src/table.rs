@@ -29,8 +29,9 @@ impl Row {
         self.fields.iter().filter(|field| !field.trim().is_empty()).count()
     }
 
-    /// Counts the row's non-empty fields, which would be the column names if it were the header. If
-    /// only the first field is empty, it counts too, since pandas leaves its index column unnamed.
+    /// Counts the columns that this row would name if it were the header: its non-empty fields. If
+    /// only the first field is empty, that counts too, since pandas leaves its index column
+    /// unnamed.
     fn header_name_count(&self) -> usize {
         let filled = self.filled_fields();
         if filled + 1 == self.fields.len() && self.fields[0].is_empty() { filled + 1 } else { filled }
@@ -51,7 +52,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Detects the separator and the header, where the options do not give them.
+    /// Detects a CSV file's field separator and header row, unless `options` specifies them.
     pub(crate) fn detect(input: &Input, options: &Options) -> Result<Self> {
         let lines = |count: u64| {
             let lines = input.text("Reading")?.lines().take(count as usize);
@@ -90,8 +91,8 @@ impl Table {
         })
     }
 
-    /// Returns the column names, with empty and duplicate ones numbered so that all are unique even
-    /// if case is ignored.
+    /// Returns the header's column names, made unique regardless of case. For example, a second
+    /// `id` becomes `id_2`, and an unnamed third column becomes `column_3`.
     pub(crate) fn names(&self) -> Vec<String> {
         let written: HashSet<_> = self.header.iter().map(|name| name.to_lowercase()).collect();
         let mut taken = HashSet::new();
@@ -166,9 +167,9 @@ impl Sample {
         Ok(sample)
     }
 
-    /// Scores how well the candidate CSV separator splits the sampled rows. It finds the most
-    /// common number of fields per row, ignoring rows with one field. Returns how many rows have
-    /// that many fields, followed by the number of fields.
+    /// Scores a candidate CSV separator by how consistently it splits the sampled rows; higher is
+    /// better. A score of `(90, 5)` means that the most common width is 5 fields, and 90 rows have
+    /// it. Rows with one field are ignored.
     fn score(&self) -> (usize, usize) {
         let mut rows_by_width = BTreeMap::new();
         for row in self.rows.iter().filter(|row| row.fields.len() > 1) {
@@ -177,9 +178,8 @@ impl Sample {
         rows_by_width.into_iter().map(|(width, rows)| (rows, width)).max().unwrap_or((0, 1))
     }
 
-    /// Finds the header: the row at `--header-line`, or else the first row that fills most columns.
-    /// Titles, export details and headings of column groups are skipped, since they fill only a
-    /// few.
+    /// Finds the row of column names in the file being imported. Without `--header-line`, it takes
+    /// the first row that fills most columns, which skips lines such as a title above the table.
     fn header(self, input: &Input, options: &Options) -> Result<Row> {
         let (usual_rows, width) = self.score();
         let is_one_column = usual_rows * 2 < self.rows.len() && self.rows[0].fields.len() == 1;
@@ -204,8 +204,8 @@ struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// Opens a CSV reader on `input` with this field separator. Rows may differ in length, and a
-    /// header is read like any other row.
+    /// Opens a CSV reader on `input`, skipping the lines before `first_line`. Rows may differ in
+    /// length, and a header is read like any other row. `activity` labels the progress bar.
     fn open(input: &'a Input, separator: u8, first_line: u64, activity: &'static str) -> Result<Self> {
         let text = input.text(activity).map_err(|error| input.error(&error))?;
         let text: Box<dyn io::Read> = Box::new(QuoteValidator::new(text, separator, first_line));

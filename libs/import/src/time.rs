@@ -71,8 +71,8 @@ fn split_date(text: &str) -> Option<([&str; 3], &str)> {
     is_valid.then_some((parts, rest))
 }
 
-/// Builds a date from its three parts as written; `None` if it is invalid. `order` says which is
-/// the year, month and day where the parts do not show it.
+/// Parses a date from its three parts, in their written order; `None` if it is invalid. `order`
+/// resolves ambiguous dates such as `01/02/03`.
 fn date(parts: [&str; 3], order: DateOrder) -> Option<Date> {
     let [first, second, third] = parts;
     let [year, month, day] = match order {
@@ -92,6 +92,8 @@ fn date(parts: [&str; 3], order: DateOrder) -> Option<Date> {
     Date::new(year, month_by_name(month).or_else(|| small_number(month))?, small_number(day)?).ok()
 }
 
+/// Returns the number, from 1 to 12, of an English month name or its first three or more letters,
+/// ignoring case.
 fn month_by_name(name: &str) -> Option<i8> {
     let is_named =
         |month: &&str| month.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name));

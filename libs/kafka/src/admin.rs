@@ -134,8 +134,8 @@ impl Admin {
         self.request_with_deadline(self.call_deadline(), route, versions, request, judge).await
     }
 
-    /// Sends a request and converts its response with `judge`. Transient errors are retried until
-    /// `give_up`, if the route allows it.
+    /// Sends a request to the node that `route` selects, and converts the response into a result
+    /// with `judge`. Errors that are retriable for that route are retried until `give_up`.
     async fn request_with_deadline<R: Request + Clone + Send + Sync + 'static, T>(
         &self,
         give_up: Instant,

@@ -168,7 +168,8 @@ impl Config {
         unknown.chain(conflict).chain(self.properties.partitioner_warning()).collect()
     }
 
-    /// Checks the ranges of numbers, and logs the warnings. In strict mode a warning is an error.
+    /// Validates the Kafka client's configuration: fails if a numeric setting is out of range.
+    /// Lesser problems are logged as warnings, or are errors too in strict mode.
     pub(crate) fn check(&self) -> Result<(), Error> {
         for (key, range) in NUMBERS {
             let value = self.number(key, *range.start())?;

@@ -273,8 +273,8 @@ impl Consumer {
         self.hold(partitions, false)
     }
 
-    /// Pauses or resumes the partitions. Fails if one is not assigned, but still changes the
-    /// others.
+    /// Pauses the partitions if `is_held` is set, and otherwise resumes them. Fails if one is not
+    /// assigned, but still changes the others.
     fn hold(&self, partitions: &[TopicPartition], is_held: bool) -> Result<(), Error> {
         let foreign = self.worker.update_and_wake(|reading, _| {
             partitions.iter().fold(None, |foreign, partition| {
@@ -337,7 +337,8 @@ impl Stream for Consumer {
 }
 
 impl ConsumerState {
-    /// Returns a pending error if there is one, and otherwise polls for records.
+    /// Returns the consumer's pending error, or else the result of `poll`. `None` means that
+    /// neither is ready.
     fn take<T>(
         &mut self,
         poll: impl FnOnce(&mut consumer::Consumer) -> Option<T>,
@@ -348,9 +349,9 @@ impl ConsumerState {
         poll(&mut self.consumer).map(Ok).or_else(|| self.next_failure().map(Err))
     }
 
-    /// Polls for records on behalf of a caller that does not handle rebalance events. It first
-    /// discards those events and lets any revocation finish. A pending error is returned instead of
-    /// records.
+    /// Polls for records with `poll`, for a caller that ignores rebalances. Queued rebalance events
+    /// are discarded, and any revocation is completed. If the consumer has a pending error, that is
+    /// returned instead.
     fn poll_without_events<T>(
         &mut self,
         poll: impl FnOnce(&mut consumer::Consumer) -> Option<T>,
@@ -422,7 +423,7 @@ fn poll(consumer: &mut consumer::Consumer, records_max: usize) -> Option<Vec<Con
     Some(consumer.poll(records_max)).filter(|records| !records.is_empty())
 }
 
-/// Converts a partition to the inner consumer's pair of topic and index.
+/// Converts a `TopicPartition` to the `(topic, partition)` tuple that the low-level consumer takes.
 fn to_partition_pair(partition: &TopicPartition) -> Place {
     (partition.topic.clone(), partition.partition)
 }

@@ -19,7 +19,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns Kafka's error code, if the cluster has refused.
+    /// Returns the Kafka error code, if this error came from a broker's response.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(code, _) => Some(*code),

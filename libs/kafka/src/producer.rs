@@ -72,6 +72,8 @@ impl Producer {
         Self::start(config, Some(Arc::new(partitioner)))
     }
 
+    /// Validates `config` and starts a Kafka producer, which is transactional if `transactional.id`
+    /// is set. `partitioner` replaces the built-in partitioning.
     fn start(config: &Config, partitioner: Option<Arc<dyn Partitioner>>) -> Result<Self, Error> {
         config.check()?;
         let mut properties = config.properties.clone();
@@ -207,7 +209,8 @@ impl Producer {
 }
 
 impl ProducerState {
-    /// Buffers a record for sending. If the buffer is full, ends lingering and returns `None`.
+    /// Buffers a record for sending, and returns a handle to its delivery. If the buffer is full,
+    /// it returns `None`, and has the buffered records sent without waiting for `linger.ms`.
     fn try_enqueue(&mut self, clock: &Clock, record: BorrowedRecord<'_>) -> Option<Delivery> {
         if !self.producer.has_room_for(record) {
             // Lingering would only keep the memory from being freed.
@@ -217,7 +220,7 @@ impl ProducerState {
         Some(self.deliveries.expect(self.producer.send_borrowed(clock.now(), record)))
     }
 
-    /// Returns whether every record before `end` has its outcome.
+    /// Tells whether every record sent before the record `end` has either been delivered or failed.
     fn has_settled_until(&self, end: RecordId) -> bool {
         self.producer.has_delivered_until(end)
             && self.unwritten.iter().all(|batch| batch.ids.first() >= Some(&end))

@@ -157,8 +157,8 @@ impl ShareConsumer {
         .await
     }
 
-    /// Waits until `is_done`, then reports any refused acknowledgement. Fails with `sentence` after
-    /// `default.api.timeout.ms`.
+    /// Waits until `is_done` returns true, then fails if a broker has rejected an acknowledgement.
+    /// Times out after `default.api.timeout.ms`, with `sentence` as the error message.
     async fn wait_until(
         &self,
         sentence: &str,
@@ -174,8 +174,9 @@ impl ShareConsumer {
 }
 
 impl ShareConsumerState {
-    /// Acknowledges a delivered record with `outcome`, and notes that the broker has yet to confirm
-    /// it. The consumer keeps holding the record only for `Renew`.
+    /// Acknowledges a delivered record, and tracks the acknowledgement until the broker confirms
+    /// it. `Renew` only extends the record's lock, so the record still needs a final
+    /// acknowledgement.
     fn acknowledge(&mut self, receipt: Receipt, outcome: AcknowledgeType) {
         let is_renewal = outcome == AcknowledgeType::Renew;
         if !is_renewal {

@@ -32,7 +32,8 @@ pub(crate) trait ClientMachine: Send + 'static {
     /// Returns whether a caller has given the client work since its last tick.
     fn needs_tick(&mut self) -> bool;
 
-    /// Handles a refused TLS handshake or login, given its error message.
+    /// Notifies the client that a TLS handshake or login was refused, with the error message. Does
+    /// nothing by default.
     fn refused(&mut self, _now: Instant, _sentence: &str) {}
 
     /// Notifies the client that its background thread is exiting with the given error. The client
@@ -40,7 +41,7 @@ pub(crate) trait ClientMachine: Send + 'static {
     fn stop(&mut self, _error: &Error, _wakers: &mut Vec<Waker>) {}
 }
 
-/// The context that the worker thread passes to a client's `tick`, such as the time, the
+/// The context that the worker thread passes to a Kafka client's `tick`, such as the time, the
 /// compressors and the callers to wake.
 pub(crate) struct Turn<'a> {
     pub(crate) now: Now,
@@ -97,7 +98,8 @@ struct Shared<C> {
     events: Mutex<Vec<(LinkEvent, Option<String>)>>,
 }
 
-/// A client and the scheduling state of its thread, under one lock.
+/// The state that a Kafka client's background thread shares with its callers under one lock: the
+/// client, the waiting callers and the time of the next tick.
 #[derive(Debug)]
 struct State<C> {
     client: C,
@@ -170,7 +172,8 @@ impl<C: ClientMachine> Worker<C> {
         })
     }
 
-    /// Runs a closure on the client under its lock, and always wakes the thread for a tick.
+    /// Runs `change` on the locked Kafka client, and wakes the client's background thread so that
+    /// it acts on the change at once.
     pub(crate) fn update_and_wake<T>(&self, change: impl FnOnce(&mut C, Instant) -> T) -> Result<T, Error> {
         self.with_client(|client, clock| {
             clock.wake_at(Instant(0));
@@ -178,7 +181,8 @@ impl<C: ClientMachine> Worker<C> {
         })
     }
 
-    /// Calls `attempt` now and after each tick, until it returns a result or a login is refused.
+    /// Waits for `attempt` to return `Some`, calling it now and after each tick of the client.
+    /// Fails early if a broker rejects the client's authentication.
     pub(crate) async fn until<T>(
         &self,
         mut attempt: impl FnMut(&mut C, &mut Clock) -> Option<Result<T, Error>>,
@@ -187,10 +191,10 @@ impl<C: ClientMachine> Worker<C> {
         std::future::poll_fn(|cx| self.poll(cx, &mut seen_refusals, &mut attempt)).await
     }
 
-    /// Polls an operation on the Kafka client by calling `attempt` once, and registers the waker if
+    /// Polls an operation on the Kafka client: calls `attempt` once, and registers the waker if
     /// there is no result yet. Fails if a broker has refused the client's login since the operation
-    /// began; `seen_refusals` keeps the count of refusals between polls. Earlier refusals are
-    /// ignored, so a retried operation waits for the next reconnection.
+    /// began. Earlier refusals are ignored, so that a retry waits for the next reconnection.
+    /// `seen_refusals` tracks this between polls, and starts as `None`.
     pub(crate) fn poll<T>(
         &self,
         cx: &Context<'_>,
@@ -211,8 +215,8 @@ impl<C: ClientMachine> Worker<C> {
         })
     }
 
-    /// Runs `work` under the client's lock, then wakes the thread if it has to tick earlier than
-    /// planned.
+    /// Runs `work` on the client's locked state. Then wakes the client's background thread, if
+    /// `work` has given it something to do before its next scheduled tick.
     fn with_state<T>(&self, work: impl FnOnce(&mut State<C>, &mut Clock) -> T) -> T {
         let (mut state, mut clock) = (lock(&self.0.state), Clock { started: self.0.started, alarm: NEVER });
         let outcome = work(&mut state, &mut clock);
@@ -250,9 +254,9 @@ impl<C: ClientMachine> Shared<C> {
         }
     }
 
-    /// Ticks the client and carries out its network effects; `None` if the client has stopped.
-    /// Returns the time of the next tick and a flag. If the flag is set, the client also wants a
-    /// tick as soon as all queued frames are written.
+    /// Advances the Kafka client and performs its network I/O. Returns when to call again, and
+    /// whether to do so as soon as all queued frames are written. Returns `None` if the client has
+    /// stopped.
     fn tick(
         &self,
         connections: &mut Connections,

@@ -20,8 +20,9 @@ const SETTINGS: [(&str, &str); 7] = [
 ];
 
 impl Lake {
-    /// Registers a database that `ottla capture` streams, so that each of its topics gets a table
-    /// with the settings `given`. Tables from an earlier registration are resumed.
+    /// Registers the change data capture `name`, so that each topic that `ottla capture` fills for
+    /// it gets an Iceberg table with the settings `given`. Writing resumes for any tables from an
+    /// earlier registration.
     pub(crate) async fn add_capture(&self, name: &str, given: &RawSettings) -> Result<(), AdminError> {
         let is_legal = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
         let folded = name.to_ascii_lowercase();
@@ -57,8 +58,8 @@ impl Lake {
         self.state.write(decide).await
     }
 
-    /// Unregisters the database capture `name`, and stops writing its tables, which stay readable.
-    /// Returns whether the capture was registered.
+    /// Unregisters the change data capture `name`, which copies a database into Iceberg tables. The
+    /// tables are no longer updated, but stay readable. Returns whether it was registered.
     pub(crate) async fn remove_capture(&self, name: &str) -> Result<bool, AdminError> {
         let decide = || async {
             let is_known = self.state.read().captures.contains_key(name);
@@ -72,10 +73,10 @@ impl Lake {
 }
 
 impl Tables {
-    /// Builds the table entry for a new topic of `ottla capture`; `None` if it belongs to no
-    /// registered capture. Dots in the table name become underscores, since PyIceberg splits names
-    /// at dots. A name that is already taken gets a numeric suffix. Names are compared ignoring
-    /// case, as query engines do.
+    /// Chooses the lake table's name and settings for a new change data topic of `ottla capture`.
+    /// Returns `None` if no registered capture owns the topic. Dots become underscores, since
+    /// PyIceberg splits names at dots. A name that is taken gets a numeric suffix; case is ignored,
+    /// as query engines do.
     pub(crate) fn entry_of_captured(&self, topic: &str) -> Option<Entry> {
         let [namespace, schema, table] = split(topic)?;
         let settings = self.captures.get(namespace)?.settings.clone();

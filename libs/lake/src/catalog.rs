@@ -47,8 +47,9 @@ pub(crate) trait Catalog: fmt::Debug + Send + Sync {
         false
     }
 
-    /// Registers a table that already exists in `folder` under this name; `None` if there is
-    /// nothing to adopt. Fails if it finds a table but `is_allowed` is false.
+    /// Registers an Iceberg table whose files already exist in the given folder with this
+    /// catalogue, under the given name. Returns `None` if there is no such table. Fails if there is
+    /// one but the caller has not allowed adoption.
     async fn adopt(&self, _name: &TableName, _folder: &str, _is_allowed: bool) -> Result<Option<Version>> {
         Ok(None)
     }
@@ -66,14 +67,14 @@ pub(crate) trait Catalog: fmt::Debug + Send + Sync {
         next: TableMetadataBuildResult,
     ) -> Result<Version>;
 
-    /// Forgets a table, and leaves its files.
+    /// Removes a table from the Iceberg catalog without deleting its files.
     async fn drop_table(&self, name: &TableName) -> Result;
 }
 
 impl TableName {
-    /// Returns the names of the two lake tables for a topic: one for its records and one for
-    /// errors. For a captured database table, `own` gives the namespace and name to use. Otherwise
-    /// the name is the topic's with `_` for each dot, since PyIceberg splits names at dots.
+    /// Returns the names of a topic's two lake tables: one for its records and one for errors. They
+    /// are named after the topic, with `_` for each dot, since PyIceberg splits names at dots.
+    /// `own` overrides this with the `[namespace, name]` of a captured database table.
     pub(crate) fn records_and_errors(topic: &str, own: Option<&[String; 2]>) -> [Self; 2] {
         let [namespace, name] = own.cloned().unwrap_or_else(|| [RECORDS.to_owned(), topic.replace('.', "_")]);
         ["", ERRORS_SUFFIX].map(|suffix| Self {

@@ -201,8 +201,8 @@ impl Client {
         })
     }
 
-    /// Asks the lake service to remove a topic's table, with `purges` as the request's `purge`
-    /// parameter. Returns the response as text to print.
+    /// Asks the lake service to stop writing a topic's table, and with `purges` also to delete the
+    /// table. Returns the response as text to print.
     async fn remove(&self, topic: &str, purges: bool) -> Result<String, String> {
         let answer =
             self.call(Method::DELETE, &format!("/tables/{topic}?purge={purges}"), String::new()).await?;

@@ -90,8 +90,9 @@ impl Columns {
         Self::new(Arc::clone(&schema), schema.highest_field_id())
     }
 
-    /// Creates an empty batch for a table's schema, which must have the lake's `_kafka` column.
-    /// `last_id` is the highest id that a column of the table has ever had.
+    /// Creates empty column buffers for a batch of an Iceberg table's rows. Fails unless `schema`
+    /// has `_kafka`, the column of record metadata. `last_id` is the highest column id that the
+    /// table has ever used, so that new columns get fresh ids.
     fn new(schema: SchemaRef, last_id: i32) -> Result<Self> {
         let own = |name| schema.as_struct().field_by_name(name).map(|field| Column::new(field));
         let kafka = own(KAFKA).filter(kafka::has_expected_fields).ok_or_else(|| {
@@ -122,6 +123,7 @@ impl Columns {
         })
     }
 
+    /// Returns the number of rows in the batch being built.
     pub(crate) fn rows(&self) -> usize {
         self.rows
     }
@@ -131,14 +133,14 @@ impl Columns {
         self.rows + self.growth.structs >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 
-    /// Marks the table as mirroring a captured database table. If a number then does not fit its
-    /// column, the column gets a rounded value, and the exact one is stored as well.
+    /// Marks the lake table as a copy of a captured database table. In such a copy, a number too
+    /// precise for its column is stored there rounded, and its exact value is kept separately.
     pub(crate) fn set_mirror(&mut self) {
         self.growth.is_mirror = true;
     }
 
-    /// Takes the names of the fields that have had a value which their column could not hold
-    /// exactly. They are collected for tables that mirror a database table.
+    /// Returns and clears the names of the fields with a value that did not fit its lake column
+    /// exactly. Such fields are tracked when the lake table mirrors a database table.
     pub(crate) fn take_mismatched_fields(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.growth.misfits)
     }
@@ -174,8 +176,9 @@ impl Columns {
         Ok(())
     }
 
-    /// Fills the current row from a captured database row, adding columns as needed. `texts` has
-    /// the values that `row` could not hold, which go to the overflow column `_rest`.
+    /// Writes `row`, from a database change event, into the lake table's current row, adding
+    /// columns as needed. `texts` maps column names to the text of values that `schema` cannot
+    /// represent. It is stored in the overflow column `_rest`.
     pub(crate) fn set_captured(&mut self, schema: &ottla_schema::Schema, row: &Value, texts: Option<Json>) {
         if self.declared.as_ref() != Some(schema) {
             self.declare(schema, false);
@@ -208,8 +211,9 @@ impl Columns {
         })
     }
 
-    /// Adds the columns that the table's settings declare, before any row, and returns the schema.
-    /// Fails on a reserved or clashing name, or an existing column of an incompatible type.
+    /// Adds the `columns` that the lake table's settings declare, and returns the resulting schema.
+    /// Call it before writing any row. Fails on a reserved or clashing name, or an existing column
+    /// of an incompatible type.
     pub(crate) fn declare_all(&mut self, columns: &[(String, Type)]) -> Result<SchemaRef> {
         for (name, kind) in columns {
             let index = self
@@ -250,8 +254,8 @@ impl Columns {
         );
     }
 
-    /// Stores the bytes that identify the current row's key in the id column, adding that column if
-    /// needed. With `None` it only adds the column.
+    /// Sets the current row's id, a byte string derived from its record key. The id column is added
+    /// if missing, even when `id` is `None`.
     pub(crate) fn set_id(&mut self, id: Option<&[u8]>) -> Result {
         let index = self
             .keys
@@ -264,7 +268,9 @@ impl Columns {
         Ok(())
     }
 
-    /// Adds or widens columns so that they can hold records of this schema.
+    /// Adds or widens the lake table's columns so that they can hold records of `schema`. `is_json`
+    /// says that the values will arrive as JSON, so types that JSON lacks are inferred from the
+    /// values.
     pub(crate) fn declare(&mut self, schema: &ottla_schema::Schema, is_json: bool) {
         self.fields.declare_record(schema, is_json, &mut self.growth);
     }
@@ -308,8 +314,9 @@ impl Columns {
         };
     }
 
-    /// Ends the row with the record's Kafka metadata, key and headers; unset columns are null.
-    /// Returns whether any value went to the overflow column `_rest`.
+    /// Completes the current row: adds the record's Kafka metadata, key and headers, and leaves
+    /// unset columns null. Returns whether any value fitted no column and so went to the catch-all
+    /// column `_rest`.
     pub(crate) fn end_row(&mut self, topic_id: &str, record: &ConsumerRecord) -> bool {
         let (row, rest) = (self.rows, self.unplaced.take());
         if let Some(rest) = &rest {

@@ -44,8 +44,8 @@ pub(crate) struct Decoder {
     pub(crate) key_shape: KeyShape,
 }
 
-/// A cache of the schema versions seen in a topic's records. Each is paired with a copy whose
-/// fields are renamed to match the table's columns.
+/// A cache that maps each schema version seen in a topic to the same schema with the lake table's
+/// column names as field names.
 #[derive(Debug, Default)]
 struct Versions {
     names: Names,
@@ -77,8 +77,9 @@ enum Row<'a> {
 }
 
 impl Decoder {
-    /// Creates a decoder for a topic; `mode` overrides the one in `settings`. `names` and
-    /// `key_names` are the field names known so far for values and for keys.
+    /// Creates the decoder that turns a topic's records into lake table rows. `mode`, if given,
+    /// overrides the value format in `settings`. `names` and `key_names` are the value and key
+    /// fields seen so far, by which renamed fields are recognised.
     pub(crate) fn new(
         topic: &str,
         mode: Option<Mode>,
@@ -113,8 +114,8 @@ impl Decoder {
         both.iter().any(|versions| !versions.aligned.is_empty()).then(|| both.map(|versions| &versions.names))
     }
 
-    /// Returns whether, since the last call, a record's key has lacked a field that earlier keys
-    /// had.
+    /// Returns and clears the flag that the topic's key schema has changed. It is set when a
+    /// record's key lacks a field that earlier keys had.
     pub(crate) fn take_key_change(&mut self) -> bool {
         std::mem::take(&mut self.keys.has_changed)
     }
@@ -125,14 +126,15 @@ impl Decoder {
         self.has_registry
     }
 
-    /// Returns whether the table's settings let schemas' logical types decide the column types. The
-    /// default is true.
+    /// Returns whether logical types in record schemas, such as timestamps, determine the lake
+    /// table's column types. This is a table setting, which defaults to true.
     fn has_logical_types(&self) -> bool {
         self.settings.has_logical_types != Some(false)
     }
 
-    /// Detects the format of the topic's values, such as JSON or schema registry, unless one is
-    /// already set. The format has to fit at least half of the first records' values.
+    /// Detects how the topic's values are encoded, such as plain JSON or with a registry schema,
+    /// unless that is already known. A format must fit at least half of the sampled values. If none
+    /// does, they are kept as raw bytes.
     pub(crate) fn choose_mode(&mut self, records: &[ConsumerRecord]) -> Result {
         if self.mode.is_some() {
             return Ok(());
@@ -242,8 +244,9 @@ impl Decoder {
         Ok(Effect::Update(update))
     }
 
-    /// Parses a record's value in the table's format; `None` if it is null or stays raw bytes. A
-    /// table whose format was detected from its first records also accepts the other formats.
+    /// Decodes a record's value into a table row. Returns `None` if the value is null or is to be
+    /// stored as raw bytes. If the table's format was detected rather than configured, values in
+    /// other formats may be accepted too.
     fn read<'a>(&self, record: &'a ConsumerRecord) -> Result<Option<Row<'a>>, RowError> {
         let (Some(value), Some(mode)) = (record.value.as_deref(), self.mode) else { return Ok(None) };
         let takes_any = mode == Mode::Connect || self.settings.mode.is_none() && self.has_logical_types();
@@ -278,8 +281,9 @@ impl Decoder {
         }
     }
 
-    /// Writes a record's value into the table's current row. In raw mode its bytes go into the
-    /// value column. `row` is the parsed value, if any, whose fields go into their own columns.
+    /// Writes a record's value into the lake table's current row. If the value was parsed into
+    /// `row`, each field gets its own column. In raw mode, the undecoded bytes go into one binary
+    /// column.
     fn set_value(
         &mut self,
         record: &ConsumerRecord,
@@ -297,7 +301,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Writes a decoded value into the current row, first declaring the columns of a new schema.
+    /// Writes a record's decoded value into the table row being built. If the value's schema is
+    /// new, its fields are first added as columns.
     fn set_decoded(&mut self, decoded: Decoded<'_>, columns: &mut Columns) -> Result<(), RowError> {
         let has_logical_types = self.has_logical_types();
         // JSON may have properties that its schema does not name.
@@ -336,8 +341,9 @@ impl Decoder {
 }
 
 impl Versions {
-    /// Returns the schema with each renamed field under the name that it had in earlier versions.
-    /// Results are cached. `declare` is called with the result whenever it was not in the cache.
+    /// Returns `schema` with renamed fields changed back to their first names, so that they keep
+    /// their table columns. Logical types are stripped unless `has_logical_types`. Results are
+    /// cached, and `declare` is called with each newly computed one.
     fn align(&mut self, schema: &Schema, has_logical_types: bool, declare: impl FnOnce(&Schema)) -> Schema {
         if let Some((_, aligned)) = self.aligned.iter().rfind(|(known, _)| known == schema) {
             return aligned.clone();

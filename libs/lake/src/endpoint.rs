@@ -82,9 +82,9 @@ impl HttpResponse {
     }
 }
 
-/// Validates an HTTP or HTTPS URL, and returns whether it is HTTPS. Characters that would need
-/// quoting are refused, since the URL is embedded in the code snippets that connect query engines
-/// to the catalog.
+/// Tells whether `url` uses HTTPS rather than HTTP, and fails if it is neither. Also fails on
+/// characters that would need quoting, since the URL is pasted into set-up snippets for query
+/// engines.
 pub(crate) fn is_https(url: &str) -> Result<bool, String> {
     let is_https = http_client::is_https(url)?;
     match url.chars().find(|letter| !letter.is_ascii_alphanumeric() && !":/.-_[]%~".contains(*letter)) {

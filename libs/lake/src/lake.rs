@@ -105,7 +105,8 @@ impl Lake {
         self.positions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until the shared state of the tables meets the condition.
+    /// Waits until the predicate `is_so` holds for the lake's tables, checking again after each
+    /// change to their state.
     pub(crate) async fn until(&self, is_so: impl Fn(&Tables) -> bool) {
         let mut versions = self.state.versions();
         while !is_so(&self.state.read()) && versions.changed().await.is_ok() {}
@@ -145,7 +146,8 @@ impl Lake {
     }
 
     /// Registers a table for the topic, or updates its existing table with the settings `given`.
-    /// Returns whether the table is new.
+    /// Returns whether the table is new. Unless an administrator added it, a table may read only
+    /// its own topic's schemas.
     pub(crate) async fn add(
         &self,
         topic: &str,
@@ -200,8 +202,8 @@ impl Lake {
         self.state.write(decide).await
     }
 
-    /// Adds a table for each topic that belongs to a captured database or matches the `topics`
-    /// setting. A removed table stays removed.
+    /// Adds a lake table for each topic that matches the `topics` setting or holds a database's
+    /// captured changes. A table that was removed is not added again.
     pub(crate) async fn add_matching_tables(&self, topics: &[TopicDescription]) {
         for TopicDescription { name: topic, .. } in topics {
             let wanted = |tables: &Tables| match tables.entries.contains_key(topic) {

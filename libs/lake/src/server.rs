@@ -102,8 +102,8 @@ async fn serve(settings: Settings, writing: Handle) -> Result<(), String> {
 }
 
 impl Service {
-    /// Periodically adds tables for the topics that match a configured pattern or belong to a
-    /// capture.
+    /// Periodically adds lake tables for new topics that match a configured pattern, or that a
+    /// change data capture writes.
     async fn watch_topics(&self) {
         loop {
             let has_captures = !self.lake.state.read().captures.is_empty();
@@ -220,8 +220,8 @@ impl From<Error> for ErrorResponse {
     }
 }
 
-/// Builds a response in the lake API's error format, for a request that the HTTP server itself has
-/// rejected.
+/// Builds an error response in the lake API's format, with `sentence` as its message, for a request
+/// that the HTTP server itself has rejected.
 fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
     ErrorResponse::new(status, sentence).into_response()
 }
@@ -232,7 +232,7 @@ fn json_response(status: StatusCode, body: &impl serde::Serialize) -> Response<B
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// The value of a key in a query or a form.
+/// Returns the decoded value of `key` in a URL-encoded query string or form body.
 fn parameter(encoded: &[u8], key: &str) -> Option<String> {
     form_urlencoded::parse(encoded).find(|(name, _)| name == key).map(|(_, value)| value.into_owned())
 }

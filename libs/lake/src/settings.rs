@@ -77,7 +77,8 @@ pub(crate) struct TableSettings {
     pub(crate) table: Option<[String; 2]>,
 }
 
-/// How the values of a topic's records become columns.
+/// The way in which record values are decoded into a lake table's columns: kept raw, or read as
+/// JSON, schema registry data or Connect data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Raw,
@@ -148,7 +149,8 @@ impl Settings {
     }
 }
 
-/// Parses the names and patterns in the `topics` setting, and returns each with its text.
+/// Compiles each entry of the `topics` setting, a topic name or a regex. Returns pairs of the entry
+/// as written and its compiled pattern.
 fn patterns(keys: &Keys) -> Result<Vec<(String, JavaPattern)>, String> {
     let parse = |text: &str| match JavaPattern::new(text) {
         Ok(pattern) => Ok((text.to_owned(), pattern)),
@@ -255,6 +257,8 @@ impl TableSettings {
 }
 
 impl Mode {
+    /// Returns the configuration name of this way of turning record values into columns, such as
+    /// `raw` or `json`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Raw => "raw",
@@ -264,6 +268,8 @@ impl Mode {
         }
     }
 
+    /// Parses the name of a decoding mode, such as `raw` or `json`, which decides how record values
+    /// become table columns.
     pub(crate) fn from_name(name: &str) -> Option<Self> {
         [Self::Raw, Self::Json, Self::Registry, Self::Connect].into_iter().find(|mode| mode.name() == name)
     }

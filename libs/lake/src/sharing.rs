@@ -46,14 +46,15 @@ struct WriterTask {
 }
 
 impl GroupMembership {
-    /// Creates a group member called `name` that has not joined yet. Its table writers will run on
-    /// `runtime`.
+    /// Creates this lake instance's membership of the group that divides the tables among
+    /// instances, without joining yet. Its table writers will run on `runtime`.
     pub(crate) fn new(lake: Arc<Lake>, name: String, runtime: Handle) -> Self {
         Self { lake, name, member: None, runtime, writers: HashMap::new() }
     }
 
-    /// Joins the group of lake instances and writes this instance's tables. Returns only on a fatal
-    /// error, with its message.
+    /// Joins the group in which lake instances divide the Iceberg tables among themselves, and
+    /// writes the tables assigned to this instance. Returns only on a fatal error, with its
+    /// message.
     pub(crate) async fn run(&mut self) -> String {
         let lake = Arc::clone(&self.lake);
         let work = async {
@@ -87,9 +88,9 @@ impl GroupMembership {
         Consumer::subscribe(&config.set("auto.offset.reset", "latest"), &[&settings.state_topic.topic])
     }
 
-    /// Keeps this instance in the lake's consumer group, and starts and stops writers as the
-    /// tables' owners change. It runs until the future is dropped. The return type stands in for
-    /// `!`: it is `String` only to match the caller's error messages.
+    /// Runs writers for the lake tables that this instance owns. Ownership follows the membership
+    /// of a consumer group, which `member` joins. Never returns: the `String` return type only
+    /// matches the caller's error messages.
     async fn run_membership(&mut self, member: Consumer) -> String {
         let Self { lake, name, runtime, writers, .. } = self;
         let member = self.member.insert(member);
@@ -138,9 +139,9 @@ impl GroupMembership {
     }
 }
 
-/// Polls the lake's consumer group until the future is dropped. It publishes the client ids of the
-/// group's members to `members`, always including this instance's `name`. The return type is
-/// `String` only to match the caller's error type; no value is ever returned.
+/// Keeps `members` up to date with the names of the running lake instances, by polling the client
+/// ids in their consumer group. This instance's `name` is always included. It never returns:
+/// `String` only matches the caller's error type.
 async fn watch_members(lake: &Lake, name: &str, members: watch::Sender<BTreeSet<String>>) -> String {
     loop {
         let mut names = match lake.admin.describe_group(&lake.settings.group).await {
@@ -166,9 +167,9 @@ fn owned_tables(lake: &Lake, name: &str, members: &BTreeSet<String>) -> BTreeMap
     own.map(|((topic, entry), _)| (topic.clone(), entry.clone())).collect()
 }
 
-/// Assigns each topic's table to a member by rendezvous hashing, and returns the owners in the
-/// order of `topics`. A member that already has an even share is skipped. Few tables move when
-/// members or tables change.
+/// Chooses which lake instance in `members` writes each topic's table, and returns the owners in
+/// the order of `topics`. No instance gets more than an even share, rounded up. Rendezvous hashing
+/// keeps most tables in place when members or topics change.
 fn assign_owners<'a>(topics: &[&str], members: &'a BTreeSet<String>) -> Vec<&'a str> {
     let share = topics.len().div_ceil(members.len().max(1));
     let mut loads: Vec<_> = members.iter().map(|member| (member.as_str(), 0)).collect();
@@ -182,8 +183,8 @@ fn assign_owners<'a>(topics: &[&str], members: &'a BTreeSet<String>) -> Vec<&'a 
     topics.iter().filter_map(owner).collect()
 }
 
-/// Starts and stops writers so that they match the tables in `owned`. A topic gets a new writer
-/// only once its last one has ended.
+/// Starts and stops lake table writers, so that one runs for each topic in `owned`, this instance's
+/// assignment. A topic's new writer starts only after its previous writer has ended.
 fn reconcile(
     lake: &Arc<Lake>,
     runtime: &Handle,

@@ -50,8 +50,7 @@ pub(crate) struct Entry {
     pub(crate) revision: i64,
 }
 
-/// The lake's stored entry for one database that `ottla capture` copies. It holds the settings for
-/// that database's new lake tables.
+/// The stored settings for new lake tables of one database, whose changes `ottla capture` copies.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Capture {
     pub(crate) settings: RawSettings,
@@ -199,7 +198,8 @@ impl Tables {
         }
     }
 
-    /// Returns the names of a topic's table of records and its table of errors.
+    /// Returns the names of the two lake tables for `topic`: the main table, and then the table for
+    /// records that caused errors.
     pub(crate) fn names(&self, topic: &str) -> [TableName; 2] {
         TableName::records_and_errors(topic, self.entries.get(topic).and_then(|entry| entry.table.as_ref()))
     }
@@ -210,8 +210,8 @@ impl Tables {
     }
 }
 
-/// Stores the parsed value under `name`, or removes the entry for a tombstone; `None` if the value
-/// is malformed.
+/// Applies one state record to `map`: stores its JSON `value` under `name`, or removes the entry
+/// for a tombstone. Returns `None` if the JSON is malformed.
 fn update<T: StateValue>(map: &mut BTreeMap<String, T>, name: &str, value: Option<&[u8]>) -> Option<()> {
     match value {
         Some(value) => map.insert(name.to_owned(), serde_json::from_slice(value).ok()?),

@@ -154,9 +154,9 @@ impl Table {
         std::iter::successors(find(id), move |snapshot| find(snapshot.parent_snapshot_id()))
     }
 
-    /// Returns the properties in which the lake keeps its state. They come from the current
-    /// snapshot or its nearest ancestor that has them, or else from the table. Snapshots come first
-    /// since a rollback does not undo table properties.
+    /// Returns the Iceberg properties that hold the lake writer's saved state. Uses the current
+    /// snapshot or its nearest ancestor with such state. Table properties are only the fallback,
+    /// since a rollback does not undo them.
     pub(crate) fn own_properties(&self) -> &HashMap<String, String> {
         let mut summaries = self
             .ancestors(self.metadata().current_snapshot_id())
@@ -175,8 +175,9 @@ impl Table {
         self.commit_metadata(self.builder().add_current_schema(schema.clone())?).await
     }
 
-    /// Reloads the table from a shared catalog to pick up tags and properties that its owner has
-    /// set. Any other change is a conflict.
+    /// Reloads the Iceberg table if its catalogue is shared with other programs, to pick up tags
+    /// and properties that they have set. Fails with a conflict if its data, schema or partitioning
+    /// has changed.
     async fn refresh(&mut self) -> Result {
         if self.home.catalog.is_shared() {
             let state = |metadata: &TableMetadata| {
@@ -208,7 +209,8 @@ impl Table {
         self.commit_files(Change { properties, changes_rows: true, ..Change::default() }, files, latest).await
     }
 
-    /// Closes the data files, writes any position deletes, and commits both as one snapshot.
+    /// Closes the data files being written and commits them as one Iceberg snapshot. If `latest` is
+    /// given, the snapshot includes position deletes for the rows that were replaced or deleted.
     async fn commit_files(
         &mut self,
         mut change: Change,
@@ -230,9 +232,9 @@ impl Table {
         self.commit_snapshot(self.builder(), Change { schema, ..change }).await
     }
 
-    /// Compacts files, expires snapshots and deletes unused files, where due. This may make a
-    /// commit of its own. Call it before writing any file for the next commit, since a file's name
-    /// contains its commit's number.
+    /// Runs the lake table's due maintenance: compacting files, expiring snapshots and deleting
+    /// unused files. Call it before writing the next commit's files. Their names contain the commit
+    /// number, which maintenance may use up with a commit of its own.
     pub(crate) async fn maintain(&mut self, latest: Option<&mut LatestRows>) -> Result {
         self.refresh().await?;
         let is_sweep_due = now_ms() >= self.upkeep.next_sweep;
@@ -250,9 +252,9 @@ impl Table {
         Ok(())
     }
 
-    /// Commits a change to the table's metadata only, normally without a new snapshot. If the
-    /// system clock is behind the table's last update, an empty snapshot is added. Without one,
-    /// Iceberg would timestamp the change by that clock and refuse it as too old.
+    /// Commits a change to the table's metadata, without adding data. If the system clock is behind
+    /// the table's last update, Iceberg would refuse the change as too old. In that case an empty
+    /// snapshot is added to carry a valid timestamp.
     async fn commit_metadata(&mut self, builder: TableMetadataBuilder) -> Result {
         match self.is_ahead_of_clock() {
             true => self.commit_snapshot(builder, Change::default()).await,

@@ -51,8 +51,8 @@ pub(crate) enum StorageKind {
 }
 
 impl Warehouse {
-    /// Opens the configured directory or S3 bucket that stores the lake's files. `is_served` means
-    /// that the lake serves a local directory over the S3 API, so its files get URLs in
+    /// Opens the configured directory or S3 bucket that stores the lake's files. Set `is_served` if
+    /// the lake exposes a local directory over the S3 API: its files then get URLs in the bucket
     /// [`SERVED_BUCKET`]. An error names the configuration file, line and key at fault.
     pub(crate) fn new(keys: &Keys, is_served: bool) -> Result<Self, String> {
         let given = WAREHOUSE.get(keys);
@@ -217,9 +217,9 @@ fn config_error_message(keys: &Keys, Fault { setting, sentence }: Fault) -> Stri
     keys.blame(key, sentence)
 }
 
-/// Deletes partly written files from a table's directory. `is_dead` chooses which, given each one's
-/// name and modification time in ms. A killed writer leaves such files with the suffix `#1`, and
-/// `object_store` neither lists nor deletes them.
+/// Deletes the partly written files that a killed writer left in a table's directory. They have a
+/// suffix such as `#1`, and `object_store` neither lists nor deletes them. `is_dead` tells whether
+/// a file is abandoned, given its name without the suffix and its modification time in ms.
 fn remove_unfinished(table: &std::path::Path, is_dead: &impl Fn(&str, i64) -> bool) {
     let folders = ["data", "metadata"].map(|folder| std::fs::read_dir(table.join(folder)));
     for file in folders.into_iter().flatten().flatten().flatten() {

@@ -81,8 +81,8 @@ impl Writer {
         }
     }
 
-    /// Writes the table until it is told to stop or an operator has to act, restarting with a
-    /// backoff after other failures.
+    /// Copies the topic into its lake table until `stop` is signalled, or a failure needs an
+    /// operator's attention. After other failures it restarts with a backoff.
     async fn write_until(&mut self, mut stop: watch::Receiver<()>) {
         loop {
             self.status = self.lake.state.read().status(&self.topic);
@@ -114,8 +114,9 @@ impl Writer {
         }
     }
 
-    /// Loads the tables, then consumes and commits until it is told to stop, the topic changes or
-    /// an error occurs.
+    /// Runs one attempt at copying the topic into its Iceberg tables, committing them periodically.
+    /// It lasts until `stop` fires, the topic changes (by being recreated, for example) or an error
+    /// occurs.
     async fn run_once(&mut self, stop: &mut watch::Receiver<()>) -> Result<StopReason> {
         let lake = Arc::clone(&self.lake);
         let settings = TableSettings::new(&lake.settings.defaults, &self.entry.settings);
@@ -241,7 +242,8 @@ impl Writer {
             .ok_or_else(|| self.missing_topic_error())
     }
 
-    /// Commits the tables, resets the failure count and publishes the status.
+    /// Commits the topic's written rows to its Iceberg tables. On success, clears the writer's
+    /// failure count and publishes its new status.
     async fn commit(&mut self, run: &mut Run<'_>) -> Result {
         self.commit_tables(run).await?;
         if self.status.state == Phase::Waiting {
@@ -253,9 +255,9 @@ impl Writer {
         self.publish(&mut run.tables).await
     }
 
-    /// Commits the Iceberg tables, and then the consumer group's offsets, which serve only to show
-    /// the lag. Does nothing if there is no new progress, or while a captured table is still being
-    /// copied again from its source.
+    /// Commits the written rows to the Iceberg tables. The consumer group's offsets are committed
+    /// afterwards, only so that monitoring shows the lag. Does nothing if there is nothing new, or
+    /// while a captured database table is being reloaded from its source.
     async fn commit_tables(&mut self, run: &mut Run<'_>) -> Result {
         if !run.tables.has_uncommitted_progress() || run.tables.should_defer_commit() {
             return Ok(());
@@ -279,9 +281,9 @@ impl Writer {
         Ok(())
     }
 
-    /// Commits the records read so far after the topic has changed, and returns
-    /// `StopReason::TopicChanged`. If it was deleted or recreated, its unread backlog counts as
-    /// lost.
+    /// Ends the lake writer's run because its topic has changed, for example by being recreated.
+    /// Commits the records read so far, and returns `StopReason::TopicChanged`. The unread records
+    /// of a deleted or recreated topic are counted as lost.
     async fn handle_topic_change(&mut self, run: &mut Run<'_>) -> Result<StopReason> {
         if matches!(self.check_topic(&run.tables.progress.topic_id).await, Ok(None | Some(0))) {
             let progress = &mut run.tables.progress;
@@ -293,8 +295,8 @@ impl Writer {
         self.commit(run).await.map(|()| StopReason::TopicChanged)
     }
 
-    /// Returns the topic's partition count, which is 0 if it was deleted; `None` if it was
-    /// recreated and no longer has this `id`.
+    /// Fetches the topic's current partition count. Returns `Some(0)` if the topic was deleted.
+    /// Returns `None` if it was recreated, so that its topic id is no longer `id`.
     async fn check_topic(&self, id: &str) -> Result<Option<usize>> {
         match self.lake.admin.describe_topic(&self.topic).await {
             Ok(topic) => Ok((topic.id.to_string() == id).then_some(topic.partitions.len())),
@@ -317,7 +319,8 @@ impl Writer {
         Error::Table(format!("there is no topic {}; a new one of that name would be appended", self.topic))
     }
 
-    /// Logs the error and publishes it in the status, with the state `Stopped` or `Waiting`.
+    /// Logs the error and shows it in the table's status. The writer's state becomes `Stopped` for
+    /// an `Error::Stopped`, and otherwise `Waiting`.
     async fn report(&mut self, error: &Error) {
         let message = error.to_string();
         warn_once(&format!("{}: {message}", self.topic));

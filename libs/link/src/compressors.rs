@@ -27,8 +27,8 @@ pub fn compressors() -> Compressors {
     }
 }
 
-/// Compresses `input` with LZ4 into `output`. Uses `lz4_flex` unless a level other than
-/// `LZ4_FAST_LEVEL` is requested, which needs the built-in compressor.
+/// Compresses `input` with LZ4 into `output`. The crate `lz4_flex` handles the default level,
+/// `LZ4_FAST_LEVEL`. It supports no other levels, so those use Ottla's own compressor.
 fn lz4(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     if level.is_some_and(|level| level != LZ4_FAST_LEVEL) {
         // `lz4_flex` has only the fast compressor.
@@ -44,6 +44,8 @@ fn lz4(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     lz4_with(block, input, output);
 }
 
+/// Compresses `input` with gzip and appends it to `output`. A missing or negative `level` means the
+/// default, and a level above 9 counts as 9.
 fn gzip(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     let level =
         level.and_then(|level| u32::try_from(level).ok()).map(|level| flate2::Compression::new(level.min(9)));

@@ -54,7 +54,8 @@ pub struct Connections {
     open: HashMap<LinkId, (mpsc::UnboundedSender<QueuedFrame>, AbortHandle)>,
 }
 
-/// The settings and state that the tasks of all connections share.
+/// The state shared by the async tasks that drive outgoing connections, such as the dialler and
+/// each address's reconnection backoff.
 struct Shared {
     dialer: Dialer,
     timing: Timing,
@@ -140,8 +141,8 @@ impl Drop for Connections {
 }
 
 impl Shared {
-    /// Waits out the reconnect backoff, serves one connection until it fails, and reports it as
-    /// closed.
+    /// Runs one outgoing connection to `target`, sending the frames from `queue`. It connects once
+    /// any reconnect backoff has passed, and reports `LinkEvent::Closed` when the connection fails.
     async fn run(self: Arc<Self>, link: LinkId, target: Target, queue: mpsc::UnboundedReceiver<QueuedFrame>) {
         let not_before = self.failures().get(&target).map(|(_, not_before)| *not_before);
         if let Some(not_before) = not_before {
@@ -215,7 +216,8 @@ impl Shared {
         *not_before = now + backoff.count_failure(count) * percent / 100;
     }
 
-    /// Locks the reconnect backoff state of all addresses.
+    /// Locks the map that holds, for each address, the number of consecutive connection failures
+    /// and the earliest time to reconnect.
     fn failures(&self) -> MutexGuard<'_, HashMap<Target, (u32, Instant)>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -24,8 +24,9 @@ pub enum Source {
 }
 
 impl Source {
-    /// Builds the source of SASL credentials from the settings and the JAAS `section`. `choice` is
-    /// the setting that names the mechanism, such as `sasl.mechanism`.
+    /// Decides from a client's settings where its SASL credentials come from: a fixed password or
+    /// OAuth tokens. `choice` is the key that names the mechanism, such as `sasl.mechanism`.
+    /// `section` holds the JAAS login modules.
     pub fn new(keys: &Keys, choice: &str, section: &[Module]) -> Result<Self, String> {
         let mechanism = Mechanism::parse(keys.get(choice).unwrap_or("GSSAPI"))
             .map_err(|error| keys.blame(choice, error))?;
@@ -56,8 +57,8 @@ impl Source {
         self.obtain().await.map(|(credentials, _)| credentials).map_err(|error| error.sentence)
     }
 
-    /// Returns the credentials for a login, and a flag. The flag is set if they are an old OAuth
-    /// token whose renewal has failed.
+    /// Returns the SASL credentials for a login, and whether they are stale. They are stale if
+    /// renewing an OAuth token has failed and the cached token is used instead.
     pub(crate) async fn obtain(&self) -> Result<(Credentials, bool), TokenError> {
         match self {
             Self::Fixed(credentials) => Ok((credentials.clone(), false)),
@@ -83,7 +84,8 @@ pub fn jaas_file() -> Result<jaas::File, String> {
     jaas::File::parse(&path, &text)?.expanded(property).map_err(|sentence| format!("{path}: {sentence}"))
 }
 
-/// Looks up a Java system property: one given with `-D`, or a built-in one that paths use.
+/// Looks up a Java system property. It must have been given with `-D`, or be one of the few
+/// built-in ones, such as `user.home` or `file.separator`.
 fn property(name: &str) -> Option<String> {
     java_options::find(name).map(|(_, value)| value).or_else(|| match name {
         "/" | "file.separator" => Some("/".to_owned()),

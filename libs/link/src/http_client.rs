@@ -68,8 +68,8 @@ impl Client {
         Self { proxies, pool: Arc::new(pool.build(dialer)) }
     }
 
-    /// Returns an HTTP client builder with the default connection pool settings: the idle timeout
-    /// and the limit on idle connections.
+    /// Returns an HTTP client builder whose connection pool has the default idle timeout and limit
+    /// on idle connections.
     #[doc(hidden)]
     pub fn pool() -> legacy::Builder {
         let mut builder = legacy::Client::builder(TokioExecutor::new());
@@ -78,6 +78,8 @@ impl Client {
         builder
     }
 
+    /// Creates an HTTP client with the default connection pool, which opens its connections through
+    /// `dialer`.
     fn new(dialer: Dialer) -> Self {
         Self { proxies: dialer.proxies.clone(), pool: Arc::new(Self::pool().build(dialer)) }
     }
@@ -123,7 +125,8 @@ impl Client {
         }
     }
 
-    /// Sends a request with a streamed body, and returns hyper's own future and error.
+    /// Sends a request with a streamed body. Returns the `hyper` response future as it is, so that
+    /// the caller can inspect the original error.
     pub fn request(&self, mut request: Request<BoxBody<Bytes, io::Error>>) -> ResponseFuture {
         request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("ottla"));
         // HTTPS goes through a tunnel, where the proxy's credentials would reach the server.

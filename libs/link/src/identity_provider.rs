@@ -35,7 +35,8 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// has failed.
 const PAUSE_MS: i64 = 10_000;
 
-/// A JSON Web Key Set (RFC 7517) that is kept fresh.
+/// An identity provider's public keys for verifying tokens: a cached JSON Web Key Set (RFC 7517)
+/// that is fetched again periodically.
 #[derive(Debug)]
 pub struct KeySet {
     endpoint: Endpoint,
@@ -95,8 +96,8 @@ impl Signers for KeySet {
     }
 }
 
-/// Checks the signature `signed` of `text` with a JSON Web Key; `None` if it is wrong or the key
-/// does not suit the algorithm.
+/// Verifies that `signed` is a signature of `text` by the JSON Web Key `key`. Returns `None` if the
+/// signature is wrong or the key does not suit `algorithm`.
 fn verify(key: &Json, algorithm: &str, text: &[u8], signed: &[u8]) -> Option<()> {
     if key.text("use").is_some_and(|usage| usage != "sig")
         || key.text("alg").is_some_and(|declared| declared != algorithm)
@@ -169,6 +170,7 @@ pub(crate) struct TokenError {
 }
 
 impl TokenError {
+    /// Creates an error for an OAuth token request that retrying cannot fix.
     pub(crate) fn permanent(sentence: impl Into<String>) -> Self {
         Self { sentence: sentence.into(), is_final: true }
     }
@@ -203,14 +205,15 @@ impl Tokens {
         Ok(Self { endpoint, grant, held: tokio::sync::Mutex::default() })
     }
 
-    /// Returns a token. It is renewed after half of its lifetime, so that a re-authentication gets
-    /// a new one. While the provider fails, the cached token is used until it expires.
+    /// Returns an OAuth access token from the identity provider. It is renewed after half of its
+    /// lifetime, so that a re-authentication gets a new one. While the provider fails, the cached
+    /// token is used until it expires.
     pub async fn current(&self) -> Result<String, String> {
         self.token().await.map(|token| token.value).map_err(|error| error.sentence)
     }
 
-    /// Returns the cached token, renewing it when due. If renewal fails, returns the old token as
-    /// stale until it expires.
+    /// Returns the cached OAuth access token, first renewing it if that is due. If renewal fails,
+    /// the old token is returned with a stale flag, or the error once that token has expired.
     pub(crate) async fn token(&self) -> Result<Token, TokenError> {
         let mut held = self.held.lock().await;
         if held.renews_ms <= now_ms() {
@@ -295,8 +298,9 @@ enum Endpoint {
 }
 
 impl Endpoint {
-    /// Reads the URL that `key` names. As in Kafka, the login module's `ssl.*` options configure
-    /// TLS.
+    /// Builds an OAuth provider's endpoint from the URL in the setting `key`, which may be
+    /// `https:`, `http:` or `file:`. As in Kafka, TLS is configured by the `ssl.*` options of the
+    /// JAAS login `module`.
     fn new(keys: &Keys, key: &str, module: &Module) -> Result<Self, String> {
         let url = keys.get(key).unwrap_or_default();
         if let Some(path) = url.strip_prefix("file:") {
@@ -327,8 +331,8 @@ impl Endpoint {
         token.ok_or_else(|| TokenError::permanent("the identity provider's answer has no access_token"))
     }
 
-    /// Returns the text of the file, or of the URL's response within the timeout `patience`. The
-    /// request is a POST of `grant` if there is one, and otherwise a GET.
+    /// Reads the text at this OAuth endpoint, which is a local file or a URL. A URL gets a POST of
+    /// the token request `grant`, or a GET if that is `None`. `patience` is the HTTP timeout.
     async fn fetch(&self, grant: Option<&TokenRequest>, patience: Duration) -> Result<String, TokenError> {
         let (uri, tls) = match self {
             Self::File(path) => {

@@ -43,7 +43,7 @@ pub struct Dialer {
     pub login: Option<Source>,
 }
 
-/// The sending half of a link.
+/// The sending half of a connection to a broker or controller.
 #[derive(Debug)]
 pub struct Sender {
     writer: Writer,
@@ -82,8 +82,9 @@ impl Dialer {
         })
     }
 
-    /// Creates a dialer from a Kafka client's settings. If they use SASL without
-    /// `sasl.jaas.config`, the login comes from the JAAS file that `KAFKA_OPTS` names.
+    /// Creates a dialler, which opens connections to brokers, from a Kafka client's settings. If
+    /// SASL is used without `sasl.jaas.config`, the login comes from the JAAS file named in the
+    /// environment variable `KAFKA_OPTS`.
     pub fn of_program(keys: &Keys) -> Result<Self, String> {
         let logs_in = keys
             .get("security.protocol")
@@ -139,9 +140,9 @@ impl Sender {
         self.write(frame).await
     }
 
-    /// Sends as much of a frame as is possible without waiting, and returns whether that was all.
-    /// If not, the rest of `frame` must be passed to [`Self::send`] next, even if it is empty. That
-    /// call also reports any error.
+    /// Tries to send `frame` without blocking, and removes the written bytes from it. Returns true
+    /// if all was sent. Otherwise pass `frame` to [`Self::send`] next, even if it is empty, to
+    /// flush the stream and learn of any error.
     #[doc(hidden)]
     pub fn try_send(&mut self, frame: &mut Bytes) -> bool {
         if self.renewal.as_ref().is_some_and(|(_, due)| *due <= Instant::now()) {
@@ -233,8 +234,8 @@ pub fn is_refused_login(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<LoginRefused>())
 }
 
-/// Returns Kafka's exception name and message if the error is a refused login or a TLS failure,
-/// which a retry will not fix.
+/// Describes `error` if it is a refused login or a TLS failure, which a retry will not fix. The
+/// text begins with the name of Kafka's Java exception. Returns `None` for other errors.
 pub fn refusal(error: &io::Error) -> Option<String> {
     const ERRORS: &str = "org.apache.kafka.common.errors";
     let cause = error.get_ref()?;
@@ -262,8 +263,8 @@ pub(crate) async fn handshake(
     }
 }
 
-/// Makes this process connect to the second address of each pair instead of the first. TLS still
-/// verifies the first host name.
+/// Redirects this process's outgoing connections. Each route is `[requested, actual]`, both a host
+/// and port. TLS still verifies the requested host name.
 #[doc(hidden)]
 pub fn set_routes(routes: Vec<[(String, u16); 2]>) {
     _ = ROUTES.set(routes);

@@ -49,12 +49,14 @@ pub struct Links<E> {
 }
 
 impl<E: From<LinkEvent> + Send + 'static> Links<E> {
-    /// Creates an empty set of plaintext links, whose events are sent to `events`.
+    /// Creates an empty set of connections that use neither TLS nor a login. Their events are sent
+    /// to `events`.
     pub fn new(events: Sender<E>) -> Self {
         Self::secured(events, Dialer::default())
     }
 
-    /// Creates an empty set of links that `dialer` opens, whose events are sent to `events`.
+    /// Creates an empty set of broker connections. Each will be opened with the TLS and SASL
+    /// settings of `dialer`, and will report to `events`.
     pub fn secured(events: Sender<E>, dialer: Dialer) -> Self {
         let refusal = Arc::new(OnceLock::new());
         let first_refusal = Arc::clone(&refusal);
@@ -68,7 +70,8 @@ impl<E: From<LinkEvent> + Send + 'static> Links<E> {
         Self { connections, refusal, events: PhantomData }
     }
 
-    /// Returns the error message of the first handshake or login that has failed permanently.
+    /// Returns the error message of the first connection whose handshake or login failed in a way
+    /// that a retry cannot fix.
     pub fn refusal(&self) -> Option<&str> {
         self.refusal.get().map(String::as_str)
     }

@@ -86,14 +86,15 @@ impl Providers {
         self.expand_with(value, &|_| Ok(None))
     }
 
-    /// Returns whether any provider is a class from `plugin.path`.
+    /// Tells whether any of the config providers is a plugin from `plugin.path`, rather than built
+    /// in.
     #[doc(hidden)]
     pub fn has_installed(&self) -> bool {
         self.0.iter().any(|(_, provider)| matches!(provider, Provider::Installed))
     }
 
-    /// Replaces the `${...}` references in a value, asking `installed` for those of plugin
-    /// providers.
+    /// Replaces each config provider reference, such as `${file:path:key}`, in `value`. The
+    /// callback `installed` resolves references to providers that come from plugins.
     #[doc(hidden)]
     pub fn expand_with(&self, value: &str, installed: &LookUp<'_>) -> Result<String, String> {
         let mut expanded = String::new();

@@ -107,7 +107,8 @@ impl AsyncRead for Reader {
     }
 }
 
-/// Decrypts as much as fits in `into`. Returns `true` once the peer has sent `close_notify`.
+/// Decrypts the received TLS bytes in `sealed`, as far as `into` has room. Returns `true` once the
+/// peer has ended the stream with `close_notify`.
 fn read_plaintext(
     tls: &mut Connection,
     socket: &TcpStream,
@@ -241,6 +242,7 @@ fn is_blocked(outcome: io::Result<()>) -> io::Result<bool> {
     }
 }
 
+/// Locks the TLS connection's state, even if the mutex is poisoned.
 fn lock(tls: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
     tls.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -25,7 +25,8 @@ pub(crate) struct TargetBatch {
     pub(crate) ends: OffsetPair,
 }
 
-/// A converter of one fetch from the source cluster into batches to produce to the target.
+/// A converter that turns the records fetched from a migration's source cluster into batches to
+/// produce to its target cluster.
 pub(crate) struct BatchConverter<'a> {
     leg: &'a CopyPeriod,
     bytes_max: usize,
@@ -36,9 +37,9 @@ pub(crate) struct BatchConverter<'a> {
 }
 
 impl<'a> BatchConverter<'a> {
-    /// Converts fetched batches into batches for the target cluster, merging small ones up to
-    /// `bytes_max`. `copied` has the source and target offsets reached so far. Also returns the
-    /// skipped source offsets, which have no record to copy.
+    /// Repacks batches fetched from the source cluster for producing to the target, merging small
+    /// batches up to `bytes_max`. `copied` is how far the copy has got in each cluster. Also
+    /// returns the source offsets that have no record to copy.
     pub(crate) fn convert(
         leg: &'a CopyPeriod,
         copied: OffsetPair,
@@ -88,8 +89,8 @@ impl<'a> BatchConverter<'a> {
         self.closed.push(TargetBatch { bytes: bytes.into(), ends: self.ends });
     }
 
-    /// Appends a batch's records from `fetch_offset` on to the open batch, and starts a new one
-    /// whenever that is full.
+    /// Copies the records of a source `batch`, from `fetch_offset` on, into the batch being built
+    /// for the target cluster. Starts a new target batch whenever the current one is full.
     fn merge(&mut self, batch: &Batch, fetch_offset: i64) -> RequestResult<()> {
         let damaged = |error| corrupt_batch_error(batch.base_offset, error);
         let body = batch.uncompressed_body(&compressors()).map_err(damaged)?;

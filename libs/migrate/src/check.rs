@@ -96,7 +96,8 @@ async fn collect_findings(migration: &Migration) -> Result<Findings> {
 }
 
 impl Findings {
-    /// Adds a note that lists `names`, unless there are none.
+    /// Adds a note of the form `sentence: names.` to the migration check's report. Does nothing if
+    /// `names` is empty.
     fn note<'a>(&mut self, sentence: impl std::fmt::Display, names: impl IntoIterator<Item = &'a String>) {
         self.notes.extend(
             join_names(names.into_iter().map(String::as_str)).map(|names| format!("{sentence}: {names}.")),

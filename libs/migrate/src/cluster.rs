@@ -138,6 +138,7 @@ impl Cluster {
         self.topics().get(topic)?.partitions.iter().map(|partition| partition.replicas.len()).min()
     }
 
+    /// Returns the broker id of the partition's leader, if it is known.
     pub(crate) fn leader(&self, partition: &TopicPartition) -> Option<i32> {
         self.topics().get(&*partition.topic)?.partitions.get(partition.partition as usize)?.leader
     }
@@ -187,7 +188,8 @@ impl Cluster {
         self.admin.clone().call(&to, versions, request).await
     }
 
-    /// Repeats an attempt for a while, with new metadata, as long as its error is transient.
+    /// Runs `attempt`, and retries transient errors for up to `RETRY_TIME`. Refreshes the cluster's
+    /// metadata before each retry.
     pub(crate) async fn retry<T>(&self, attempt: impl AsyncFn() -> RequestResult<T>) -> RequestResult<T> {
         let give_up = Instant::now() + RETRY_TIME;
         loop {

@@ -119,9 +119,9 @@ struct Unmatched {
 }
 
 impl Unmatched {
-    /// Tracks the records that the other cluster lacks, by storing this record's offset if
-    /// `is_unmatched`. In a compacted topic, only the latest record of each key counts. Call it for
-    /// every record, in order.
+    /// Updates the tracker of records that are missing from the other cluster. Call it for every
+    /// record in offset order, with `is_unmatched` set if that record is missing. In a compacted
+    /// topic, only each key's latest record counts.
     fn pass(&mut self, record: &Record, is_unmatched: bool, is_compacted: bool) {
         match &record.key {
             _ if !is_compacted => self.first = self.first.or(is_unmatched.then_some(record.offset)),

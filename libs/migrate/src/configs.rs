@@ -13,7 +13,7 @@ const TOPIC: i8 = 2;
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 const TOPICS_PER_REQUEST: usize = 200;
 
-/// The effective value of a setting.
+/// The effective value of a topic setting, and whether it was set on the topic or is a default.
 #[derive(Clone)]
 pub(crate) struct Config {
     pub(crate) value: String,

@@ -56,8 +56,8 @@ struct Cursor {
 }
 
 impl Copier {
-    /// Returns whether the records that this run has copied for the partition end exactly at offset
-    /// `end` in the target cluster.
+    /// Tells whether this run's copy of the partition currently ends exactly at offset `end` in the
+    /// target cluster.
     pub(crate) fn has_copied(&self, partition: &TopicPartition, end: i64) -> bool {
         self.cursors.get(partition).is_some_and(|cursor| cursor.copied.target == end)
     }
@@ -119,7 +119,8 @@ impl Copier {
         lags.filter(|lag| *lag > 0).collect()
     }
 
-    /// Fetches once, and writes the records to the target. Returns whether the source has more.
+    /// Does one round of the migration: fetches records from the source cluster, and produces them
+    /// to the target. Returns whether the source has more.
     pub(crate) async fn copy(&mut self, migration: &mut Migration, settings: &mut Settings) -> Result<bool> {
         let has_more = self.fetch(migration, settings).await?;
         let queued = self.cursors.iter().filter(|(_, cursor)| !cursor.queue.is_empty());
@@ -247,8 +248,8 @@ impl Copier {
         }
     }
 
-    /// Notes a transient error, so that one partition does not hold up the others. A fatal one is
-    /// returned.
+    /// Records a transient error and returns `Ok`, so that one failing partition does not stop the
+    /// others from being copied. Any other error is returned.
     fn record_if_transient(&mut self, error: Error) -> Result<()> {
         let Error::Transient(sentence) = error else { return Err(error) };
         self.obstacle = Some(sentence);

@@ -17,7 +17,8 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    /// Describes a failed request. `what` is a sentence, as in "OLD cannot list its groups".
+    /// Wraps a Kafka client error as a transient or fatal migration error. `what` begins the
+    /// message by saying what failed, such as listing the old cluster's groups.
     pub(crate) fn request_failed(what: impl fmt::Display, error: &ottla_kafka::Error) -> Self {
         let sentence = format!("{what}: {error}");
         if is_transient(error) { Self::Transient(sentence) } else { Self::Fatal(sentence) }

@@ -200,8 +200,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Fetches the partition's next batches. Fails if none come although the fetch offset is below
-    /// the last stable offset.
+    /// Fetches the partition's next batches. An empty response is an error if the fetch offset is
+    /// below the last stable offset, since records must exist there.
     async fn fetch_more(&self) -> RequestResult<Fetched> {
         let fetched = fetch_one(self.cluster, self.partition, self.fetch_offset).await?;
         if fetched.next_offset == self.fetch_offset && self.fetch_offset < fetched.last_stable_offset {

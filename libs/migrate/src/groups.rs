@@ -98,8 +98,8 @@ pub(crate) fn translate(
     Some(translated.min(planned.target.end))
 }
 
-/// The committed offset in a migration's target cluster at the last synchronisation with the source
-/// cluster, for each group and partition.
+/// The offsets that consumer groups had in a migration's target cluster after the last offset sync,
+/// by group and partition.
 #[derive(Default)]
 pub(crate) struct SyncedOffsets(BTreeMap<(String, TopicPartition), i64>);
 
@@ -166,10 +166,10 @@ impl SyncedOffsets {
     }
 }
 
-/// Decides whether a migration overwrites a group's offset in the target cluster (`actual`) with
-/// its translated source offset (`wanted`). It always does if `actual` still equals the offset last
-/// synchronised (`agreed`), even if that lowers it. An offset that the group has committed in the
-/// target is never lowered. After the switch to the target, an offset reset made there is kept too.
+/// Decides whether to replace a group's offset in the target cluster, `actual`, with its translated
+/// source offset, `wanted`. `agreed` is the offset last synchronised. While `actual` still equals
+/// it, the answer is yes; otherwise the offset is never lowered. Once clients have switched to the
+/// target, an offset reset made there is kept too.
 fn should_commit(wanted: i64, actual: Option<i64>, agreed: Option<i64>, is_switched: bool) -> bool {
     actual == agreed || actual <= Some(wanted) && !(is_switched && agreed == Some(wanted))
 }
@@ -199,7 +199,8 @@ async fn offsets(cluster: &Cluster, group: Option<&GroupListing>) -> Result<Offs
     }
 }
 
-/// Sets a group's offsets in the cluster. Succeeds without effect if the group has gained members.
+/// Commits offsets on behalf of an inactive group. If a member has joined meanwhile, the broker
+/// rejects the commit, which is not treated as an error.
 async fn commit(
     cluster: &Cluster,
     group: &Group,

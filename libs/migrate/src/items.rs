@@ -42,7 +42,8 @@ impl Kind {
             .collect()
     }
 
-    /// Returns the name of one item of this kind, for messages.
+    /// Returns the singular noun for this kind of migrated item, such as `ACL` or `quota`, for
+    /// messages.
     pub(crate) fn noun(self) -> &'static str {
         match self {
             Self::Acls => "ACL",
@@ -60,8 +61,9 @@ impl Kind {
     }
 }
 
-/// The items of one kind in a migration's source and target clusters, with any conflicts between
-/// the two. The items are ACLs, schemas, quotas or group settings, held as key-value pairs.
+/// One kind of metadata to migrate, as found in the source and target clusters: ACLs, schemas,
+/// quotas or group settings. It holds each cluster's entries as key-value pairs, and the conflicts
+/// that prevent copying.
 #[derive(Default)]
 pub(crate) struct Inventory {
     pub(crate) source: Items,
@@ -86,8 +88,8 @@ impl Inventory {
         read.map_err(|error| kind.add_exclusion_hint(error))
     }
 
-    /// Describes in one sentence each how the source and target clusters differ in one `kind` of
-    /// migrated item, such as ACLs. It includes conflicts and the target's surplus items.
+    /// Lists how the source and target clusters differ in one `kind` of item, such as ACLs, with
+    /// one sentence for each difference. Conflicts and items that only the target has are included.
     pub(crate) fn differences(&self, migration: &Migration, kind: Kind, is_switched: bool) -> Vec<String> {
         let (Migration { source, target, .. }, noun) = (migration, kind.noun());
         let changes = self.changes(copied_items(migration, kind), is_switched).into_iter();
@@ -99,9 +101,10 @@ impl Inventory {
         changes.chain(self.conflicts.iter().chain(&self.surplus).cloned()).collect()
     }
 
-    /// Copies one kind of metadata, such as ACLs, to the target, and records it in the migration's
-    /// state. `is_switched` means that clients already use the target. Then only the source's
-    /// changes since the last copy are applied.
+    /// Copies one kind of metadata, such as ACLs, to the target cluster, and records what was
+    /// copied. Once clients have moved to the target (`is_switched`), it applies only what changed
+    /// at the source since the last copy, so that edits on the target survive. Deny ACLs are always
+    /// restored.
     pub(crate) async fn sync(&self, migration: &mut Migration, kind: Kind, is_switched: bool) -> Result<()> {
         let copied = copied_items(migration, kind);
         let changes = self.changes(copied, is_switched);
@@ -128,10 +131,10 @@ impl Inventory {
         migration.store(after).await
     }
 
-    /// Returns the metadata items, such as ACLs, to set in or remove from the target cluster.
-    /// `copied` holds the items copied earlier; one is removed if it is gone from the source and
-    /// unchanged in the target. With `only_new`, a copied item is set again only if it has changed
-    /// in the source or is a Deny ACL.
+    /// Computes the changes that make the target cluster's items, such as ACLs, match the source's.
+    /// `copied` holds the items copied earlier. Only these are ever removed, and only if they are
+    /// unedited in the target. With `only_new`, edits in the target are kept unless the source item
+    /// has changed too or is a Deny ACL.
     fn changes(&self, copied: &Items, only_new: bool) -> Changes {
         let set = self.source.iter().filter(|(key, value)| {
             self.target.get(*key) != Some(value)

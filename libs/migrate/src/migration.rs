@@ -75,7 +75,8 @@ impl Migration {
         self.state.preexisting.as_ref().is_none_or(|names| names.contains(name))
     }
 
-    /// Makes this run the migration's owner, in place of any earlier run.
+    /// Records in the migration's stored state that this process now runs the migration, taking
+    /// over from any earlier process.
     pub(crate) async fn claim(&mut self) -> Result<()> {
         self.state.claim(if self.options.back { &self.source } else { &self.target }).await
     }

@@ -31,8 +31,9 @@ pub(crate) struct CopyPeriod {
 }
 
 impl CopyPeriod {
-    /// Starts a period in which a partition is copied from the cluster `source` to the other one.
-    /// `starts` are the first offsets in both clusters, and `producer_id` marks the copied batches.
+    /// Creates the offset mapping for one period of copying a partition from the cluster `source`
+    /// to the other cluster. `starts` holds the period's first offset in each cluster. Copied
+    /// batches carry `producer_id`.
     pub(crate) fn new(source: Side, producer_id: i64, starts: OffsetPair) -> Self {
         Self { source, producer_id, starts, gaps: RoaringTreemap::new(), verified: None }
     }
@@ -48,8 +49,9 @@ impl CopyPeriod {
         self.starts.target.saturating_add(records)
     }
 
-    /// Translates a target offset back to the source. If gaps make several source offsets
-    /// correspond to it, returns the lowest.
+    /// Translates an offset in the target cluster back to the source cluster. A source offset with
+    /// no copied record maps to the same target offset as the next, so there may be several
+    /// candidates. The lowest is returned.
     pub(crate) fn source_offset(&self, target_offset: i64) -> i64 {
         let mut low = self.starts.source + (target_offset - self.starts.target).max(0);
         let mut high = low + self.gaps.len() as i64;
@@ -73,9 +75,9 @@ impl CopyPeriod {
     }
 }
 
-/// The translation of one partition's offsets between the old and the new cluster. The direction of
-/// copying can be reversed, so it keeps a range of offsets for each period of copying. Each new
-/// range begins at the verified end offsets of the previous one.
+/// The translation of one partition's offsets between a migration's old and new cluster. Each
+/// reversal of the copy direction starts a new range of the mapping, at the verified end offsets of
+/// the previous range.
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
     /// The topic's ids in OLD and in NEW.

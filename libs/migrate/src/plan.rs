@@ -54,8 +54,9 @@ pub(crate) enum Status {
 }
 
 impl Plan {
-    /// Reads both clusters and builds the plan. `is_copied` tells whether this run itself has
-    /// copied a partition up to an end offset.
+    /// Plans a migration by comparing the source and target clusters. `is_copied(partition, end)`
+    /// tells whether this run wrote the target partition up to `end`. If so, that data need not be
+    /// checked before copying resumes.
     pub(crate) async fn build(
         migration: &Migration,
         is_copied: impl Fn(&TopicPartition, i64) -> bool,
@@ -130,9 +131,9 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Tells whether clients may already use the topic's copy in the target cluster. If so, the
-    /// copy is needed even if the source topic is emptied. Returns false before `--verify` has run,
-    /// or if producers have since written only to the source.
+    /// Tells whether clients might already have moved to the topic's copy in the target cluster.
+    /// Such a copy must be kept even if the source topic is emptied. A move is assumed possible
+    /// after `--verify`, unless producers have since written only to the source.
     pub(crate) fn may_be_switched(&self, migration: &Migration, topic: &str) -> bool {
         let has_grown = |at: TopicPartition| {
             let ends = migration.offset_map(&at).and_then(|map| map.current.verified);
@@ -154,9 +155,9 @@ pub(crate) fn fail_on_conflicts(conflicts: &[String]) -> Result<()> {
     if conflicts.is_empty() { Ok(()) } else { Err(Error::Fatal(conflicts.join("\n"))) }
 }
 
-/// Tells whether the migration copies the topic. The schema registries' topics are left out. When
-/// migrating back (`--back`) without topic patterns, topics that only the new cluster ever had are
-/// left out too.
+/// Tells whether the migration copies the topic. Schema registry topics are never copied. A
+/// rollback (`--back`) without topic patterns also skips topics that were in the new cluster
+/// beforehand and were never migrated.
 pub(crate) fn should_copy(migration: &Migration, topic: &TopicDescription) -> bool {
     let Migration { source, target, options, state } = migration;
     let belongs_to_new = options.back
@@ -172,9 +173,9 @@ fn partitions(cluster: &Cluster, topic: &str) -> impl Iterator<Item = TopicParti
     (0..cluster.partition_count(topic)).map(move |index| TopicPartition::new(topic, index))
 }
 
-/// Returns whether a topic's producers have moved to the target: since `--verify` it has grown
-/// there but not in the source. `originals` and `copies` are the offset ranges in the source and
-/// the target.
+/// Tells whether a topic's producers have moved to the target cluster. They have if, since the
+/// migration's `--verify` run, the topic has grown in the target but not in the source. `originals`
+/// and `copies` are the partitions' offset ranges in the source and the target.
 fn is_switched(
     migration: &Migration,
     topic: &[TopicPartition],
@@ -192,8 +193,9 @@ fn is_switched(
 }
 
 /// Determines the migration status of a partition that both clusters have. `original` and `copy`
-/// are its offset ranges in the source and the target. The inner error describes a conflict, such
-/// as target records that were not copied from the source.
+/// are its offset ranges in the source and the target. `is_copied` means that this run wrote the
+/// target's latest records itself. The inner error describes a conflict, such as target records
+/// that were not copied from the source.
 async fn status(
     migration: &Migration,
     partition: &TopicPartition,
@@ -259,9 +261,10 @@ enum ResumeConflict {
     Emptied(i64),
 }
 
-/// Returns the reason why copying a partition cannot resume, if any, such as another producer
-/// having written to the target partition. Checking the target's last batch is enough, since any
-/// foreign record would have put that batch's offset out of step with its sequence number.
+/// Checks whether an interrupted copy of a partition can resume, and returns the obstacle if not,
+/// such as records from another producer. `original` and `copy` are the offset ranges in source and
+/// target, and `leg` is the run to resume. Only the last batch is read: any foreign record would
+/// have shifted its offset away from its sequence number.
 async fn find_resume_conflict(
     migration: &Migration,
     partition: &TopicPartition,

@@ -49,8 +49,8 @@ pub(crate) enum Restriction {
 }
 
 impl Restriction {
-    /// Returns the topic restriction, on timestamps, size or keys, that caused this produce error;
-    /// `None` for other errors.
+    /// Identifies which rule of the topic rejected a produced record: its timestamp limits, its
+    /// size limit, or the need for a key. Returns `None` for other errors.
     pub(crate) fn from_error_code(code: ErrorCode) -> Option<Self> {
         match code {
             ErrorCode::InvalidTimestamp => Some(Self::TimestampLimits),
@@ -76,7 +76,7 @@ impl Restriction {
     }
 }
 
-/// The settings of one topic in both clusters.
+/// One migrated topic's configuration in the source and target clusters.
 #[derive(Default)]
 pub(crate) struct TopicSettings {
     pub(crate) source: Configs,
@@ -110,8 +110,8 @@ impl TopicSettings {
         Ok(settings.collect())
     }
 
-    /// Keeps the target's retention where it is longer, so that emptying the source with a short
-    /// retention does not empty the target.
+    /// Stops the migration from shortening the target topic's retention. Otherwise, emptying the
+    /// source topic by giving it a short retention would empty the target too.
     fn keep_longer_retention(&mut self) {
         for key in RETENTION {
             // No limit is -1, which is the largest value as an unsigned number.
@@ -148,7 +148,8 @@ pub(crate) fn retention(configs: &Configs, key: &str) -> Option<i64> {
     number(configs, key).filter(|limit| *limit >= 0 && has_value(configs, "cleanup.policy", "delete"))
 }
 
-/// Returns the timestamp below which retention may have deleted a record.
+/// Returns the current time minus the topic's `retention.ms`. Older records may already be deleted.
+/// Returns `None` if the topic has no time limit.
 pub(crate) fn expiry_ms(configs: &Configs) -> Option<i64> {
     retention(configs, "retention.ms").map(|ms| ottla_link::process::now_ms().saturating_sub(ms))
 }
@@ -195,9 +196,9 @@ struct Topic {
 }
 
 impl Topic {
-    /// Returns the settings to alter on the target topic so that it matches the source topic. A
-    /// setting that is temporarily relaxed to accept the copied records gets its relaxed value
-    /// instead.
+    /// Returns the config keys and values to set on the target topic so that it matches the source
+    /// topic. A setting that the migration has temporarily overridden, so that the target accepts
+    /// the copied records, keeps its override.
     fn changes(&self) -> Vec<(String, String)> {
         let TopicSettings { wanted, target, .. } = &self.settings;
         let change = |(key, config): (&String, &configs::Config)| {
@@ -211,9 +212,9 @@ impl Topic {
 }
 
 impl Settings {
-    /// Copies changed topic settings to the target cluster. Settings that were relaxed so that the
-    /// target would accept copied records are restored once a topic has had no writes for
-    /// `QUIET_TIME`.
+    /// Copies changed topic settings to the target cluster. The migration may have relaxed a
+    /// setting so that the target accepts the copied records. Such a setting is restored after
+    /// `QUIET_TIME` without writes to its topic.
     pub(crate) async fn sync(&mut self, migration: &Migration, plan: &Plan) -> Result<()> {
         let topics = &plan.topics;
         let read = TopicSettings::read(migration, topics).await?;
@@ -245,9 +246,9 @@ impl Settings {
         ["max.message.bytes", "segment.bytes"].into_iter().filter_map(limit).fold(1 << 20, i64::min) as usize
     }
 
-    /// Notes that a restriction of the target topic, such as its message size limit, must be lifted
-    /// from the migration's next write on. Returns whether the topic's configuration now has to be
-    /// changed.
+    /// Marks `rule`, a restriction such as the message size limit, to be lifted on the target
+    /// `topic` for the migration's next writes. Returns `true` if the topic's configuration now
+    /// needs to be altered.
     pub(crate) fn suspend(&mut self, topic: &str, rule: Restriction) -> bool {
         self.0.get_mut(topic).is_some_and(|topic| {
             topic.suspended.insert(rule);
@@ -255,8 +256,8 @@ impl Settings {
         })
     }
 
-    /// Adjusts these topics' settings in the target before a write, so that `LogAppendTime` does
-    /// not replace the copied records' timestamps.
+    /// Prepares `topics` in the target cluster to receive copied records. Suspends `LogAppendTime`
+    /// where it is set, so that the records keep their timestamps.
     pub(crate) async fn prepare_write(
         &mut self,
         target: &Cluster,
@@ -329,8 +330,9 @@ impl Settings {
         Ok(())
     }
 
-    /// Records configuration `changes`, listed by topic, in the local cache of the target cluster's
-    /// topic settings. Each new value is cached as `known(value)`.
+    /// Updates the cache of the target cluster's topic settings with `changes`, which are listed by
+    /// topic. `known` maps each value to what is cached: the value itself once confirmed, or an
+    /// empty string while the change is in doubt.
     fn cache_changes(
         &mut self,
         changes: &BTreeMap<&str, Vec<(String, String)>>,

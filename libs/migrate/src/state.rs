@@ -74,8 +74,9 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    /// Builds the state event that records a partition's gaps, the source offsets that have no
-    /// record to copy. With `is_withdrawn`, the event removes these gaps instead.
+    /// Builds the entry for the migration's state topic that records `gaps`: a source partition's
+    /// offsets that have no record to copy. With `is_withdrawn`, the entry retracts gaps that were
+    /// recorded earlier.
     pub(crate) fn gaps(partition: &TopicPartition, gaps: &RoaringTreemap, is_withdrawn: bool) -> Self {
         let mut bytes = Vec::new();
         gaps.serialize_into(&mut bytes).expect("a vector takes all bytes");

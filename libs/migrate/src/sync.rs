@@ -25,8 +25,9 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause when the source has no more records.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Checks for conflicts, makes this run the migration's owner, and records the topics and ACLs that
-/// the new cluster had beforehand.
+/// Prepares a migration for copying: checks for conflicts between the clusters, and claims the
+/// migration for this process. On the first run, also records which topics and ACLs the target
+/// cluster already had.
 async fn start(migration: &mut Migration) -> Result<()> {
     check::refuse_conflicts(migration).await?;
     migration.claim().await?;
@@ -136,8 +137,9 @@ impl Run {
         fail_on_conflicts(&plan.conflicts).map(|()| plan)
     }
 
-    /// Deletes from the target the records that lie below the source's log start offsets. This is
-    /// skipped when migrating back, since the target may then have the last intact copy.
+    /// Advances the target's log start offsets to match the source's, so that deleted records also
+    /// leave the copy. This is skipped when migrating back to the original cluster, which may hold
+    /// the last intact copy.
     async fn delete_records(&mut self, migration: &Migration, plan: &Plan) -> Result<()> {
         let target = &migration.target;
         for (partition, planned) in plan.with_status(Status::Copying) {
@@ -223,7 +225,8 @@ async fn create_partitions(migration: &Migration, plan: &Plan) -> Result<bool> {
     concurrently(creations).await.map(|created| !created.is_empty())
 }
 
-/// Starts copying each ready partition, by storing its start offsets with a new producer id.
+/// Moves the plan's partitions from `Ready` to `Copying`. Records in the migration's state where
+/// each copy starts, and the newly obtained producer id that will write it.
 async fn start_ready_partitions(migration: &mut Migration, plan: &mut Plan) -> Result<()> {
     if !plan.partitions.values().any(|planned| matches!(planned.status, Status::Ready(_))) {
         return Ok(());

@@ -122,8 +122,9 @@ async fn incomplete_reason(
     Ok(is_open.then(|| format!("{partition} has an open transaction in {source}. Wait until it ends.")))
 }
 
-/// Compares each planned partition's records with their copies, and describes its first difference,
-/// if any. `compared` counts the records that both clusters have.
+/// Verifies a migration by comparing the source's records with their copies. Returns a description
+/// of the first difference in each partition that differs. `compared` is a running count of the
+/// records found in both clusters.
 async fn compare_records(
     migration: &Migration,
     plan: &Plan,
@@ -144,9 +145,9 @@ async fn compare_records(
     }
 }
 
-/// Describes the first partition in which a group's target offset does not match its source offset;
-/// `None` if all match. Comparing translated offsets is enough, since the records are verified with
-/// the same translation.
+/// Checks that a consumer group would resume at the same records in the target cluster as in the
+/// source. Describes the first mismatch, or returns `None`. Comparing translated offsets is enough,
+/// since the records are verified separately with the same translation.
 fn group_difference(migration: &Migration, plan: &Plan, group: &Group) -> Option<String> {
     let (Migration { source, target, .. }, id) = (migration, &group.id);
     group.source.iter().find_map(|(partition, committed)| {
@@ -170,8 +171,9 @@ fn group_difference(migration: &Migration, plan: &Plan, group: &Group) -> Option
     })
 }
 
-/// Rebuilds the migration plan and compares it with `before`. Returns a message for each partition
-/// whose topic ids or end offsets have changed, and for each conflict in the new plan.
+/// Detects topics that changed during verification, by rebuilding the migration plan and comparing
+/// it with `before`. Returns a message for each partition with different topic ids or end offsets,
+/// and for each conflict in the new plan.
 async fn changed_topics(migration: &Migration, before: &Plan) -> Result<Vec<String>> {
     let after = Plan::build(migration, |at, end| {
         before.partitions.get(at).is_some_and(|partition| partition.target.end == end)

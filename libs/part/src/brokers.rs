@@ -57,8 +57,9 @@ impl BrokerCheck {
         async { task.await.map_err(|error| error.to_string())? }
     }
 
-    /// Asks the advertised and bootstrap brokers for the list of brokers, with staggered starts,
-    /// and returns the first list received.
+    /// Fetches the cluster's broker addresses from whichever broker answers first. Tries the
+    /// `advertised` brokers and then the bootstrap servers, starting each request shortly after the
+    /// previous one.
     async fn ask(&self, advertised: &[Target]) -> Result<Vec<Target>, String> {
         let (bootstrap, mut requests) = (self.cluster.bootstrap(), JoinSet::new());
         let targets = advertised.iter().chain(bootstrap.iter().filter(|target| !advertised.contains(target)));

@@ -34,8 +34,8 @@ pub struct Http {
     _listeners: JoinSet<()>,
 }
 
-/// The state that a service's HTTP handlers share: its lifecycle phase, its check of the brokers
-/// and its error format.
+/// The state common to a service's HTTP handlers: the service's lifecycle phase, a health check of
+/// its connection to the brokers, and the format of its error responses.
 #[derive(Debug)]
 struct Shared {
     phase: watch::Sender<Phase>,

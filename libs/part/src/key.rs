@@ -56,22 +56,22 @@ pub struct Text(pub &'static str);
 /// list means.
 #[derive(Debug)]
 pub struct List(pub &'static str);
-/// The type of a boolean setting. The field is its default.
+/// The marker that makes a configuration `Key` boolean. It holds the key's default value.
 #[derive(Debug)]
 pub struct Flag(pub bool);
 /// The type of a setting that takes an integer. The fields are its default and its allowed range.
 #[derive(Debug)]
 pub struct Number(pub i64, pub RangeInclusive<i64>);
-/// The type of a setting whose value the caller parses. The fields are the default, and a
-/// description of the allowed values.
+/// The marker for a configuration `Key` whose text the caller parses itself. It holds the default
+/// value, then a description of the allowed values.
 #[derive(Debug)]
 pub struct Choice(pub &'static str, pub &'static str);
 /// The type of a text setting without a fixed default. The field is help text that describes the
 /// behaviour when the setting is unset.
 #[derive(Debug)]
 pub struct OptionalText(pub &'static str);
-/// The type of a boolean setting without a fixed default. The field is help text on what applies if
-/// it is not set.
+/// The type of a boolean setting that has no fixed default. The string tells the user, in the help,
+/// what happens if the setting is unset.
 #[derive(Debug)]
 pub struct OptionalFlag(pub &'static str);
 /// The type of a numeric setting without a fixed default. The first field is help text that
@@ -162,8 +162,7 @@ impl Key<Choice> {
         keys.get(self.name).unwrap_or(self.kind.0)
     }
 
-    /// Returns the part of an error message that says which values this setting accepts. It does
-    /// not include the setting's file and line.
+    /// Returns the phrase that lists this setting's allowed values, for an error message.
     pub fn expectation(&self) -> String {
         format!("it is {}", self.kind.1)
     }
@@ -200,7 +199,8 @@ impl Key<Listeners> {
 }
 
 impl Key<Prefix> {
-    /// Returns the keys that have this prefix, with the prefix removed.
+    /// Returns the settings in `keys` whose names begin with this prefix, with the prefix stripped
+    /// from their names.
     pub fn get(&self, keys: &Keys) -> Keys {
         keys.below(self.name)
     }
@@ -233,7 +233,7 @@ kinds! {
     Prefix => |_| "", "";
 }
 
-/// Describes a range in words, such as "a number from 1 to 9".
+/// Describes a setting's allowed range in words, such as "a number from 1 to 9".
 fn numbers(bounds: &RangeInclusive<i64>) -> String {
     match (*bounds.start(), *bounds.end()) {
         (i64::MIN, i64::MAX) => "a number".to_owned(),

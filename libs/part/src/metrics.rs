@@ -58,8 +58,8 @@ impl Metrics {
     }
 }
 
-/// Builds a Prometheus sample that holds `value` both as a gauge and as a counter. The type of the
-/// metric to which it is added decides which one is printed.
+/// Builds a labelled Prometheus sample that suits either a gauge or a counter. Both of its fields
+/// are set to `value`, and the metric's type decides which is exported.
 fn sample((labels, value): (Labels, f64)) -> Metric {
     let pair = |(name, value): (&str, String)| {
         let mut pair = LabelPair::default();

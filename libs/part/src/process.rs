@@ -55,8 +55,8 @@ pub fn runtime(threads: &mut Builder) -> Result<Runtime, String> {
     built.map_err(|error| format!("no thread can be started: {error}"))
 }
 
-/// Requests a graceful shutdown of the process. The request does not count as a termination signal,
-/// the second of which forces an immediate exit.
+/// Requests a graceful shutdown of the process. Repeating this is harmless, and forcing an
+/// immediate exit still takes two termination signals.
 pub fn request_shutdown() {
     IS_SHUTTING_DOWN.send_replace(true);
 }

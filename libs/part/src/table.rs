@@ -112,16 +112,16 @@ impl NotBuilt {
         Self { is_refused: false, ..self }
     }
 
-    /// Makes this unimplemented setting acceptable when `replacement`, the setting that does its
-    /// job, is also set.
+    /// Adds an exception to the rejection of this unimplemented setting: it is accepted if
+    /// `replacement`, its supported equivalent, is also set.
     #[must_use]
     pub const fn unless(self, replacement: &'static str) -> Self {
         Self { replacement: Some(replacement), ..self }
     }
 
-    /// Fails if `keys` sets an unsupported configuration key that is marked as refused in `lists`.
-    /// Such a key is tolerated if its value is `false` or `none`, or if the key that replaces it is
-    /// set too.
+    /// Fails if the configuration `keys` turns on a feature that Ottla does not implement and
+    /// cannot safely ignore. `lists` describes the unsupported keys. Such a key is tolerated if its
+    /// value is `false` or `none`, or if its supported replacement is set too.
     pub fn check(lists: &[&[Self]], keys: &Keys) -> Result<(), String> {
         let is_on = |name: &str| {
             keys.get(name)

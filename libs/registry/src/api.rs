@@ -40,8 +40,8 @@ pub struct Answer {
     pub records: Vec<Record>,
 }
 
-/// The context of a request beyond the stored schemas: the Kafka cluster's id, and the subjects
-/// that the caller may read.
+/// The facts that the schema registry needs from its host to answer a request: the Kafka cluster's
+/// id, and the subjects that the caller may read.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Scene {
@@ -51,7 +51,7 @@ pub struct Scene {
     pub readable: Option<BTreeSet<String>>,
 }
 
-/// A permission that a request needs.
+/// A permission that a caller must have for a schema registry request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
     /// To read a subject.
@@ -67,7 +67,7 @@ pub enum Need {
 }
 
 impl Store {
-    /// Redirects a request whose subject is an alias to the subject that the alias stands for.
+    /// Returns the request with its subject replaced by the real subject, if it names an alias.
     pub fn without_alias(&self, mut request: Request) -> Request {
         if let Route::Subject(name, _) | Route::Id { subject: name, .. } = &mut request.route
             && let Some(alias) = self.configs.get(name).and_then(|config| config.get("alias")?.as_str())
@@ -189,8 +189,8 @@ struct Call<'a> {
     scene: &'a Scene,
 }
 
-/// The JSON form of a schema version in responses. Each route leaves out the members that it does
-/// not return.
+/// A schema version as the registry's REST API returns it in JSON. Several endpoints share this
+/// type, and each omits the fields that it does not need.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Shown<'a> {
@@ -220,6 +220,7 @@ struct Shown<'a> {
 }
 
 impl<'a> Call<'a> {
+    /// Tells whether the caller of this registry request is authorised to read the subject.
     fn may_read(self, subject: &str) -> bool {
         self.scene.readable.as_ref().is_none_or(|readable| readable.contains(subject))
     }
@@ -253,8 +254,9 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Lists the existing subjects that a name may mean: the subject itself and, if it names no
-    /// context, the subject of that name in each other context.
+    /// Finds the existing subjects called `name` across the Schema Registry's contexts, or
+    /// namespaces. A name qualified with a context, such as `:.dev:orders`, matches only in that
+    /// context.
     fn in_all_contexts(self, name: &str) -> impl Iterator<Item = &'a str> {
         let others = self.store.contexts.keys().filter(move |context| {
             *context != DEFAULT_CONTEXT && subject::context_of(name) == DEFAULT_CONTEXT
@@ -283,7 +285,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// Builds a JSON response that can be sent without first writing anything to the schemas topic.
+/// Builds the JSON response to a request that changes nothing in the registry.
 fn json_response(body: &impl Serialize) -> Result<Answer, Error> {
     response_after_commit(Vec::new(), body)
 }

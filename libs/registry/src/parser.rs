@@ -65,9 +65,9 @@ impl<'a> Parser<'a> {
         Ok(formatted.unwrap_or_else(|| content.text.to_string()))
     }
 
-    /// Returns the digests of a schema's canonical, normalised and reference-resolved texts; `None`
-    /// if it cannot be parsed. They are cached in the content, so that lookups parse each version
-    /// only once.
+    /// Returns the hashes by which a lookup recognises a schema: of its canonical text, its
+    /// normalised text and, for Avro, its text with references inlined. Returns `None` if it cannot
+    /// be parsed. The hashes are cached in `content`, so that each version is parsed only once.
     pub(crate) fn digests<'c>(&mut self, subject: &str, content: &'c Content) -> Option<&'c SchemaDigests> {
         let compute = || {
             let parsed = self.parse(subject, content, false).ok()?;

@@ -140,9 +140,9 @@ pub(crate) struct DeleteSubjectValue {
     pub(crate) version: i32,
 }
 
-/// The highest schema id of each context, stored as the value of a `NOOP` record, which other
-/// registries ignore. It outlives the tombstones of a hard delete, so that their ids are never
-/// given again.
+/// The highest schema id issued in each registry context, saved so that ids are never reused, even
+/// after a hard delete's tombstones are gone. It is stored as the value of a `NOOP` record, which
+/// other registries ignore.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct HighestIds {

@@ -115,7 +115,8 @@ impl Request {
         Ok(request)
     }
 
-    /// Finds the route of a path. A path below `/contexts/NAME` refers to that context.
+    /// Finds the Schema Registry endpoint for an HTTP method and path; `None` if there is none. A
+    /// `/contexts/NAME` prefix selects a schema context, which is a namespace of subjects.
     fn find_route(&self, method: &str, path: &[&str]) -> Result<Option<Route>, Error> {
         let ["contexts", context, path @ ..] = path else { return self.route_in(None, method, path) };
         let context = format!(".{}", context.trim_matches(':').trim_start_matches('.'));
@@ -258,6 +259,7 @@ impl VersionId {
     }
 }
 
+/// Builds the schema registry's generic HTTP 404 error.
 fn not_found() -> Error {
     Error::new(Code::NotFound, "HTTP 404 Not Found")
 }

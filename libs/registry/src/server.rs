@@ -102,7 +102,9 @@ async fn respond(
 }
 
 impl Registry {
-    /// Authorises and handles a request, writes its records if any, and returns the response body.
+    /// Authorises and handles a Schema Registry request, and returns the response body. If the
+    /// request changes anything, `audit` is called before the change is written to the schemas
+    /// topic.
     async fn answer(
         self: &Arc<Self>,
         caller: &Caller,
@@ -210,8 +212,8 @@ impl From<Refusal> for Error {
     }
 }
 
-/// Formats an error of the HTTP server's own checks as a registry response. An oversized body gets
-/// the code 42209 (schema too large), since only a schema can make it so large.
+/// Builds a schema registry error response for a request that the HTTP layer rejected. An oversized
+/// body gets the code 42209 (schema too large), since only a schema can make it so large.
 fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
     let error_code = match status {
         StatusCode::PAYLOAD_TOO_LARGE => Code::SchemaTooLarge as u16,
@@ -220,6 +222,7 @@ fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
     error_response(&Error { error_code, message: sentence.to_owned() })
 }
 
+/// Converts a schema registry error to an HTTP response, with the error's status and a JSON body.
 fn error_response(error: &Error) -> Response<Body> {
     response(StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), encode(error))
 }

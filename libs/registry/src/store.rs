@@ -79,7 +79,7 @@ pub(crate) struct Version {
     pub(crate) unknown: BTreeMap<String, serde_json::Value>,
 }
 
-/// A schema context, which has its own space of ids.
+/// A schema registry context: a namespace of subjects that has its own schema ids.
 #[derive(Debug, Default)]
 pub(crate) struct Context {
     pub(crate) highest_id: i32,
@@ -107,6 +107,8 @@ impl Store {
         &self.warnings
     }
 
+    /// Returns the schema versions stored under `subject`, or an empty slice if the subject is
+    /// unknown.
     pub(crate) fn versions(&self, subject: &str) -> &[Version] {
         self.subjects.get(subject).map_or(&[], Vec::as_slice)
     }
@@ -151,8 +153,8 @@ impl Store {
         pairs.filter_map(|(_, (subject, number))| Some((&**subject, self.version(subject, *number)?)))
     }
 
-    /// Returns the effective settings of a subject, a context or the whole registry, as the fields
-    /// of a JSON object. They include the settings inherited from enclosing scopes.
+    /// Returns the configuration that applies to `scope`, including inherited settings, as the
+    /// fields of a JSON object. `scope` is a subject, a context or the whole registry.
     pub(crate) fn members_in_scope(&self, scope: &str) -> Members {
         let mut members = Members::from_iter([(LEVEL.to_owned(), self.defaults.compatibility.name().into())]);
         for scope in enclosing_scopes(scope).iter().rev() {
@@ -178,9 +180,9 @@ impl Store {
         }
     }
 
-    /// Builds the tombstones that delete these keys. Each encoding in which a key was written gets
-    /// its own, since compaction compares bytes. If a schema is deleted, a record of the highest
-    /// ids comes first, so that its id is not reused.
+    /// Builds the tombstones that delete `keys` from the schemas topic. Compaction compares bytes,
+    /// so a key that was serialised in several ways gets a tombstone for each. When a schema is
+    /// deleted, a record of the highest ids comes first, to prevent their reuse.
     pub(crate) fn tombstones(&self, keys: impl IntoIterator<Item = Key>) -> Vec<Record> {
         let (mut records, mut has_schema) = (Vec::new(), false);
         for key in keys {
@@ -261,7 +263,8 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the keys of the soft-deleted versions in a scope.
+    /// Returns the record keys of the soft-deleted schema versions in `scope`, which is a subject,
+    /// a context or the whole registry.
     pub(crate) fn deleted_in_scope(&self, scope: &str) -> Vec<Key> {
         let subjects = self.subjects.iter().filter(|(name, _)| subject::is_in_scope(name, scope));
         let versions =
@@ -269,9 +272,9 @@ impl Store {
         versions.filter(|(_, version)| version.is_deleted).map(|(name, version)| version.key(name)).collect()
     }
 
-    /// Remembers the raw `bytes` of a `_schemas` record's key if they differ from this registry's
-    /// own encoding of `key`. A later tombstone must use the same bytes. If the record is itself a
-    /// tombstone (`has_value` is false), forgets them instead.
+    /// Remembers how another registry serialised `key` in `_schemas`, if its `bytes` differ from
+    /// this registry's encoding. Compaction removes the record only if a later tombstone has the
+    /// same key bytes. Reading that tombstone (`has_value` is false) forgets the bytes.
     fn track_key_encoding(&mut self, key: &Key, bytes: &[u8], has_value: bool) {
         let can_be_deleted =
             matches!(key, Key::Schema { .. } | Key::Config(_) | Key::Mode(_) | Key::Context(_));
@@ -319,8 +322,9 @@ impl Store {
         Ok(())
     }
 
-    /// Applies a tombstone for `key` from the schemas topic, which removes a schema version, a
-    /// configuration or a mode, or unlists a context.
+    /// Applies a tombstone from the schemas topic, removing the schema version, configuration or
+    /// mode that `key` names. A context (a namespace of subjects) is only hidden from the list of
+    /// contexts.
     fn remove(&mut self, key: &Key) {
         match key {
             Key::Schema { subject, version } => self.remove_version(subject, *version),
@@ -331,6 +335,8 @@ impl Store {
         }
     }
 
+    /// Removes version `number` of `subject` from the registry's in-memory state. The subject goes
+    /// too if that was its last version.
     fn remove_version(&mut self, subject: &str, number: i32) {
         let Some(versions) = self.subjects.get_mut(subject) else { return };
         let Ok(index) = versions.binary_search_by_key(&number, |version| version.number) else { return };
@@ -419,8 +425,8 @@ impl Version {
         })
     }
 
-    /// Yields a pair for each of this version's schema references: the referenced subject and
-    /// version, then its own subject and version.
+    /// Yields `(referenced, referrer)` for each schema that this version references. The referrer
+    /// is always this version of `subject`.
     fn references(&self, subject: &Arc<str>) -> impl Iterator<Item = (SubjectAndVersion, SubjectAndVersion)> {
         self.content.references.iter().map(|reference| {
             let target = subject::qualify(subject::context_of(subject), &reference.subject);
@@ -429,8 +435,8 @@ impl Version {
     }
 }
 
-/// Returns the names under which a subject's or context's settings are looked up, in order: itself,
-/// its context and the whole registry.
+/// Returns the scopes in which to look for a setting, most specific first: the subject or context
+/// `scope`, then its context, then the whole registry.
 fn enclosing_scopes(scope: &str) -> [String; 3] {
     [scope.to_owned(), subject::join(subject::context_of(scope), ""), GLOBAL_SCOPE.to_owned()]
 }

@@ -28,14 +28,15 @@ pub(crate) fn join(context: &str, name: &str) -> String {
     if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
 }
 
-/// Returns a subject's stored name: `:.:orders` becomes `orders`.
+/// Returns the canonical name under which a subject is stored. The prefix of the default schema
+/// context is dropped, so `:.:orders` becomes `orders`.
 pub(crate) fn normalized(subject: &str) -> String {
     let (context, name) = split(subject);
     join(context, name)
 }
 
-/// Qualifies a subject with `context`, unless it names its own. References and aliases are resolved
-/// this way, in the context of their owner.
+/// Prefixes `subject` with the schema registry context `context`, unless it already has a context
+/// prefix. A reference or alias thus resolves in the context of the subject that declares it.
 pub(crate) fn qualify(context: &str, subject: &str) -> String {
     if subject.starts_with(":.") || subject.starts_with(ANY_CONTEXT) {
         normalized(subject)
@@ -75,7 +76,8 @@ pub(crate) fn is_valid(subject: &str) -> bool {
     is_valid_scope(subject) && !split(subject).1.is_empty() && !subject.starts_with(GLOBAL_SCOPE)
 }
 
-/// Returns the topic whose ACLs apply to a subject.
+/// Returns the topic whose ACLs apply to a schema subject, such as `orders` for `orders-value` or
+/// `orders-key`.
 pub fn topic_of(subject: &str) -> &str {
     let name = split(subject).1;
     let topic = name.strip_suffix("-value").or_else(|| name.strip_suffix("-key"));

@@ -126,7 +126,8 @@ impl Encoder {
         Ok(Self { key, value: side(false)? })
     }
 
-    /// Encodes a record's key and value in place. A null key or value stays null.
+    /// Replaces a record's textual key and value with their serialised bytes, using the configured
+    /// schemas or key format. A null key or value stays null.
     pub fn encode(&self, record: &mut ProducerRecord) -> Result<(), String> {
         let ProducerRecord { topic, key, value, headers, .. } = record;
         if let Some((form, key)) = self.key.as_ref().zip(key.as_mut()) {
@@ -256,7 +257,8 @@ fn encode_integer(text: &[u8], bytes: usize) -> Result<Bytes, String> {
     Ok(Bytes::copy_from_slice(&number.to_be_bytes()[8 - bytes..]))
 }
 
-/// Turns the key and the value of a record into JSON.
+/// A formatter that decodes a consumed record's key and value by their registry schemas, for
+/// printing as JSON.
 #[derive(Debug)]
 pub struct Decoder {
     /// `None` if keys are not printed, or are left to one of Kafka's deserializers.
@@ -268,7 +270,8 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Creates a decoder from the formatter's properties.
+    /// Creates a decoder of schema registry records from a console consumer's formatter properties,
+    /// such as `schema.registry.url`.
     pub fn new<'a>(properties: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Self, String> {
         let properties = Vec::from_iter(properties);
         let registry = HttpRegistry::from_keys(&collect_properties(properties.iter().copied()))

@@ -29,16 +29,16 @@ pub(crate) fn too_many_values(values_max: usize) -> DataError {
 }
 
 impl Budget {
-    /// Creates the limit on decoded values for a record of this size. It grows with the size, up to
-    /// `MAX_RECORD_VALUES`.
+    /// Creates the limit on how many values may be decoded from one record. The limit grows with
+    /// `record_bytes`, up to `MAX_RECORD_VALUES`.
     pub(crate) fn new(record_bytes: usize) -> Self {
         let (spare, per_byte) = SMALL_RECORD_VALUES;
         let values = spare.saturating_add(record_bytes.saturating_mul(per_byte)).min(MAX_RECORD_VALUES);
         Self { values, values_max: values }
     }
 
-    /// Creates a budget of a fixed size for work on a schema, such as translating it or expanding
-    /// its defaults.
+    /// Creates a fixed limit on the number of values that processing one schema may produce, such
+    /// as when translating it or expanding its defaults.
     #[cfg(feature = "formats")]
     pub(crate) fn for_schema() -> Self {
         Self { values: MAX_SPARE_VALUES, values_max: MAX_SPARE_VALUES }
@@ -58,8 +58,8 @@ impl Budget {
         self.spend(1 + text.len() / size_of::<Value>())
     }
 
-    /// Clones a field's default value, and subtracts its size from this budget. Fails if too little
-    /// is left.
+    /// Clones a field's default value, and charges the copy's size to this memory budget. Fails if
+    /// too little is left.
     pub(crate) fn copy(&mut self, value: &Value) -> Result<Value, DataError> {
         self.spend(Self::cost(value)).map(|()| value.clone())
     }

@@ -16,7 +16,8 @@ pub struct Cache<K, V> {
 }
 
 impl<K: Eq + Hash, V> Cache<K, V> {
-    /// Creates a cache of `capacity` entries. The last inserted entry is always kept.
+    /// Creates a cache of up to `capacity` entries. An insertion into a full cache clears it first,
+    /// so the new entry is always stored.
     pub fn new(capacity: usize) -> Self {
         Self { entries: HashMap::new(), capacity, bytes: 0 }
     }

@@ -120,8 +120,8 @@ impl Codec {
         Ok(Self { parsed: parsed.clone(), message, schema, options })
     }
 
-    /// Creates a codec for `parsed`. For Protobuf, it uses the message with the same name as that
-    /// of the codec `other`, or else the first message.
+    /// Creates a codec for `parsed`, keeping the Protobuf message type that `other` uses. Falls
+    /// back to the schema's first message if none has that name. Other formats ignore `other`.
     pub(crate) fn with_same_message(
         parsed: &ParsedSchema,
         other: Option<&Self>,
@@ -131,8 +131,8 @@ impl Codec {
         Self::of_message(parsed, name, options).or_else(|_| Self::new(parsed, options))
     }
 
-    /// Sets the version of the codec's Connect schema, unless that schema already has one or is a
-    /// logical type.
+    /// Sets the version number of the Connect schema that this codec exposes. A schema that already
+    /// has a version, or is a logical type such as `Decimal`, is left unchanged.
     pub(crate) fn with_version(self, version: Option<i32>) -> Self {
         let versioned = |schema: Schema| match schema.version() {
             None if schema.logical().is_none() => schema.with_version(version),
@@ -177,9 +177,9 @@ impl Codec {
         }
     }
 
-    /// Decodes a record's bytes, without the registry's prefix. The result has the value, its
-    /// schema and format, and whether any data was left unread. It is meant for a codec made with
-    /// [`Options::exact`].
+    /// Decodes `payload`, a record's bytes after the schema registry's prefix. Returns the value
+    /// with its schema and format, and whether any data was left unread. Meant for a lossless
+    /// codec, made with [`Options::exact`].
     #[doc(hidden)]
     pub fn read<'a>(&self, payload: &'a [u8]) -> Result<Decoded<'a>, DataError> {
         let schema = self
@@ -242,8 +242,9 @@ impl Codec {
         Ok(())
     }
 
-    /// Encodes like [`Codec::encode`], except that a top-level Avro `bytes` keeps its length
-    /// prefix, as in a file.
+    /// Encodes a value as it is stored in a data file rather than in a Kafka record. The only
+    /// difference from [`Codec::encode`] is that a top-level Avro `bytes` value keeps its length
+    /// prefix.
     #[doc(hidden)]
     pub fn encode_datum(
         &self,
@@ -283,9 +284,9 @@ impl Codec {
         }
     }
 
-    /// Encodes JSON `text` with the codec's schema and appends it to `out`. The text is in the form
-    /// that [`Decoded::to_json`] shows to users, with readable values for Avro's logical types.
-    /// Fails if the result cannot be read back.
+    /// Encodes human-readable JSON with the codec's schema, and appends it to `out`. `text` has the
+    /// form that [`Decoded::to_json`] produces, with readable values for Avro's logical types.
+    /// Fails if the result cannot be decoded, since it would stop consumers.
     #[doc(hidden)]
     pub fn encode_shown(&self, text: &str, out: &mut Vec<u8>) -> Result<(), DataError> {
         let start = out.len();
@@ -297,7 +298,8 @@ impl Codec {
         self.read(out.get(start..).unwrap_or_default()).map(drop)
     }
 
-    /// Returns a sample value that a user can edit and pass to [`Codec::encode_shown`].
+    /// Returns a sample JSON value for the codec's schema. A user can edit the sample, and encode
+    /// it with [`Codec::encode_shown`].
     #[doc(hidden)]
     pub fn template(&self) -> Json {
         self.target().map(template::of).unwrap_or_default()
@@ -329,8 +331,9 @@ pub(crate) fn is_avro_union(schema: &Schema) -> bool {
     schema.name() == Some(avro::UNION)
 }
 
-/// Returns the Protobuf `message` if given, or else the Avro or JSON schema in `parsed`. Fails for
-/// Protobuf without a message.
+/// Selects the schema with which to encode or decode data. For Avro and JSON Schema, that is
+/// `parsed` itself. A Protobuf file can define several message types, so `message` must select one,
+/// or the call fails.
 fn target<'a>(
     parsed: &'a ParsedSchema,
     message: Option<&'a MessageDescriptor>,
@@ -340,9 +343,8 @@ fn target<'a>(
     target.ok_or_else(|| DataError::new("the schema has no message"))
 }
 
-/// The size limit and recursion check for translating a schema to a Connect schema. The limit is
-/// needed because a named type is expanded at every use, so a short schema can produce a huge
-/// result.
+/// A guard against recursive types and oversized results while a schema is translated to a Connect
+/// schema. A named type is expanded at every use, so a short schema can produce a huge result.
 struct Translation<Id> {
     budget: Budget,
     /// The types that enclose the current one, from the outermost.
@@ -352,13 +354,14 @@ struct Translation<Id> {
 }
 
 impl<Id: PartialEq> Translation<Id> {
-    /// Creates the state for translating one schema, with a full size budget and no type in
-    /// progress.
+    /// Creates the guard against excessive size and recursion for translating one schema to a
+    /// Connect schema.
     fn new() -> Self {
         Self { budget: Budget::for_schema(), open: Vec::new(), repeated: None }
     }
 
-    /// Begins the translation of a type. Fails if the type contains itself or is nested too deeply.
+    /// Records that schema translation is descending into the type `id`, which errors call `name`.
+    /// Fails if the type contains itself or is nested too deeply.
     fn enter(&mut self, id: Id, name: &str) -> Result<(), DataError> {
         self.repeated = self.open.iter().position(|open| *open == id);
         if self.repeated.is_some() {
@@ -369,10 +372,10 @@ impl<Id: PartialEq> Translation<Id> {
         Ok(())
     }
 
-    /// Falls back to the schema of a JSON text if the type at nesting `depth` could not be
-    /// translated because it is recursive. This requires `options.is_exact`; in all other cases
-    /// `translated` is returned unchanged. The outermost type is never replaced, and keeps its
-    /// fields.
+    /// Represents a recursive type as JSON text, since a Connect schema cannot refer to itself.
+    /// `translated` is the result of translating the type at nesting `depth`. It is replaced only
+    /// if it failed through recursion and `options.is_exact` is set. The outermost type always
+    /// keeps its fields.
     fn json_if_recursive(
         &mut self,
         translated: Result<Schema, DataError>,
@@ -386,8 +389,8 @@ impl<Id: PartialEq> Translation<Id> {
         translated
     }
 
-    /// Ends the translation of the innermost nested type, and returns its `schema`. Fails if that
-    /// takes the whole translation over its size limit.
+    /// Marks the innermost nested type as converted to a Connect schema, and passes the resulting
+    /// `schema` through. Fails if the schemas converted so far exceed the size limit.
     fn leave(&mut self, schema: Schema) -> Result<Schema, DataError> {
         self.open.pop();
         self.charge_budget(&schema).map(|()| schema)

@@ -216,8 +216,8 @@ impl fmt::Display for Incompatibility {
     }
 }
 
-/// The direction of a compatibility check: backward if the new schema is the reader, and forward if
-/// it is the writer. Only the new schema can still be changed.
+/// The direction of a schema compatibility check. Backward means that the new schema must read old
+/// data, and forward that the old schema must read new data.
 #[derive(Clone, Copy)]
 pub(crate) enum Direction {
     /// The new schema is the reader.
@@ -275,7 +275,8 @@ impl Comparison {
         if self.depth > 2 * MAX_DEPTH { Err(TooComplex) } else { self.spend(1) }
     }
 
-    /// Leaves the level of nesting that `enter` began.
+    /// Decrements the recursion depth after a nested schema has been compared. It pairs with
+    /// `enter`.
     pub(crate) fn leave(&mut self) {
         self.depth -= 1;
     }

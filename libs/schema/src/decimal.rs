@@ -43,7 +43,8 @@ pub fn to_bytes(value: &BigDecimal) -> Vec<u8> {
     value.as_bigint_and_scale().0.to_signed_bytes_be()
 }
 
-/// Sign-extends the result of [`to_bytes`] to `size` bytes, or to [`MAX_BYTES`] at most.
+/// Sign-extends a big-endian two's-complement integer to `size` bytes. `size` is capped at
+/// `MAX_BYTES`.
 pub fn padded(bytes: Vec<u8>, size: usize) -> Vec<u8> {
     let sign = if bytes.first().is_some_and(|byte| *byte >= 0x80) { 0xff } else { 0 };
     std::iter::repeat_n(sign, size.min(MAX_BYTES).saturating_sub(bytes.len())).chain(bytes).collect()

@@ -81,7 +81,8 @@ pub fn decimal(value: &BigDecimal) -> String {
     format!("{sign}{first}{}{rest}E{exponent:+}", if rest.is_empty() { "" } else { "." })
 }
 
-/// Formats like `BigDecimal.toPlainString`. A scale beyond `MAX_SCALE` keeps its exponent.
+/// Formats a decimal without an exponent, like Java's `BigDecimal.toPlainString`. If the scale's
+/// magnitude exceeds `MAX_SCALE`, falls back to the usual notation to avoid a huge run of zeros.
 pub fn plain_decimal(value: &BigDecimal) -> String {
     let (sign, digits, scale) = split_decimal(value);
     match scale {
@@ -99,7 +100,8 @@ fn split_decimal(value: &BigDecimal) -> (&'static str, String, i64) {
     (sign, unscaled.magnitude().to_string(), scale)
 }
 
-/// Formats a number with `scale` digits after the decimal point.
+/// Formats a decimal number by putting the point before the last `scale` of its `digits`, padding
+/// with zeros if needed. For example, `("-", "5", 2)` gives `-0.05`.
 fn with_point(sign: &str, digits: &str, scale: usize) -> String {
     match digits.len().checked_sub(scale) {
         _ if scale == 0 => format!("{sign}{digits}"),
@@ -195,7 +197,8 @@ pub fn hash(value: &Value) -> i32 {
     }
 }
 
-/// Orders entries as a `new HashMap<>()` iterates over them, after insertion in this order.
+/// Reorders map entries into the iteration order of a default Java `HashMap` into which they were
+/// inserted one by one.
 pub fn hash_map(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
     let mut entries = linked_hash_map(entries);
     sort_as_hash_map(&mut entries, 16, |(key, _)| hash(key));

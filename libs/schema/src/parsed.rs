@@ -92,8 +92,8 @@ enum Body {
     Json(JsonSchema),
 }
 
-/// Whether a schema is new or already stored. A registry may hold schemas from before some check
-/// existed, and they must stay usable.
+/// The source of a schema being parsed: newly submitted, or already in the registry. A stored
+/// schema is checked less strictly, since it may predate a check and must stay usable.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     New,
@@ -107,8 +107,8 @@ impl ParsedSchema {
         Self::parse_from(Origin::New, format, text, references)
     }
 
-    /// Parses a schema that a registry holds already. Avro's names and defaults are not checked
-    /// again, and a Protobuf import that nothing needs may be missing.
+    /// Parses a schema leniently, because a registry has already accepted it. Avro names and
+    /// defaults are not validated, and an unused Protobuf import may be missing.
     pub fn parse_stored(
         format: Format,
         text: &str,
@@ -173,9 +173,9 @@ impl ParsedSchema {
         normalized.unwrap_or_else(|| self.0.canonical.clone())
     }
 
-    /// Returns the text for a request's `format`: `resolved` for Avro, `serialized` or
-    /// `ignore_extensions` for Protobuf. `None` if the schema has no such form; a registry then
-    /// serves the stored text.
+    /// Prints the schema as the Schema Registry's `format` query parameter asks. `form` is
+    /// `resolved` for Avro, and `serialized` or `ignore_extensions` for Protobuf. Anything else
+    /// gives `None`, and the registry then serves the stored text.
     pub fn formatted(&self, form: &str) -> Option<String> {
         match (&self.0.body, form.to_ascii_lowercase().as_str()) {
             (Body::Avro(schema), "resolved") => schema.print_resolved(),
@@ -185,9 +185,9 @@ impl ParsedSchema {
         }
     }
 
-    /// Returns a copy of a Protobuf schema whose text includes the custom options declared in its
-    /// own file, or `None` if there are none. This matters for a schema submitted as a descriptor,
-    /// whose text normally omits those options, as in Confluent's registry.
+    /// Returns a copy of a Protobuf schema with omitted custom options restored to its text, or
+    /// `None` if there are none. As in Confluent's registry, a schema submitted as a binary
+    /// descriptor is normally printed without the custom options that it declares itself.
     #[doc(hidden)]
     pub fn with_own_options(&self) -> Option<Self> {
         let Body::Protobuf(schema) = &self.0.body else { return None };
@@ -253,8 +253,9 @@ impl fmt::Debug for ParsedSchema {
     }
 }
 
-/// Collects the direct and indirect references. If one name is used for two schemas, the direct
-/// reference wins, and otherwise the first.
+/// Collects every schema that a schema refers to, directly or through other references. If two
+/// schemas have the same reference name, a direct reference wins over an indirect one; otherwise
+/// the first found wins.
 fn transitive_references(
     format: Format,
     direct: &[(&str, &ParsedSchema)],
@@ -281,8 +282,9 @@ fn transitive_references(
     Ok(all)
 }
 
-/// Rewrites each non-integer number in a schema's parsed JSON with `reprint`, so that it prints as
-/// it would in Java. If `read` is an error, converts it to a `SchemaError`.
+/// Makes the non-integer numbers in a schema's JSON print as they would in Java, by applying
+/// `reprint` to each. `read` is the result of parsing the schema's text, and its syntax error
+/// becomes a `SchemaError`.
 fn reprint_numbers(read: Result<Json, JsonError>, reprint: fn(&Number) -> Json) -> Result<Json, SchemaError> {
     let place = |error: &JsonError| format!("line {}, column {}", error.line, error.column);
     let mut json = read.map_err(|error| SchemaError::new(place(&error), error.message))?;
@@ -349,7 +351,8 @@ impl FromStr for Format {
     }
 }
 
-/// The error for a text that is not the name of a format, level or policy.
+/// The error for parsing an unknown name, such as that of a schema format or compatibility level.
+/// It lists the valid names.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{name}' is none of {known}")]
 pub struct UnknownName {

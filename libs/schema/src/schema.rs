@@ -141,8 +141,8 @@ impl Schema {
         Self::partial_map(Some(key), Some(value))
     }
 
-    /// Creates a required map whose key or value schema may be `None`, for mixed types such as
-    /// those parsed from a header's text.
+    /// Creates a non-optional map schema that may leave the type of its keys or values unspecified.
+    /// `None` stands for mixed types, as in a map parsed from a header's text.
     #[doc(hidden)]
     pub fn partial_map(key: Option<Schema>, value: Option<Schema>) -> Self {
         Self::of(Type::Map).change(|inner| (inner.key, inner.value) = (key, value))
@@ -185,8 +185,8 @@ impl Schema {
         if self.0.optional == optional { self } else { self.change(|inner| inner.optional = optional) }
     }
 
-    /// Sets the name. A logical type's name makes the schema that logical type, if the physical
-    /// type fits.
+    /// Sets the schema's name. A logical type's name, such as `org.apache.kafka.connect.data.Date`,
+    /// also gives the schema that logical type, provided that the underlying type matches.
     pub fn with_name(self, name: impl Into<Arc<str>>) -> Self {
         let name = name.into();
         self.change(|inner| {
@@ -253,9 +253,9 @@ impl Schema {
         schema.with_parameters(other.parameters().iter().cloned())
     }
 
-    /// Returns the schema with the closure `map` applied to its direct children. A struct's field
-    /// gets the name and schema that it returns. For an array's elements or a map's values, it is
-    /// called with an empty name, and only the returned schema is used.
+    /// Transforms the schema's direct children: a struct's fields, an array's elements or a map's
+    /// values. `map` takes a child's name and schema, and returns their replacements. Only fields
+    /// have names, so for other children the name is empty and its replacement is ignored.
     pub(crate) fn with_inner(self, mut map: impl FnMut(&str, &Schema) -> (Arc<str>, Schema)) -> Self {
         self.change(|inner| {
             inner
@@ -272,12 +272,13 @@ impl Schema {
         self
     }
 
-    /// Returns the physical type.
+    /// Returns the underlying Connect type, ignoring any logical type: a date is an `INT32`, for
+    /// example.
     pub fn kind(&self) -> Type {
         self.0.kind
     }
 
-    /// Returns the logical type, if the name is that of one.
+    /// Returns the logical type, such as decimal or date, that the schema's name denotes, if any.
     pub fn logical(&self) -> Option<Logical> {
         self.0.logical
     }
@@ -394,7 +395,8 @@ impl Schema {
         (a.kind, &a.fields, &a.key, &a.value) == (b.kind, &b.fields, &b.key, &b.value)
     }
 
-    /// Returns the struct, or fails if two of its fields share a name.
+    /// Checks that no two fields of this struct schema share a name, and returns the schema
+    /// unchanged.
     pub(crate) fn require_distinct_fields(self) -> Result<Self, DataError> {
         match self.repeated_field() {
             Some(name) => Err(DataError::new("two fields have this name").within(name)),
@@ -402,8 +404,8 @@ impl Schema {
         }
     }
 
-    /// Converts `number` to a value of this schema, if that is an integer, date or time that holds
-    /// it.
+    /// Converts `number` to a value of this schema's integer, date, time or timestamp type. Returns
+    /// `None` for any other type, or if `number` is out of range.
     #[inline]
     pub fn integer(&self, number: i64) -> Option<Value> {
         match (self.kind(), self.logical()) {
@@ -420,8 +422,8 @@ impl Schema {
         }
     }
 
-    /// Returns the name of the logical type, or else of the physical one, as [`Value::kind`] gives
-    /// it.
+    /// Returns the name of the schema's logical type, such as `Decimal`, or else of its base type.
+    /// The names match those of [`Value::kind`].
     pub fn type_name(&self) -> &'static str {
         match self.logical() {
             Some(Logical::Decimal) => "Decimal",

@@ -75,9 +75,9 @@ pub enum Error {
 }
 
 impl Reader {
-    /// Creates a decoder of a topic's keys or values, whose calls block while they fetch a schema.
-    /// With `is_restricted`, it refuses schemas that are not registered under the topic's subject:
-    /// see [`Deserializer::only_of_topics`].
+    /// Creates a decoder of a topic's keys or values. Decoding blocks whenever a schema must be
+    /// fetched from the registry. With `is_restricted`, schemas that are not registered under the
+    /// topic's subject are refused: see [`Deserializer::only_of_topics`].
     #[cfg(feature = "formats")]
     pub fn new(
         topic: &str,
@@ -103,8 +103,8 @@ impl Reader {
         }
     }
 
-    /// Decodes a key or value by its schema from the registry, and fails if it has no schema id.
-    /// Returns `None` without a registry.
+    /// Decodes a record's key or value with its schema from the schema registry. Fails if the data
+    /// has no schema id. Returns `None` if no registry is configured.
     #[cfg(feature = "formats")]
     pub fn registered<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Option<Result<Decoded<'a>, Error>> {
         let (deserializer, topic) = self.registry.as_ref()?;

@@ -15,7 +15,8 @@ use crate::scan::{self, Scan};
 /// The ids that `/status` knows.
 const IDS_MAX: usize = 10_000;
 
-/// The state built from the command topic's records that have been read so far.
+/// The SQL catalogue as rebuilt by replaying the command topic, together with how far that topic
+/// has been read.
 #[derive(Debug, Default)]
 pub(crate) struct Commands {
     pub(crate) catalog: Arc<Catalog>,

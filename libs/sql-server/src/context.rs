@@ -33,8 +33,8 @@ pub(crate) struct Context {
     pub(crate) access: Option<ServerAccess>,
 }
 
-/// The SQL server that runs a statement, with the authenticated caller and the headers for acting
-/// on its behalf.
+/// A handle on the SQL server for one authenticated caller. It includes the HTTP headers that make
+/// other services, such as Connect, treat a request as that caller's.
 #[derive(Clone)]
 pub(crate) struct ServerAccess {
     pub(crate) server: Arc<Server>,
@@ -101,7 +101,8 @@ impl Clients {
 }
 
 impl Context {
-    /// Returns the server and its caller. Fails in `ottla sql`, which has no server.
+    /// Returns the SQL server and the caller's identity, for a statement that needs a server. Fails
+    /// under the `ottla sql` command, which runs without one.
     pub(crate) fn access(&self) -> Result<&ServerAccess> {
         self.access.as_ref().ok_or_else(|| Code::BadStatement.because(NEEDS_SERVER))
     }

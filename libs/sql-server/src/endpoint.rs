@@ -44,8 +44,8 @@ impl Endpoint {
         Self { url, is_https: self.is_https, client: self.client.clone() }
     }
 
-    /// Sends a request, and returns the response's status and JSON. Any other body becomes a
-    /// string.
+    /// Sends an HTTP request to the SQL server, and returns the status code and JSON body. A body
+    /// that is not JSON is returned as a JSON string. `patience` is the timeout.
     pub(crate) async fn call(&self, request: Request<Bytes>, patience: Duration) -> Result<(u16, Json)> {
         let sent = self.client.send(request, RESPONSE_BYTES_MAX);
         let response =

@@ -55,8 +55,8 @@ impl Error {
         self
     }
 
-    /// Adds to the message the offending line of this statement with a mark under the error, if its
-    /// position is known.
+    /// Appends the offending line of the statement `parsed` to the error's message, with carets
+    /// under the fault. Does nothing if the error has no position.
     pub(crate) fn at(self, parsed: &Parsed) -> Self {
         self.with_source_line(&parsed.text, parsed.line)
     }

@@ -181,8 +181,8 @@ impl Host for Context {
     }
 }
 
-/// Reads up to `each` records from the start of each partition's offset range, stopping at
-/// `SAMPLE_BYTES_MAX` in all.
+/// Samples the first records of each partition's offset range in `spans`. Reads at most `each`
+/// records per partition, and stops once the total size reaches `SAMPLE_BYTES_MAX`.
 async fn read_first_records(context: &Context, spans: Spans, each: i64) -> Result<Vec<ConsumerRecord>> {
     let config = context.clients.config.clone().set("max.partition.fetch.bytes", "262144");
     let (mut scan, mut by_partition, mut bytes) =

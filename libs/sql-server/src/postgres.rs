@@ -60,7 +60,8 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Binds the listener. Returns `None` if none is configured, or if an optional one cannot bind.
+    /// Binds the SQL server's listener for PostgreSQL clients. Returns `None` if no address is
+    /// configured, or if binding fails and the listener is configured as optional.
     pub(crate) async fn bind(keys: &Keys) -> Result<Option<Self>, String> {
         let dialect = POSTGRES_DIALECT.get(keys, |name| name.parse().ok())?;
         let Some(address) = POSTGRES_LISTENER.get(keys) else { return Ok(None) };
@@ -85,6 +86,7 @@ impl Listener {
         }))
     }
 
+    /// Returns the `postgresql://` URL at which clients reach the SQL server.
     pub(crate) fn url(&self) -> String {
         format!("postgresql://{}", self.address)
     }
@@ -175,8 +177,8 @@ fn negotiate(wire: &mut MessageStream, startup: &Startup) {
     }
 }
 
-/// Serves PostgreSQL clients on `listener`, or only waits if there is none. It runs until the
-/// future is dropped, which closes every connection.
+/// Serves PostgreSQL clients on `listener` until the future is dropped, which closes every
+/// connection. Without a listener, the future just stays pending.
 pub(crate) async fn serve(listener: Option<Listener>, server: &Arc<Server>) {
     let Some(listener) = listener.map(Arc::new) else { return std::future::pending().await };
     let serve = |stream, client, activity| {

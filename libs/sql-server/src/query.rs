@@ -69,8 +69,9 @@ fn new_id(prefix: &str) -> String {
     format!("{prefix}_{}", seed() >> 1)
 }
 
-/// Spawns a query that has no end of its own, such as a push query. A server counts it against its
-/// limit, and ends it on request or when the caller loses Read on one of `topics`.
+/// Spawns a query that runs until it is stopped, such as a push query. On a SQL server, it counts
+/// towards the limit on push queries. The server stops it on request, or when the caller loses Read
+/// permission on one of `topics`.
 fn spawn_unbounded<Work: Future<Output = Result> + Send + 'static>(
     context: &Context,
     (id, text, topics): (String, &str, Vec<String>),

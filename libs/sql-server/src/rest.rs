@@ -80,8 +80,9 @@ struct Request {
 }
 
 impl Request {
-    /// Parses a request into its SQL and session. If it has a `commandSequenceNumber`, waits until
-    /// the catalogue includes that command.
+    /// Parses the body of a ksqlDB REST request into its SQL text and session settings. If the
+    /// request names an earlier statement by `commandSequenceNumber`, waits until this server has
+    /// applied that statement.
     async fn read(body: &Bytes, context: &mut Context) -> Result<(String, Session)> {
         let (request, mut session) = (parse::<Self>(body)?, Session::default());
         let properties = request.properties.iter().chain(&request.streams_properties).flatten();
@@ -121,8 +122,8 @@ fn parse<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T> {
         .map_err(|error| Code::BadRequest.because(format!("Invalid JSON in request: {error}")))
 }
 
-/// Reads from a request header how many lines of the client's script precede the statement; 0
-/// without that header.
+/// Returns how many lines of the client's script precede this request's SQL, so that errors give
+/// the script's line numbers. It comes from a request header, and is 0 without one.
 fn lines_before(headers: &HeaderMap) -> usize {
     let line = headers.get(FIRST_LINE).and_then(|line| line.to_str().ok()?.parse::<u32>().ok());
     line.map_or(0, |line| line.saturating_sub(1) as usize)

@@ -69,7 +69,8 @@ pub(crate) struct Rows {
 pub(crate) struct Output<T = Item>(mpsc::Sender<Result<T>>);
 
 impl Rows {
-    /// Runs `work` in a task, and returns the stream of the items that it sends.
+    /// Runs the query `id` by calling `work` in a background task. Returns the stream of results
+    /// that `work` sends to its `Output`.
     pub(crate) fn spawn<Work: Future<Output = Result> + Send + 'static>(
         id: String,
         kind: QueryKind,
@@ -87,8 +88,8 @@ impl Rows {
         }
     }
 
-    /// Waits for the query's final columns and stores them, discarding any items before them.
-    /// Returns at once unless the current columns were only inferred from a sample of records.
+    /// Waits until the query's result columns are final, if so far they were only guessed from
+    /// sample records. Any query output that arrives before the final columns is discarded.
     pub(crate) async fn settle(&mut self) -> Result {
         while self.is_guess
             && let Some(item) = self.items.recv().await
@@ -129,8 +130,8 @@ impl<T: Send + 'static> Output<T> {
         items
     }
 
-    /// Returns a future that completes when the receiver is dropped. The future holds a sender, so
-    /// the result stream does not end while it exists.
+    /// Returns a future that completes when the reader of the query's results goes away. Drop the
+    /// future when the query finishes, since it keeps the result channel open.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<T> {
         let sender = self.0.clone();
         async move { sender.closed().await }

@@ -27,8 +27,9 @@ const POSITION_INTERVAL: Duration = Duration::from_millis(10);
 /// The offsets of one partition that are to be read.
 pub(crate) type Spans = BTreeMap<TopicPartition, Range<i64>>;
 
-/// Adds the consumer settings for SQL reads to `config`. The user's values stay, except for offset
-/// reset, automatic commits and automatic topic creation.
+/// Fills in the consumer defaults for SQL reads, keeping the user's values. Three settings are
+/// always overridden: offsets reset to `earliest`, and automatic commits and topic creation are
+/// off.
 pub(crate) fn with_consumer_settings(config: Config) -> Config {
     let defaults = [
         ("client.id", "ottla-sql"),
@@ -63,8 +64,8 @@ pub(crate) async fn spans_of(admin: &Admin, topic: &str) -> Result<Spans> {
     Ok(starts.into_iter().map(span).collect())
 }
 
-/// Narrows the offset ranges in `spans` to the given partitions and offsets, and starts each no
-/// earlier than its first record at or after `from_ms`.
+/// Restricts `spans`, the offset range to scan in each partition, to `partitions` and `offsets`.
+/// With `from_ms`, also moves each range's start up to the first record at or after that timestamp.
 pub(crate) async fn narrow(
     admin: &Admin,
     mut spans: Spans,
@@ -145,8 +146,8 @@ impl Scan {
         Ok(None)
     }
 
-    /// Returns the polled records without those past the end of their partition's offset range.
-    /// Also advances the ranges that remain to be scanned.
+    /// Drops the polled records that lie past the end of their partition's range to scan, and
+    /// returns the rest. Records the scan's progress in each range.
     fn within_spans(&mut self, mut records: Vec<ConsumerRecord>) -> Result<Vec<ConsumerRecord>> {
         let lasts = records.chunk_by(|one, next| one.partition == next.partition).filter_map(<[_]>::last);
         let lasts: Vec<_> = lasts
@@ -164,8 +165,8 @@ impl Scan {
         Ok(records)
     }
 
-    /// Advances each partition's unread offset range to the consumer's position, to skip offsets
-    /// without records such as transaction markers. Returns whether any advanced.
+    /// Moves the scan past offsets that yield no record, such as transaction markers, by adopting
+    /// the consumer's position in each partition. Returns whether any partition advanced.
     fn skip_markers(&mut self) -> Result<bool> {
         use futures_util::FutureExt as _;
         let before = self.remaining_offsets();

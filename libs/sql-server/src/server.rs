@@ -164,8 +164,8 @@ impl Server {
         Context { access: Some(ServerAccess { server: Arc::clone(self), caller, headers }), ..context }
     }
 
-    /// Waits up to `CATCH_UP_PATIENCE` to read other servers' changes from the command topic, then
-    /// gives `context` the current catalogue.
+    /// Updates `context` to the latest SQL catalogue. First waits, for at most `CATCH_UP_PATIENCE`,
+    /// to read other servers' changes from the command topic.
     pub(crate) async fn refresh(&self, context: &mut Context) {
         _ = tokio::time::timeout(CATCH_UP_PATIENCE, self.commands.catch_up()).await;
         context.catalog = Arc::clone(&self.commands.read().catalog);

@@ -65,7 +65,8 @@ async fn execute_to_entity(context: &Context, session: &Session, parsed: &Parsed
     }
 }
 
-/// Executes a connector or `ASSERT` statement, which the executor leaves to its caller.
+/// Executes a statement that manages Kafka Connect connectors, or an `ASSERT TOPIC` or `ASSERT
+/// SCHEMA`. Panics on any other statement, since the SQL executor runs those.
 async fn execute_external(context: &Context, statement: &Statement) -> Result<Json> {
     match statement {
         Statement::Show(Show::Connectors { sources, sinks }) => {
@@ -96,7 +97,8 @@ async fn execute_external(context: &Context, statement: &Statement) -> Result<Js
     }
 }
 
-/// Builds the error for a query that was sent to `/ksql`.
+/// Builds the error for a `SELECT` or `PRINT` that was sent to the REST endpoint `/ksql` instead of
+/// `/query` or `/query-stream`.
 pub(crate) fn misplaced_query() -> Error {
     Code::QueryEndpoint.because("SELECT and PRINT go to /query or /query-stream, and not to /ksql.")
 }

@@ -171,8 +171,8 @@ impl Plan {
         &self.columns
     }
 
-    /// Tells, for each result column, whether it is a key column or a window bound of a declared
-    /// table.
+    /// Returns a flag for each result column, which is true if the column is part of a declared
+    /// table's key. Window bounds count as part of the key.
     #[doc(hidden)]
     pub fn keys(&self) -> &[bool] {
         &self.keys
@@ -184,7 +184,8 @@ impl Plan {
         &self.scans
     }
 
-    /// Feeds a record of the current scan. Each partition's records must arrive in order.
+    /// Feeds the query one Kafka record from the input that it is currently scanning. Each
+    /// partition's records must arrive in order.
     pub fn push(&mut self, record: &RawRecord<'_>) -> Result<()> {
         self.feed(|reader, context, report| reader.read(record, context, report))
     }
@@ -229,8 +230,9 @@ impl Plan {
                 .is_some_and(|(wanted, scan)| wanted != scan.input)
     }
 
-    /// Returns the inferred schema of each input topic that has no declared stream or table, with
-    /// the input's index. The columns are inferred from all records read so far.
+    /// Returns the schemas inferred for the query's undeclared inputs: topics that have no stream
+    /// or table definition. Each schema reflects all records read so far, and comes with the index
+    /// of its input.
     #[doc(hidden)]
     pub fn guesses(&self) -> impl Iterator<Item = (usize, Source)> {
         self.readers
@@ -262,8 +264,9 @@ impl Plan {
         Report { errors: self.context.error_count, first_error, ..self.report.clone() }
     }
 
-    /// Runs the plan until it needs input, then calls `read` with that input's reader and runs the
-    /// plan again. Skips `read` if no input is needed.
+    /// Supplies input to the running query. Once the query needs input, `read` is called to fill
+    /// the reader that it waits on, and execution resumes. `read` is not called if no input is
+    /// needed.
     fn feed(
         &mut self,
         read: impl FnOnce(&mut Reader, &mut Context, &mut Report) -> Result<()>,

@@ -122,7 +122,8 @@ impl Catalog {
         copy
     }
 
-    /// Returns the number that the next command gets, which also goes into generated query ids.
+    /// Returns the sequence number of the next SQL command to be applied to the catalogue.
+    /// Generated query ids include this number.
     pub(crate) fn next_number(&self) -> u64 {
         self.next_number
     }

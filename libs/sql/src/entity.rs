@@ -71,8 +71,8 @@ pub fn running(query: &PersistentQuery, state: &str) -> Json {
     })
 }
 
-/// Describes a stream or table, with the queries that read and write it. `state` returns a query's
-/// state.
+/// Builds ksqlDB's JSON for `DESCRIBE` of a stream or table, including the queries that read and
+/// write it. `state` gives a query's state, such as `RUNNING`.
 pub fn described(
     source: &Source,
     extended: bool,
@@ -107,7 +107,8 @@ pub fn described(
     })
 }
 
-/// Builds a query's description for `EXPLAIN`, with an empty plan if there is no `explanation`.
+/// Builds the ksqlDB JSON that describes a query for `EXPLAIN`. `text` is the query's SQL. Without
+/// an `explanation`, the columns and execution plan are left empty.
 pub fn explained(id: &str, text: &str, explanation: Option<&Explanation>) -> Json {
     json!({
         "id": id,

@@ -104,7 +104,8 @@ impl Error {
         Error::new(ErrorKind::NotBuilt, format!("{feature} is not built."))
     }
 
-    /// Creates the error "There is no `noun` `name`.", with the known name that was probably meant.
+    /// Creates the error for a name that does not exist, such as "There is no column X." where
+    /// `noun` is `column`. It suggests a similar name from `known`, if there is one.
     pub fn unknown<'a>(noun: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
         let message = format!("There is no {noun} {}.", crate::syntax::quoted(name));
         Error::new(ErrorKind::Unknown, message).suggest(name, known)
@@ -130,6 +131,7 @@ impl Error {
         self.0.state
     }
 
+    /// Tells whether the SQL statement failed because it calls a function that does not exist.
     pub(crate) fn is_unknown_function(&self) -> bool {
         self.0.is_unknown_function
     }

@@ -58,7 +58,8 @@ pub trait Host {
     /// Returns some of a topic's oldest records, followed by some of its newest.
     async fn sample(&self, topic: &str) -> Result<Vec<ConsumerRecord>, Self::Error>;
 
-    /// Describes a topic, or returns `None` if it does not exist.
+    /// Looks up a topic's partition count, replication factor and retention. Returns `None` if the
+    /// topic does not exist.
     async fn facts(&self, topic: &str) -> Result<Option<TopicFacts>, Self::Error>;
 
     /// Returns the number of consumers and the number of consumer groups for each topic.
@@ -114,7 +115,8 @@ pub trait Host {
         None
     }
 
-    /// Fails unless the caller has the permission. The default allows everything.
+    /// Fails unless the user who sent the statement has the given permission. The default
+    /// implementation allows everything.
     async fn need(&self, _: Permission<'_>) -> Result<(), Self::Error> {
         Ok(())
     }
@@ -165,15 +167,17 @@ pub struct Executor<'a, H> {
 }
 
 impl<'a, H: Host> Executor<'a, H> {
+    /// Creates an executor of SQL statements, applying the session's settings over the host's.
+    /// Fails if a session setting is invalid.
     pub fn new(host: &'a H, session: &'a Session) -> Result<Self> {
         let mut settings = host.properties().0;
         session.settings.iter().try_for_each(|(key, value)| settings.set(key, value))?;
         Ok(Self { host, session, settings })
     }
 
-    /// Executes a statement such as `SHOW`, `DESCRIBE` or `EXPLAIN`. For queries, catalogue changes
-    /// and connector statements, the outcome only tells the caller to run them. Pass the statement
-    /// to `Session::apply` first, and call this only if that has not handled it.
+    /// Executes a statement such as `SHOW`, `DESCRIBE` or `EXPLAIN`. Queries, catalogue changes and
+    /// connector statements are not run here: the outcome asks the caller to run them. Session
+    /// statements such as `SET` must already have been handled by `Session::apply`.
     pub async fn execute(&self, parsed: &Parsed) -> Result<Outcome, H::Error> {
         use Statement::{AssertSchema, AssertTopic, CreateConnector, DescribeConnector, DropConnector};
         let statement = match &parsed.body {

@@ -80,15 +80,14 @@ impl Expression {
         self.0.root.ty.as_ref()
     }
 
-    /// Returns the date or timestamp type that the expression's values represent although they are
-    /// stored as another type, such as `TIMESTAMP` for a string column of timestamps. Returns
-    /// `None` if there is no such implied type.
+    /// Returns the date or time type that the expression's values stand for, if they are stored as
+    /// another type. For example, a `STRING` column that holds timestamps gives `TIMESTAMP`.
     pub(crate) fn times(&self) -> Option<&Type> {
         self.0.root.times.as_deref()
     }
 
-    /// Infers `ty` as the type of a `$n` parameter, if the expression is just that parameter and it
-    /// has no type yet.
+    /// Gives the type `ty` to this expression if it is a bare `$n` parameter whose type is still
+    /// unknown. Otherwise does nothing.
     pub(crate) fn expect(&self, ty: &Type) {
         self.0.root.expect(ty);
     }
@@ -121,8 +120,8 @@ impl Expression {
         matches!(*self.borrow(row, context), Value::Boolean(true))
     }
 
-    /// Evaluates the expression, borrowing the result where possible. A failure is noted in
-    /// `context` and gives NULL.
+    /// Evaluates the expression for `row`, without copying the result where possible. A failure is
+    /// recorded in `context` and gives NULL.
     pub(crate) fn borrow<'a>(&'a self, row: &'a [Value], context: &mut Context) -> Cow<'a, Value> {
         if let Some(value) = self.as_column().and_then(|index| row.get(index)) {
             return Cow::Borrowed(value);
@@ -161,7 +160,8 @@ pub struct Context {
 }
 
 impl Context {
-    /// Creates a context. `RANDOM()` and `UUID()` give the same values for the same seed.
+    /// Creates the context for evaluating SQL expressions at the time `now_ms`. `RANDOM()` and
+    /// `UUID()` give the same values for the same `seed`.
     pub fn new(now_ms: i64, seed: u64) -> Context {
         let errors = Vec::new();
         Context {
@@ -227,7 +227,8 @@ impl Context {
         }
     }
 
-    /// Records a failure. In PostgreSQL's dialect it is fatal to the query.
+    /// Records an error from evaluating an expression. In PostgreSQL's dialect the error fails the
+    /// query. In ksqlDB's it is only reported, and the query continues.
     fn record_failure(&mut self, failure: EvaluationError) {
         if self.is_postgres {
             self.fatal.get_or_insert_with(|| failure.into_error());
@@ -243,7 +244,8 @@ impl Context {
         bits
     }
 
-    /// Charges `bytes` against [`MAX_EVALUATION_BYTES`]. Call it before creating a large value.
+    /// Counts `bytes` towards the memory limit for evaluating an expression, and fails once
+    /// `MAX_EVALUATION_BYTES` is exceeded. Call it before creating a large value.
     pub(crate) fn charge_bytes(&mut self, bytes: usize) -> Result<(), EvaluationError> {
         self.spent_bytes = self.spent_bytes.saturating_add(bytes);
         match self.spent_bytes <= MAX_EVALUATION_BYTES {
@@ -252,7 +254,8 @@ impl Context {
         }
     }
 
-    /// Takes ownership of a value, charging its size against [`MAX_EVALUATION_BYTES`].
+    /// Converts `value` into an owned value, and counts its size towards the expression's memory
+    /// limit. Fails if that exceeds [`MAX_EVALUATION_BYTES`].
     pub(crate) fn keep(&mut self, value: Cow<'_, Value>) -> ValueResult {
         self.charge_bytes(values::weight(&value))?;
         Ok(value.into_owned())

@@ -131,7 +131,7 @@ impl Format {
         }
     }
 
-    /// Checks whether the format keeps its schemas in the registry.
+    /// Tells whether the format keeps its schemas in a schema registry, as Avro does.
     pub fn is_registered(self) -> bool {
         matches!(self, Self::JsonSr | Self::Avro | Self::Protobuf)
     }
@@ -140,7 +140,8 @@ impl Format {
         matches!(self, Self::Protobuf | Self::ProtobufNoSr)
     }
 
-    /// Checks whether the format allows this value of `WRAP_SINGLE_VALUE`.
+    /// Tells whether the format allows `WRAP_SINGLE_VALUE` to be `is_wrapped`. That setting chooses
+    /// between writing a lone column inside a record and writing it as a bare value.
     pub(crate) fn supports_wrapping(self, is_wrapped: bool) -> bool {
         match self {
             Self::None => false,
@@ -194,12 +195,15 @@ impl Encoding {
         traits(self) == traits(other)
     }
 
-    /// Checks whether the single column is written without an enclosing object or record.
+    /// Tells whether a key or value with a single column is serialised bare, as `5` rather than
+    /// `{"A": 5}`.
     pub(crate) fn is_unwrapped(&self) -> bool {
         self.is_wrapped == Some(false)
     }
 
-    /// Returns the type of a whole key or value with these columns.
+    /// Returns the SQL type in which a record's key or value with these `columns` is serialised. It
+    /// is a struct of the columns, or a single column's own type if the encoding does not wrap
+    /// single values.
     pub(crate) fn payload_type(&self, columns: &[(String, Type)]) -> Type {
         match columns {
             [(_, only)] if self.is_unwrapped() => only.clone(),

@@ -117,8 +117,9 @@ pub fn find(name: &str) -> Option<&'static Function> {
     find_in_dialect(name, false)
 }
 
-/// Finds a function by name or alias in a dialect. Also finds the unlisted ones: operators, and
-/// functions that only tools call.
+/// Finds a SQL function by name or alias, preferring PostgreSQL's version if `is_postgres` is set.
+/// Also finds functions that are not listed to users: operators, and those that only client tools
+/// call.
 fn find_in_dialect(name: &str, is_postgres: bool) -> Option<&'static Function> {
     let name = name.to_ascii_uppercase().replace("JSONB_", "JSON_");
     let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(&*name, |(_, own)| own);
@@ -156,6 +157,7 @@ impl Function {
         self.overloads().map(|overload| overload.signature()).collect()
     }
 
+    /// Lists every signature with which this SQL function can be called.
     fn overloads(&self) -> impl Iterator<Item = Overload> {
         self.forms.iter().flat_map(Overload::expand)
     }
@@ -165,13 +167,14 @@ impl Function {
 struct Category(&'static str);
 
 impl Category {
-    /// Declares a function in this category.
+    /// Declares a built-in SQL function in this category. `forms` lists its overloads.
     const fn function(&self, name: &'static str, help: &'static str, forms: &'static [Form]) -> Function {
         Function { name, category: self.0, help, forms }
     }
 }
 
-/// A group of overloads of a SQL function that share one signature pattern and one implementation.
+/// One signature of a SQL function, with its implementation. The signature may have a type
+/// placeholder, and so stand for several overloads.
 #[derive(Debug)]
 struct Form {
     signature: &'static str,
@@ -193,15 +196,15 @@ enum Implementation {
     Aggregate(fn(&mut Binding<'_>) -> Result<Box<dyn Aggregator>>),
 }
 
-/// Declares one signature of a scalar function with its implementation. By default a NULL argument
-/// gives NULL.
+/// Declares one overload of a scalar SQL function, implemented by `code`. By default a NULL
+/// argument gives NULL.
 const fn form(signature: &'static str, code: fn(&mut Call<'_>) -> ValueResult) -> Form {
     Form { signature, each: &[""], code: Implementation::Scalar(code), takes_null: false, result: None }
 }
 
 impl Form {
-    /// Declares one overload for each type name in `each`, by substituting it for the placeholder
-    /// `#` in the signature.
+    /// Declares one overload of the SQL function for each type name in `each`. The name replaces
+    /// the placeholder `#` in the function's signature.
     const fn each(self, each: &'static [&'static str]) -> Form {
         Form { each, ..self }
     }

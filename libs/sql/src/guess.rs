@@ -20,8 +20,9 @@ pub struct Guesser {
 }
 
 impl Guesser {
-    /// Appends the `PRINT` output for a record to `lines`, guessing the formats of its key and
-    /// value. `registered` decodes bytes that have a schema id.
+    /// Formats a record for SQL's `PRINT`, guessing the formats of its key and value, and appends
+    /// the text to `lines`. The callback `registered` decodes bytes that carry a schema registry
+    /// id.
     pub fn add(
         &mut self,
         record: &ConsumerRecord,
@@ -31,8 +32,8 @@ impl Guesser {
         self.add_by_part(record, lines, |bytes, _| registered(bytes));
     }
 
-    /// Appends the lines that SQL's `PRINT` shows for a record. A key or value that has a schema id
-    /// is decoded by calling `decode(bytes, is_key)`.
+    /// Formats a record for SQL's `PRINT`, and appends the text to `lines`. A key or value that
+    /// carries a schema registry id is decoded by calling `decode(bytes, is_key)`.
     pub fn add_by_part(
         &mut self,
         record: &ConsumerRecord,
@@ -60,9 +61,9 @@ impl Guesser {
     }
 }
 
-/// Guesses the serialisation format of a key or value, and returns the format's name and the
-/// decoded text. The text of a windowed key includes the window's bounds. `registered` is tried
-/// first, for bytes that have a schema in the registry.
+/// Guesses the format of a record's key or value, and returns the format's name and the decoded
+/// text. `registered` decodes bytes with the schema registry, and is tried first. A windowed key's
+/// text includes the window's bounds.
 fn guess(bytes: &[u8], is_key: bool, registered: impl FnOnce(&[u8]) -> Option<Guess>) -> (String, String) {
     let unwindowed = if is_key { split_windowed_key(bytes) } else { None };
     let (bytes, window) = unwindowed.map_or((bytes, None), |(key, kind, bounds)| (key, Some((kind, bounds))));
@@ -73,8 +74,8 @@ fn guess(bytes: &[u8], is_key: bool, registered: impl FnOnce(&[u8]) -> Option<Gu
     }
 }
 
-/// Splits a key that ends in plausible window timestamps into the inner key, the window's kind and
-/// its bounds as text. Returns `None` for any other key.
+/// Guesses whether `key` is a Kafka Streams windowed key, by whether it ends in plausible
+/// timestamps. If so, returns the inner key, the kind of window, and its bounds as `start/end`.
 fn split_windowed_key(key: &[u8]) -> Option<(&[u8], &'static str, String)> {
     fn time(key: &[u8]) -> Option<(&[u8], i64)> {
         let (rest, ms) = key.split_last_chunk()?;
@@ -88,7 +89,8 @@ fn split_windowed_key(key: &[u8]) -> Option<(&[u8], &'static str, String)> {
     })
 }
 
-/// Guesses the format and text of bytes without a registered schema.
+/// Guesses the serialisation format of a key or value that has no registered schema. Returns the
+/// format's name, such as `KAFKA_INT`, and the bytes rendered as text.
 fn guess_schemaless(bytes: &[u8]) -> Guess {
     let is_text = |text: &&str| !text.contains(|letter| matches!(letter, '\0'..='\u{8}'));
     match (str::from_utf8(bytes).ok().filter(is_text), bytes.try_into(), bytes.try_into()) {

@@ -71,10 +71,10 @@ pub(crate) struct Input {
 }
 
 impl Plan {
-    /// Plans a push or persistent query. `sources` has the stream or table for each of the query's
-    /// relations, and `partitions` has their partition counts. If `partitions` is empty, all
-    /// sources count as co-partitioned, which suits a query run in a single task and matches
-    /// version 1 of the planner.
+    /// Plans a push or persistent query. `sources` holds the streams and tables that it reads, and
+    /// `partitions` their partition counts. An empty `partitions` treats all sources as
+    /// co-partitioned. That suits a query run in a single task, and reproduces the plans of planner
+    /// version 1.
     pub(crate) fn new(
         query: &Query,
         sources: Vec<Source>,
@@ -145,9 +145,9 @@ impl Plan {
         outer.any(|join| matches!(join.strategy, Strategy::Streams(within) if within.grace_ms.is_some()))
     }
 
-    /// Tells whether the query retracts earlier rows, by subtracting or deleting them. If so, its
-    /// state stores record what it has emitted, and must be committed atomically with its output. A
-    /// replay would otherwise subtract a row twice, or never delete it.
+    /// Tells whether the query can take back earlier results, as when a table row changes or a
+    /// group stops meeting `HAVING`. Such a query must commit its state atomically with its output.
+    /// A replay could otherwise subtract a row twice, or never delete it.
     pub(crate) fn retracts(&self) -> bool {
         let deletes_groups = |aggregation: &Aggregation| {
             !aggregation.is_final
@@ -157,8 +157,8 @@ impl Plan {
             || self.aggregation.as_ref().is_some_and(deletes_groups)
     }
 
-    /// Tells whether the records of input `index` need their whole key decoded, as a table's do,
-    /// and not just the key columns that expressions use.
+    /// Tells whether the query must decode the whole record key of its input `index`, as it must
+    /// for a table. Otherwise only the key columns that expressions use are needed.
     pub(crate) fn reads_key(&self, index: usize) -> bool {
         match (self.joins.get(index.saturating_sub(1)), &self.aggregation) {
             _ if self.inputs[index].source.kind == SourceKind::Table => true,
@@ -186,8 +186,8 @@ impl Plan {
         is_asked || (is_table && !self.joins.is_empty())
     }
 
-    /// Maps each column that the query reads from its first input to that column's position in the
-    /// record key. A column that is not part of the key gives `None`.
+    /// Returns one entry for each column that the query reads from its first input: the column's
+    /// index within the record key, or `None` if it is not a key column.
     pub(crate) fn key_columns(&self) -> Vec<Option<usize>> {
         let Input { source, fields } = &self.inputs[0];
         fields
@@ -196,8 +196,8 @@ impl Plan {
             .collect()
     }
 
-    /// Adds the query's table functions or its aggregation to the plan. Returns the scope against
-    /// which the select list is then compiled.
+    /// Adds the query's table functions, such as `EXPLODE`, or its aggregation to the plan; having
+    /// both is an error. Returns the scope, the columns that the select list can then use.
     fn transform(
         &mut self,
         grouped: Option<aggregation::Clauses>,
@@ -291,8 +291,9 @@ fn check_persistent(query: &Query, relations: &Relations) -> Result<()> {
     Ok(())
 }
 
-/// Validates `PARTITION BY` and returns its expressions with their columns qualified. The list is
-/// empty for `PARTITION BY NULL`, and `None` without the clause.
+/// Validates a query's `PARTITION BY` and returns the new key's expressions, with each column
+/// qualified by its source. Returns an empty list for `PARTITION BY NULL`, and `None` if there is
+/// no such clause.
 fn partition_by(query: &Query, relations: &Relations, joins: &Joins) -> Result<Option<Vec<Expr>>> {
     let Some(first) = query.partition_by.first() else { return Ok(None) };
     let is_null = |key: &Expr| key.kind == ExprKind::Literal(Literal::Null);

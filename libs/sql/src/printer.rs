@@ -159,8 +159,9 @@ impl<W: Write> Printer<W> {
         }
     }
 
-    /// Replaces trailing `schema` and `payload` columns with the payload's fields, if the first row
-    /// was a Connect JSON envelope.
+    /// Unwraps Kafka Connect's JSON envelope for display: a row's trailing `schema` and `payload`
+    /// cells become one cell for each payload field. The first row decides whether the whole result
+    /// is treated this way.
     fn unwrap_envelope(&mut self, cells: &mut Vec<Cell>) {
         let json = |cell: &Cell| Json::parse(cell.text()).unwrap_or_default();
         let [.., schema, payload] = &cells[..] else { return };
@@ -182,18 +183,21 @@ impl<W: Write> Printer<W> {
         }
     }
 
-    /// Prints a row of a push query. A deleted row has values only in its key's columns.
+    /// Prints a row of a push query's output. `is_tombstone` marks a deleted row, in which only the
+    /// key columns have values. The table format shows its nulls as `<TOMBSTONE>`.
     pub fn change(&mut self, values: Vec<Cell>, is_tombstone: bool) -> io::Result<()> {
         let marked = |cell| if cell == Cell::Null { Cell::Text("<TOMBSTONE>".into()) } else { cell };
         let is_marked = is_tombstone && self.format == Format::Table;
         self.row(if is_marked { values.into_iter().map(marked).collect() } else { values })
     }
 
+    /// Returns the writer to which the query results are printed.
     pub fn out(&mut self) -> &mut W {
         &mut self.out
     }
 
-    /// Prints the row count below a table.
+    /// Prints the footer of a result table, such as `(3 rows)`, followed by `Limit Reached` if
+    /// `is_limited`. Prints nothing in other output formats.
     pub fn count(&mut self, rows: u64, is_limited: bool) -> io::Result<()> {
         if self.format != Format::Table {
             return Ok(());
@@ -294,11 +298,13 @@ impl<W: Write> Printer<W> {
     }
 }
 
+/// Quotes and escapes `text` as a JSON string literal.
 fn json_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// Tells whether a terminal acts on a character: controls, direction marks and line breaks.
+/// Tells whether printing the character could disturb a terminal's display: it is a control
+/// character, a text direction mark or a line break.
 fn is_terminal_control(letter: char) -> bool {
     letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

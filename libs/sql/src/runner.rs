@@ -100,8 +100,8 @@ impl Case {
         }
     }
 
-    /// Returns whether the error reports an unknown function although the test does not expect
-    /// that.
+    /// Tells whether this SQL test case failed because it calls a function that is not implemented.
+    /// Returns false if the case expects an unknown-function error.
     fn lacks_function(&self, error: &Error) -> bool {
         let is_expected =
             self.expected_error.as_ref().is_some_and(|message| message.contains(EXPECTS_UNKNOWN_FUNCTION));
@@ -110,6 +110,8 @@ impl Case {
 }
 
 impl<'a> TestRun<'a> {
+    /// Prepares to run a SQL test case, with an empty catalogue and the case's settings, topics and
+    /// schemas.
     fn new(case: &'a Case, environment: Environment) -> Result<Self, StopReason> {
         let mut settings = Settings::default();
         for (key, value) in case.properties.iter().filter(|(key, _)| Settings::is_known(key)) {

@@ -30,7 +30,8 @@ impl Names {
         names
     }
 
-    /// Returns the next free name of `KSQL_COL_0`, `KSQL_COL_1` and so on.
+    /// Generates a name for a result column that has none: the next unused of `KSQL_COL_0`,
+    /// `KSQL_COL_1` and so on.
     #[allow(clippy::should_implement_trait, reason = "there is always a next name")]
     pub fn next(&mut self) -> String {
         self.numbered(GENERATED)
@@ -61,8 +62,8 @@ fn stem_and_number(name: &str) -> (&str, u64) {
     numbered.and_then(|(stem, digits)| Some((stem, digits.parse().ok()?))).unwrap_or((name, 0))
 }
 
-/// Returns the name and expression of each column of a select list. `star` gives those of `*` or
-/// `source.*`.
+/// Expands a `SELECT` list into the name and expression of each output column. The callback `star`
+/// supplies the columns that `*` or `source.*` stands for.
 pub fn expand(
     items: &[SelectItem],
     scope: &Scope,
@@ -72,10 +73,10 @@ pub fn expand(
     expand_with_sources(items, scope, star, |_| None, names)
 }
 
-/// Expands a select list into named expressions, calling `star` for each `*`. If a map column's
-/// type was inferred from an undeclared topic, `map->*` expands to the keys in the sampled records.
-/// `origin` is used to find those keys: given a column's position in `scope`, it returns the source
-/// and its catalogue column.
+/// Expands a select list into named expressions, calling `star` for each `*`. Also supports
+/// `map->*` on a map column whose type was inferred by sampling an undeclared topic: each sampled
+/// key becomes a column. For that, `origin` maps a column's position in `scope` to its stream or
+/// table and its definition there.
 pub(crate) fn expand_with_sources<'a>(
     items: &[SelectItem],
     scope: &Scope,
@@ -116,7 +117,8 @@ pub(crate) fn expand_with_sources<'a>(
     Ok(columns)
 }
 
-/// Fails if `count` exceeds `MAX_COLUMNS`, naming `things` in the error.
+/// Fails if a query has more than `MAX_COLUMNS` columns or similar items. `things` is the plural
+/// noun for those items in the error message.
 pub(crate) fn check_count(count: usize, things: &str) -> Result<()> {
     let error =
         || Error::new(ErrorKind::Limit, format!("A query has at most {MAX_COLUMNS} {things} (MAX_COLUMNS)."));
@@ -136,8 +138,9 @@ pub(crate) fn check_copies(nodes: usize, place: &Expr) -> Result<()> {
     }
 }
 
-/// Lists the column names to which `base->*` expands. They are a struct's fields, or a map's keys
-/// as `map_keys` supplies them. For a map, each name comes with its exact key.
+/// Expands `base->*` into column names, one for each field of a struct or key of a map. For a map,
+/// `map_keys` supplies pairs of column name and original key, and the key is returned beside the
+/// name.
 fn members(
     base: &Expr,
     scope: &Scope,
@@ -161,8 +164,9 @@ fn members(
     Ok(fields.iter().map(|(name, _)| (name.clone(), None)).collect())
 }
 
-/// Returns the keys of the map at `path` that were seen in the records sampled from an undeclared
-/// topic, as `(column name, key)` pairs.
+/// Lists the columns into which the map expression `path` can be expanded, as `(column name, map
+/// key)` pairs. The keys come from sample records of a topic that has no declared stream or table;
+/// `None` if there is no such sample. `origin` gives the source column behind an index in `scope`.
 fn sampled_keys<'a>(
     path: &Expr,
     scope: &Scope,
@@ -177,8 +181,9 @@ fn sampled_keys<'a>(
     source.observed.as_ref()?.map_keys(column, path, !scope.rules.is_postgres)
 }
 
-/// Collects from `outputs` the outermost calls of the functions whose names satisfy `is_wanted`,
-/// with their columns qualified and without duplicates.
+/// Finds the distinct calls of certain functions, such as aggregates, in the expressions `outputs`.
+/// `is_wanted` selects functions by name; a call nested in a selected call is skipped. Column names
+/// in the result are qualified with their source.
 pub(crate) fn calls<'a>(
     scope: &Scope,
     outputs: impl IntoIterator<Item = &'a Expr>,
@@ -215,8 +220,8 @@ pub struct Grouping {
 }
 
 impl Grouping {
-    /// Compiles a grouping. `outputs` are the expressions over groups: the select list and
-    /// `HAVING`.
+    /// Compiles a query's `GROUP BY` keys and its aggregate calls. The calls are collected from
+    /// `outputs`, the expressions of the select list and `HAVING`.
     pub fn new<'a>(
         input: &Scope,
         group_by: &[Expr],
@@ -277,8 +282,9 @@ impl Explosion {
         self.functions.iter().flat_map(Expression::columns).copied()
     }
 
-    /// Expands an input row into copies, each with the next value of every table function appended.
-    /// There are as many as the longest function has values, and the others are padded with NULL.
+    /// Expands one input row by the query's table functions, such as `EXPLODE`. The nth output row
+    /// is the input followed by each function's nth value. A function that runs out of values early
+    /// supplies NULL.
     pub fn rows<'a>(
         &self,
         row: &'a [Value],
@@ -294,8 +300,8 @@ impl Explosion {
     }
 }
 
-/// Evaluates table functions for a row, and returns an iterator that yields one value of each
-/// function for every output row.
+/// Evaluates table functions, such as `EXPLODE`, on one input row. Their results are zipped: the
+/// nth output row has the nth value of each function.
 pub(crate) fn explode(functions: &[Expression], row: &[Value], context: &mut Context) -> ExplodedValues {
     ExplodedValues(
         functions
@@ -308,7 +314,8 @@ pub(crate) fn explode(functions: &[Expression], row: &[Value], context: &mut Con
     )
 }
 
-/// The values that the table functions have yet to yield for one input row.
+/// The values that SQL table functions, such as `EXPLODE`, have yet to emit for one input row.
+/// There is one iterator for each function.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExplodedValues(Vec<std::vec::IntoIter<Value>>);
 

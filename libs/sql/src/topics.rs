@@ -31,7 +31,8 @@ pub fn is_internal(topic: &str) -> bool {
     NAMES.contains(&topic) || PREFIXES.iter().any(|prefix| topic.starts_with(prefix))
 }
 
-/// Fails for an [internal](is_internal) topic.
+/// Checks that SQL statements may change `topic`. They may not change an [internal](is_internal)
+/// topic, such as `_schemas`.
 pub fn check_writable(topic: &str) -> Result<()> {
     match is_internal(topic) {
         true => Err(Error::invalid(format!("The topic {topic} is internal: no statement changes it."))),
@@ -39,7 +40,8 @@ pub fn check_writable(topic: &str) -> Result<()> {
     }
 }
 
-/// Returns the topic with exactly this name, or else the only one that matches it ignoring case.
+/// Finds the topic that a SQL name refers to, preferring an exact match to a case-insensitive one.
+/// Fails if several topics match and none matches exactly.
 pub fn named<'a>(name: &Name, topics: impl Iterator<Item = &'a str>) -> Result<Option<&'a str>> {
     let similar: Vec<_> = topics.filter(|topic| topic.eq_ignore_ascii_case(&name.text)).collect();
     match similar.iter().find(|topic| **topic == name.text) {

@@ -115,7 +115,8 @@ impl Type {
         }
     }
 
-    /// Returns the precision and scale that hold every value of an integer or decimal type.
+    /// Returns the `DECIMAL` precision and scale that hold every value of this integer or decimal
+    /// type; `None` for other types.
     pub(crate) fn digits(&self) -> Option<(i64, i64)> {
         match *self {
             Type::Integer => Some((10, 0)),
@@ -201,7 +202,7 @@ impl Type {
         }
     }
 
-    /// Returns the type with all field names in upper case.
+    /// Returns this SQL type with the names of all struct fields in upper case, at any depth.
     pub fn folded(&self) -> Type {
         match self {
             Type::Array(element) => Type::array(element.folded()),

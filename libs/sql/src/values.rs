@@ -105,7 +105,8 @@ pub fn write(out: &mut Writer, value: &Value, ty: &Type) {
     }
 }
 
-/// Parses a decimal that fits some `DECIMAL` type. The result's scale is never negative.
+/// Parses a decimal; `None` if it is invalid or exceeds the maximum precision of `DECIMAL`. The
+/// scale is never negative, so `1e3` becomes `1000`.
 pub(crate) fn parse_decimal(text: &str) -> Option<BigDecimal> {
     let number = decimal::parse(text).ok()?;
     let (scale, max) = (number.fractional_digit_count(), i64::from(MAX_PRECISION));
@@ -174,8 +175,8 @@ pub(crate) fn are_not_distinct(left: &Value, right: &Value) -> bool {
     }
 }
 
-/// Tells whether two values are not distinct by the standard SQL rules. This is like
-/// [`are_not_distinct`], except that two strings for the same instant are equal too.
+/// Evaluates `IS NOT DISTINCT FROM` by standard SQL rules. Unlike [`are_not_distinct`], it treats
+/// two timestamp strings as equal if they denote the same instant.
 pub(crate) fn are_alike_by_standard(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::String(a), Value::String(b)) => {

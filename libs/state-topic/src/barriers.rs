@@ -45,15 +45,15 @@ impl Barriers {
         barrier <= self.passed
     }
 
-    /// Returns when the backoff before the next ListOffsets request ends. Returns `None` if it is
-    /// already over, or if no caller is waiting for the reader to reach the topic's end.
+    /// Returns when the ListOffsets request for the topic's end offsets may be retried. Returns
+    /// `None` if no backoff is running, or if no caller is waiting to read to the topic's end.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         Some(self.call.not_before).filter(|at| self.passed < self.latest && *at > now)
     }
 
-    /// Advances the read barriers, each of which waits until everything committed before it has
-    /// been read. Completes those that `position`, the reader's next offset, has reached. Requests
-    /// the topic's end offset for newer ones.
+    /// Advances the read barriers, with which callers wait for the reader to catch up with the
+    /// topic. Looks up the topic's end offset for new barriers. A barrier completes once
+    /// `position`, the reader's next offset, reaches that end offset.
     pub(crate) fn tick(&mut self, now: Instant, admin: &mut AdminLoop, topic: &Str, position: Option<i64>) {
         loop {
             if self.end.take_if(|end| position >= Some(*end)).is_some() {

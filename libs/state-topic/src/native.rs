@@ -139,14 +139,16 @@ impl<S: State + Send + Sync + 'static> SharedState<S> {
         error
     }
 
-    /// Runs `change` on the locked topic, then wakes the background task.
+    /// Locks the state topic's client and runs `change` on it. Then wakes the background task to
+    /// perform any resulting I/O.
     fn update_topic<T>(&self, change: impl FnOnce(&mut StateTopic) -> T) -> T {
         let outcome = change(&mut lock(&self.shared.topic));
         self.shared.wake.notify_one();
         outcome
     }
 
-    /// Calls `attempt` now and after each tick, until it returns a value or the topic fails.
+    /// Waits until `attempt` returns a value, calling it now and each time the state topic's client
+    /// has been polled. Fails if that client has failed.
     async fn wait_for<T>(&self, mut attempt: impl FnMut(&mut StateTopic) -> Option<T>) -> Result<T, Error> {
         loop {
             let ticked = self.shared.ticked.notified();
@@ -189,8 +191,9 @@ impl<S: State> Shared<S> {
         }
     }
 
-    /// Handles connection events, applies new records and performs the topic's IO. Returns the time
-    /// of the next tick.
+    /// Runs one round of the state topic's I/O, and applies new records to the state. `news` holds
+    /// the connection events to handle, each with a message if the connection was refused. Returns
+    /// when to run again.
     fn tick(&self, connections: &mut Connections, news: &mut Vec<(LinkEvent, Option<String>)>) -> Instant {
         let (mut topic, now) = (lock(&self.topic), process::now(self.started));
         for (event, refusal) in news.drain(..) {

@@ -63,8 +63,8 @@ impl Preparation {
         matches!(self.step, Step::FindCoordinator { .. } | Step::Done)
     }
 
-    /// Returns the time at which the next request to set up the state topic may be sent. Returns
-    /// `None` if that is not in the future, or the setup is done.
+    /// Returns when the backoff before the next request to set up the state topic ends. Returns
+    /// `None` if no backoff is running, or the setup is done.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         Some(self.call.not_before).filter(|at| self.step != Step::Done && *at > now)
     }
@@ -85,8 +85,8 @@ impl Preparation {
         }
     }
 
-    /// Checks the topic's existence, partition count and permissions. Returns the next step, or
-    /// `None` while waiting.
+    /// Checks through a Metadata request that the state topic exists, has one partition and may be
+    /// accessed. Returns the next set-up step, or `None` while awaiting the response.
     fn describe(&mut self, tick: &mut TickContext<'_>) -> Result<Option<Step>, Error> {
         let Config { topic: name, is_read_only, .. } = tick.config;
         let request = || MetadataRequest {
@@ -172,8 +172,9 @@ impl Preparation {
         Ok(Some(Step::Describe))
     }
 
-    /// Polls a DescribeConfigs request, and fails if the topic's settings differ from the required
-    /// ones. Returns the next step of the preparation, or `None` while it has to wait.
+    /// Verifies through DescribeConfigs that the state topic has its required settings, and fails
+    /// if it does not. Returns the next step in preparing the topic, or `None` while the response
+    /// is awaited.
     fn check_settings(&mut self, tick: &mut TickContext<'_>) -> Result<Option<Step>, Error> {
         let Config { topic: name, settings, .. } = tick.config;
         let request = || {
@@ -204,9 +205,9 @@ impl Preparation {
         Ok(Some(find_coordinator_step(tick.now)))
     }
 
-    /// Looks up the transaction coordinator. Returns `None` while waiting, and `Step::Done` once it
-    /// is found. If permission is denied, or there is still no coordinator at `warn_at`, warns that
-    /// writes will fail and also returns `Step::Done`.
+    /// Checks at start-up that a transaction coordinator is available, since writes to the state
+    /// topic need one. Returns `None` while waiting, and then `Step::Done`. Gives up with a warning
+    /// if permission is denied, or if there is still no coordinator at `warn_at`.
     fn find_coordinator(&mut self, tick: &mut TickContext<'_>, warn_at: Instant) -> Option<Step> {
         let id = &tick.config.transactional_id;
         let request =
@@ -225,7 +226,9 @@ impl Preparation {
         Some(Step::Done)
     }
 
-    /// Polls a request to any broker. Returns `None` while it is pending, or if it was lost.
+    /// Sends `request` to any broker unless it is already in flight, and returns the response once
+    /// it arrives. Returns `None` while it is pending, or if it was lost. Fails if the broker
+    /// supports no version in the range `versions`.
     fn poll_request<R: Request + Send + Sync + 'static>(
         &mut self,
         tick: &mut TickContext<'_>,
@@ -240,14 +243,14 @@ impl Preparation {
     }
 }
 
-/// Returns the startup step that looks up the transaction coordinator, and warns if there is none
-/// after `COORDINATOR_PATIENCE_MS`.
+/// Creates the startup step that looks up the transaction coordinator. The step warns if it has
+/// found none `COORDINATOR_PATIENCE_MS` after `now`.
 fn find_coordinator_step(now: Instant) -> Step {
     Step::FindCoordinator { warn_at: now.plus_ms(COORDINATOR_PATIENCE_MS) }
 }
 
-/// Handles a broker's error while the state topic is being prepared. Returns `Ok(None)` for a
-/// retriable error, so that the step is repeated, and fails for any other.
+/// Handles a broker's error during the set-up of the topic that stores a service's state. Returns
+/// `Ok(None)`, meaning "repeat the request", if the error is retriable, and fails otherwise.
 fn retry_or_refuse(error: ErrorCode, operation: &str, topic: &str) -> Result<Option<Step>, Error> {
     match error {
         ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {

@@ -61,8 +61,9 @@ impl StateTopic {
         }
     }
 
-    /// Returns a barrier that passes once every record committed before this call has been applied.
-    /// The caller must then call `tick`.
+    /// Starts reading the topic to its current end. The returned barrier is passed once every
+    /// record committed before this call has been applied. The caller must then call `tick` to make
+    /// progress.
     pub fn catch_up(&mut self) -> Barrier {
         self.barriers.set()
     }
@@ -73,7 +74,8 @@ impl StateTopic {
         self.barriers.has_passed(barrier)
     }
 
-    /// Returns the offset after the last record that was applied.
+    /// Returns the version of the state read from the topic so far, which is the offset after the
+    /// last applied record.
     pub fn version(&self) -> i64 {
         self.version
     }
@@ -87,7 +89,7 @@ impl StateTopic {
         self.writer.begin(now.plus_ms(self.config.timeout_ms), version, records);
     }
 
-    /// Whether an append has no outcome yet.
+    /// Tells whether an append to the topic is still in progress.
     pub fn is_appending(&self) -> bool {
         self.writer.is_appending()
     }
@@ -102,7 +104,7 @@ impl StateTopic {
         self.failure.as_ref()
     }
 
-    /// Returns the reason why no broker can be reached now.
+    /// Returns the connection failure if no broker can currently be reached, and otherwise `None`.
     pub fn trouble(&self) -> Option<&Failure> {
         self.admin.session().trouble()
     }
@@ -134,7 +136,8 @@ impl StateTopic {
         }
     }
 
-    /// Does the work that is due, and hands new committed records to `apply`.
+    /// Drives the reading and writing of the Kafka topic that stores a service's state. Calls
+    /// `apply` on each newly read committed record.
     pub fn tick(&mut self, now: Now, compressors: &Compressors, apply: impl FnMut(ConsumerRecord)) {
         self.last_tick = now.monotonic;
         if self.failure.is_none() {
@@ -172,9 +175,9 @@ impl StateTopic {
         .collect()
     }
 
-    /// Advances the set-up of the state topic. Once the topic can be read, each call also passes
-    /// new records to `apply` and advances pending writes. Callers that wait for the reader to
-    /// catch up are released when it has.
+    /// Does the state topic's pending work, beginning with its set-up. Once the topic is readable,
+    /// it passes new records to `apply`, completes waits for the reader to catch up, and advances
+    /// writes.
     fn advance(
         &mut self,
         now: Now,

@@ -24,7 +24,7 @@ const BACKOFF: Backoff = Backoff::from_ms(10, 650);
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 
 /// The progress of reading the state topic: the next offset to read, and the offset after the last
-/// applied record.
+/// applied record. They differ when transaction markers or aborted records were skipped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadProgress {
     /// The reader's next offset, past markers and aborted records.
@@ -51,7 +51,8 @@ pub(crate) struct Writer {
     retired: Option<Producer>,
 }
 
-/// An append in progress, with the version of the state that its records are based on.
+/// A write of records to the state topic that is still in progress. It remembers the version of the
+/// state from which the records were computed, so that a concurrent change can be detected.
 #[derive(Clone, Debug)]
 struct Append {
     version: i64,
@@ -83,12 +84,13 @@ enum Step {
 }
 
 impl Writer {
+    /// Creates an idle writer for transactional appends to a state topic. It has no producer yet.
     pub(crate) fn new(rng: Rng) -> Self {
         Self { rng, producer: None, generation: 0, append: None, outcome: None, failures: 0, retired: None }
     }
 
-    /// Starts appending `records` to the state topic, to finish by `deadline`. `version` is the
-    /// version of the state from which the caller computed them.
+    /// Starts a conditional append of `records` to the state topic, to finish by `deadline`. They
+    /// are written only if the state is still at `version`, from which the caller computed them.
     pub(crate) fn begin(&mut self, deadline: Instant, version: i64, records: Vec<Record>) {
         self.append = Some(Append { version, records, step: Step::Fencing, deadline });
         self.outcome = None;
@@ -105,14 +107,15 @@ impl Writer {
         self.outcome.take()
     }
 
-    /// Returns the current producer if its generation number is `generation`. Returns `None` if
-    /// that producer has been replaced or dropped.
+    /// Returns the producer that `generation` identifies, or `None` if it has since been replaced
+    /// or dropped. Each new producer gets a new generation number.
     pub(crate) fn producer(&mut self, generation: u64) -> Option<&mut Producer> {
         self.producer.as_mut().filter(|_| generation == self.generation)
     }
 
-    /// Takes the pending connection operations of the current producer and of a retired one. Each
-    /// comes with the generation number of its producer.
+    /// Takes the network operations that the writer's producer has queued, including those that
+    /// close a producer that was just replaced. Each is paired with its producer's generation, a
+    /// number that tells the old producer from the new.
     pub(crate) fn take_effects(&mut self) -> impl Iterator<Item = (u64, LinkEffect)> + use<> {
         let closing = self.retired.take().map(|mut producer| {
             producer.session().network().close();
@@ -208,9 +211,9 @@ impl Writer {
         Ok(true)
     }
 
-    /// Advances the transactional write of `records`: sends them, awaits their offsets, and commits
-    /// once the reader has caught up with them. Returns the write's new state, or `None` if it
-    /// stays at `step`.
+    /// Advances the transaction that writes `records` to the state topic. It commits only once the
+    /// topic's reader has read everything before them. Returns the write's new state, or `None` if
+    /// it stays at `step`.
     fn drive_transaction(
         &mut self,
         now: Now,
@@ -272,7 +275,7 @@ impl Writer {
         producer
     }
 
-    /// Drops the producer after a failure, and returns the paused state, which lasts for a random
+    /// Drops the producer after a failure, and returns the writer's next state: paused for a random
     /// backoff. The first backoff is zero, since the first failure is usually just a stale producer
     /// epoch.
     fn pause(&mut self, now: Instant) -> Step {

@@ -41,6 +41,7 @@ impl StreamsConfig {
         Self::default().set("application.id", application_id).set("bootstrap.servers", bootstrap_servers)
     }
 
+    /// Sets a Streams configuration property, such as `processing.guarantee`.
     #[must_use]
     pub fn set(mut self, key: &str, value: impl ToString) -> Self {
         self.0.set(key, &value.to_string(), "StreamsConfig");
@@ -103,9 +104,9 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Parses the settings and forces exactly-once on, for an at-least-once application whose
-    /// topology needs transactions. The commit interval is capped, since a long one would time out
-    /// transactions and delay all results.
+    /// Parses the settings, but forces exactly-once processing on. This is for a topology that
+    /// needs transactions although the application is configured as at-least-once. The commit
+    /// interval is capped, since a long interval would time out transactions and delay all results.
     pub fn with_transactions(keys: &Keys) -> Result<Self, String> {
         let of_producer = keys.within("producer");
         let timeout_ms = number(&of_producer, "transaction.timeout.ms", IMPLIED_TIMEOUT_MS, 1..=INT_MAX)?;

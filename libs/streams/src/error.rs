@@ -63,8 +63,8 @@ impl Error {
         }
     }
 
-    /// Creates the error for a late stream record, which was joined with a newer state of the table
-    /// than that at its `timestamp`.
+    /// Creates the error for a record that reached a stream-table join late, after the table had
+    /// moved past the record's `timestamp`.
     pub(crate) fn late_for_table(timestamp: i64) -> Self {
         let message = format!(
             "the record is late: it was joined with the table as it was after its timestamp {timestamp}. \
@@ -73,8 +73,9 @@ impl Error {
         Self { is_late: true, ..Self::processing(message) }
     }
 
-    /// Creates the error for a stream record whose row, as of its `timestamp`, may be missing from
-    /// the joined table's topic.
+    /// Creates the error for a late stream record that may have been joined with an outdated table
+    /// row. Caching or compaction may have dropped the row's version at `timestamp` from the
+    /// table's topic.
     pub(crate) fn missing_version(timestamp: i64) -> Self {
         let message = format!(
             "the record is late: it may have been joined with an earlier row than that of its timestamp \
@@ -93,7 +94,7 @@ impl Error {
         self.kind
     }
 
-    /// Prefixes the message with the place of the error.
+    /// Prefixes the error's message with where it occurred, giving `place: message`.
     pub(crate) fn at(self, place: impl Display) -> Self {
         Self { message: format!("{place}: {self}"), ..self }
     }

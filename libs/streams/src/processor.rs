@@ -52,6 +52,8 @@ pub struct Context<'a, K, V> {
 }
 
 impl<'a, K: Data, V: Data> Context<'a, K, V> {
+    /// Creates the context through which the processor at `node` forwards records and reaches its
+    /// task's state stores.
     pub(crate) fn new(task: &'a mut Task, node: NodeId) -> Self {
         Self { task, node, output: PhantomData }
     }
@@ -217,7 +219,8 @@ impl<K: Data, V: Data, KOut: Data, VOut: Data> Processor<K, V, KOut, VOut>
         (self.0)(cx, record)
     }
 
-    /// Clones the processor. This implementation always returns `Some`.
+    /// Clones the processor for a copy of its task. Returns an `Option` because other kinds of
+    /// processor may not be cloneable; this kind always is.
     fn fork(&self) -> Option<Self> {
         Some(Self(self.0.clone()))
     }

@@ -25,8 +25,9 @@ pub fn classes() -> impl Iterator<Item = &'static str> {
     PROGRAMS.iter().map(|(names, ..)| names[0])
 }
 
-/// Returns the topology and settings of a Java class, such as `WordCountDemo` in any package, or
-/// `None` for an unknown class.
+/// Returns the topology and settings of the built-in equivalent of a Kafka Streams demo, such as
+/// `WordCountDemo`. `class` is the demo's Java class name, whose package is ignored. Returns `None`
+/// for an unknown demo.
 pub fn program(class: &str) -> Option<(Topology, StreamsConfig)> {
     let name = class.rsplit('.').next()?;
     let (_, id, build) = PROGRAMS.iter().find(|(names, ..)| names.contains(&name))?;

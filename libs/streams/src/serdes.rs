@@ -9,7 +9,8 @@ pub trait Data: Clone + Send + 'static {}
 
 impl<T: Clone + Send + 'static> Data for T {}
 
-/// A type that topics and stores can hold. `None` is Kafka's null.
+/// A key or value type that can be serialised for topics and state stores. Its serialised form is
+/// optional bytes, where `None` is Kafka's null.
 pub trait Serde: Data {
     /// Bytes at the end of a key that hold its window. Sinks partition by the bytes before them.
     const WINDOW_BYTES: usize = 0;
@@ -78,7 +79,7 @@ pub(crate) fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
     Ok(*field)
 }
 
-/// Takes a field of `N` bytes off the end.
+/// Removes the last `N` bytes from `rest`, and returns them. Fails if `rest` is too short.
 pub(crate) fn take_last<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
     let (before, field) = rest.split_last_chunk().ok_or_else(|| unreadable("it is too short"))?;
     *rest = before;

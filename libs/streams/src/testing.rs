@@ -32,6 +32,8 @@ impl TopologyTest {
         Self::with_config(topology, &StreamsConfig::new("test", "unused:9092"))
     }
 
+    /// Creates a test driver that runs `topology` with `config`, using in-memory stores and no
+    /// broker.
     pub fn with_config(topology: Topology, config: &StreamsConfig) -> Result<Self> {
         let plan = Plan::new(topology, config)?;
         let mut nodes: Vec<_> =
@@ -72,17 +74,18 @@ impl TopologyTest {
         self.settle()
     }
 
-    /// Processes a consumed record, keeping its partition and offset. Returns false if the topology
-    /// does not read its topic. After an [`ErrorKind::Unavailable`] the record stays queued for
-    /// [`Self::settle`].
+    /// Feeds a record into the topology under test, with its original partition and offset. Returns
+    /// false if the topology does not read its topic. After an [`ErrorKind::Unavailable`] error the
+    /// record stays queued, and [`Self::settle`] retries it.
     #[doc(hidden)]
     pub fn pipe_consumed(&mut self, record: ConsumerRecord) -> Result<bool> {
         let is_read = self.task.enqueue(record);
         self.settle().map(|()| is_read)
     }
 
-    /// Feeds the topology a record whose event time is `timestamp`. `place` is a second timestamp,
-    /// which caps stream time while that record is processed.
+    /// Feeds the topology a record with the event time `timestamp`, without letting it advance
+    /// stream time past `place`. `place` is the time by which the record was ordered among the
+    /// inputs. It can be earlier than `timestamp` if the producer's clock runs fast.
     #[doc(hidden)]
     pub fn pipe_placed(&mut self, record: ConsumerRecord, timestamp: i64, place: i64) -> Result {
         self.task.enter_place(place, timestamp);
@@ -91,16 +94,17 @@ impl TopologyTest {
         outcome.map(drop)
     }
 
-    /// Makes joined tables keep the earlier versions of updated rows, until the next
-    /// [`Self::end_backlog`].
+    /// Makes joined tables keep their rows' earlier versions, so that a late stream record can join
+    /// the row as of its own timestamp. This lasts until [`Self::end_backlog`] simulates catching
+    /// up with the input.
     #[doc(hidden)]
     pub fn keep_table_history(&mut self) {
         self.task.bounds.held_time.get_or_insert(-1);
     }
 
-    /// Simulates reaching the end of the input backlog. [`Self::pipe_placed`] does not advance
-    /// stream time for timestamps that are too far ahead of it. This call advances it to the
-    /// highest of those, and closes the windows that become due.
+    /// Simulates the task catching up with its input. While it reads a backlog, timestamps far
+    /// ahead of stream time do not advance that time (see `pipe_placed`). This call advances stream
+    /// time to the highest such timestamp, and closes the windows that become due.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result {
         self.task.bounds.held_time = self.task.bounds.held_time.map(|_| self.stream_time());
@@ -116,7 +120,7 @@ impl TopologyTest {
         Ok(())
     }
 
-    /// Takes the unread records of all topics.
+    /// Takes the topology's output records that the test has not read yet, grouped by topic.
     #[doc(hidden)]
     pub fn take_unread(&mut self) -> BTreeMap<Str, Vec<ProducerRecord>> {
         std::mem::take(&mut self.unread)
@@ -130,7 +134,8 @@ impl TopologyTest {
         entries.flatten().map(|(key, value)| key.len() + value.0.len()).sum()
     }
 
-    /// Takes the late records and the skipped errors since the last call.
+    /// Takes the errors that say why records were skipped since the last call, whether they arrived
+    /// too late or failed.
     #[doc(hidden)]
     pub fn take_skipped(&mut self) -> Vec<Error> {
         std::mem::take(&mut self.task.skipped)
@@ -184,8 +189,9 @@ impl TopologyTest {
         Stores::new(&self.task.plan, &self.task)
     }
 
-    /// Queues a record, or stores it in its global table. Returns false if the topology does not
-    /// read its topic.
+    /// Feeds a record to the topology under test. A record for a global table updates that table at
+    /// once; any other is queued for processing. Returns false if the topology does not read the
+    /// record's topic.
     fn append(
         &mut self,
         ProducerRecord { topic, timestamp, key, value, headers, .. }: ProducerRecord,

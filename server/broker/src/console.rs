@@ -82,8 +82,8 @@ pub fn run(keys: Keys, connection: Connection) -> Result<(), String> {
     })
 }
 
-/// Serves the static files of the console and the manual. The playground is left out, since it
-/// would take this server for a cluster node.
+/// Serves the static files of the web console and the manual. The playground is not served, since
+/// it would mistake this standalone console server for a cluster node.
 async fn serve_file(request: Request) -> Response<Body> {
     match request.uri().path().split('/').nth(1) {
         Some("console" | "docs") => page::serve(request).await,

@@ -95,8 +95,9 @@ pub(crate) async fn serve_with(
     axum::serve(listener, service).with_graceful_shutdown(stop).await
 }
 
-/// Serves health probes while a broker waits for its controllers: 200 for `/health`, and 503 for
-/// any other path. It begins after 5 s and runs until the future is dropped.
+/// Answers health probes during a slow start, once the broker has waited 5 s for its controllers.
+/// `/health` gets 200 and any other path 503, until the future is dropped. Each listener's flag
+/// says whether it uses TLS.
 pub(crate) async fn serve_probes(
     listeners: &[(tokio::net::TcpListener, bool)],
     limits: Limits,
@@ -195,8 +196,9 @@ async fn kafka(
     open_tunnel(upgrade, node, way, pass).await
 }
 
-/// Connects to broker `node` with the address and dialer in `way`, and relays the WebSocket to it.
-/// Responds with 404 without a `way`, and with 502 if the connection fails.
+/// Relays a WebSocket client's Kafka traffic to the broker `node`. `way` says how to reach that
+/// broker. `pass` is the authenticated client, who must stay authorised for the tunnel to stay
+/// open. Responds with 404 if `way` is `None`, and with 502 if connecting fails.
 pub(crate) async fn open_tunnel(
     upgrade: WebSocketUpgrade,
     node: i32,
@@ -240,7 +242,8 @@ async fn events(
         .into_response()
 }
 
-/// Tells whether a request comes from a page of an origin that may not open a WebSocket.
+/// Tells whether a WebSocket request must be refused because of its `Origin` header. If `pass`
+/// shows that the node requires a login, only same-origin pages are allowed.
 fn is_forbidden_origin(web: &Web, pass: Option<&AdmittedClient>, headers: &HeaderMap) -> bool {
     !hosts::allows_origin(headers, &web.own_names)
         || pass.is_some_and(AdmittedClient::is_required) && !hosts::is_same_origin(headers)

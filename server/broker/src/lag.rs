@@ -86,13 +86,14 @@ impl Lag {
         self.node
     }
 
-    /// Returns the last report, and waits briefly for the first. The error says why there is none.
+    /// Returns the latest consumer lag report, waiting briefly if there is none yet. The error says
+    /// why there is still none.
     pub(crate) async fn report(&self) -> Result<Arc<Report>, String> {
         self.wait_for(|seen| seen.report.is_ok()).await;
         self.last_report()
     }
 
-    /// Returns the last report without waiting. The error says why there is none.
+    /// Returns the latest consumer lag report without waiting, or the reason why there is none.
     pub(crate) fn last_report(&self) -> Result<Arc<Report>, String> {
         self.seen.borrow().report.clone()
     }
@@ -125,8 +126,9 @@ impl Lag {
         self.is_stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Starts the monitor if necessary, and waits until its view of the cluster satisfies
-    /// `is_there`. It gives up `FIRST_REPORT_WAIT` after the monitor's start.
+    /// Waits until the lag monitor's view of the cluster satisfies the predicate `is_there`,
+    /// starting the monitor if necessary. The wait only covers startup: it ends once the monitor
+    /// has run for `FIRST_REPORT_WAIT`.
     async fn wait_for(&self, is_there: impl FnMut(&ClusterView) -> bool) {
         self.start();
         let (mut seen, started) = (self.seen.clone(), self.seen.borrow().started);

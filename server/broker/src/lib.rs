@@ -33,7 +33,8 @@ pub fn set_version(version: &'static str) {
     VERSION.get_or_init(|| version);
 }
 
-/// Returns Ottla's version as set by the program, or else this crate's own version.
+/// Returns Ottla's release version, as set by the executable that embeds this crate. Defaults to
+/// this crate's own version.
 fn version() -> &'static str {
     VERSION.get().unwrap_or(&env!("CARGO_PKG_VERSION"))
 }

@@ -60,8 +60,8 @@ pub fn wants_traces() -> bool {
     WANTS_TRACES.load(Ordering::Relaxed)
 }
 
-/// Builds the log filter for these logger levels. It also turns on the state machines' trace events
-/// if any level is debug or finer.
+/// Builds the `tracing` filter for the loggers' `levels`. As a side effect, sets the global flag
+/// that makes the broker emit trace events, which is on if any level is debug or finer.
 fn targets(levels: &Levels) -> Targets {
     WANTS_TRACES.store(levels.all().iter().any(|(_, level)| *level >= Level::Debug), Ordering::Relaxed);
     let mut targets = Targets::new();
@@ -154,7 +154,8 @@ pub(crate) fn log_denial(sentence: &str) {
     }
 }
 
-/// Warns of a client that Apache Kafka 4 would not serve.
+/// Logs a warning that a client uses an API version which Ottla serves but Apache Kafka 4 has
+/// removed.
 pub fn old_client(client: &OldClient) {
     let OldClient { client_id, software: (name, release), address, api, version } = client;
     let client_id = client_id.escape_debug();
@@ -165,7 +166,7 @@ pub fn old_client(client: &OldClient) {
     );
 }
 
-/// Logs a request that was answered.
+/// Writes a completed request's API, version, size and duration to the request log, at debug level.
 pub fn answered(connection: u64, request: &Answered) {
     let Answered { key, version, took_us, request_bytes, .. } = request;
     let api = ottla_protocol::ApiKey::name_on_wire(*key);

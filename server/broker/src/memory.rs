@@ -45,8 +45,8 @@ pub struct Charge {
 }
 
 impl Memory {
-    /// Creates a budget of this many bytes. If the number is not positive, it is a quarter of the
-    /// machine's memory, like a JVM's heap.
+    /// Creates the broker's memory budget for requests, in bytes. A limit that is not positive
+    /// selects a quarter of the machine's memory, like a JVM's default heap.
     pub fn new(queued_max_request_bytes: i64) -> Arc<Self> {
         let asked = usize::try_from(queued_max_request_bytes).ok().filter(|bytes| *bytes > 0);
         Arc::new(Self {
@@ -64,7 +64,8 @@ impl Memory {
         self.used.load(Ordering::Relaxed) >= self.bytes_max
     }
 
-    /// Charges `bytes` to the budget, even if that exceeds it.
+    /// Reserves `bytes` of the memory budget without waiting, even if that exceeds the budget.
+    /// Dropping the returned `Charge` releases them.
     pub fn take(self: &Arc<Self>, bytes: usize) -> Charge {
         self.used.fetch_add(bytes, Ordering::Relaxed);
         Charge { memory: Arc::clone(self), bytes, since: Instant::now() }
@@ -105,9 +106,9 @@ impl Memory {
         outcome
     }
 
-    /// Waits until a connection should release the request memory that it acquired at `since`. This
-    /// is when it has held the memory for at least `PATIENCE` and some connection is waiting for
-    /// memory.
+    /// Waits until a connection should give up its share of the broker's request memory, acquired
+    /// at `since`. That is once it has held the share for `PATIENCE` and a connection is waiting
+    /// for memory.
     pub async fn wanted_back(&self, since: Instant) {
         tokio::time::sleep_until((since + PATIENCE).into()).await;
         while self.waiting.load(Ordering::Relaxed) == 0 {
@@ -116,7 +117,8 @@ impl Memory {
     }
 }
 
-/// A guard that counts one waiting connection, also if its wait is cancelled.
+/// A guard that counts a connection as waiting for the memory budget until the guard is dropped.
+/// The count thus stays right if the wait is cancelled.
 struct WaiterGuard<'a>(&'a AtomicUsize);
 
 impl<'a> WaiterGuard<'a> {
@@ -139,8 +141,8 @@ impl Charge {
         self.since
     }
 
-    /// Attaches this memory reservation to `frame`. It is released once the returned `Bytes` and
-    /// all slices of it are dropped.
+    /// Keeps this memory reservation for as long as `frame` is in use. It is released once the
+    /// returned `Bytes` and all its slices are dropped.
     pub fn tie(self, frame: Bytes) -> Bytes {
         struct ChargedFrame(Bytes, #[expect(dead_code, reason = "it is dropped with the frame")] Charge);
         impl AsRef<[u8]> for ChargedFrame {

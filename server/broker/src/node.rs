@@ -56,9 +56,9 @@ pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
     run_with(config, started, Box::new(|_, _| Box::new(())))
 }
 
-/// Runs a node until it is told to stop. Once clients can connect, it calls `start` with the bound
-/// ports and the console's table of services. The value that `start` returns is dropped before the
-/// node stops, so that any clients it owns can exit cleanly.
+/// Runs a node until it is told to stop. Once clients can connect, calls `start` to launch
+/// companion services, passing the bound ports and the web console's table of services. The result
+/// of `start` is dropped before the node stops, so that its Kafka clients can exit cleanly.
 #[doc(hidden)]
 pub fn run_with(mut config: BrokerConfig, started: Instant, start: StartCallback<'_>) -> Result<(), String> {
     system::keep_few_heaps();
@@ -286,7 +286,8 @@ pub fn seed() -> Result<u64, String> {
     ottla_link::process::seed().map_err(|error| format!("no randomness: {error}"))
 }
 
-/// Completes the advertised listeners with the ports that the system chose and this machine's name.
+/// Fills in the advertised listeners after binding: port 0 becomes the port actually bound, and a
+/// broker listener's empty host becomes this machine's name.
 fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
     for advertised in
         config.advertised_listeners.iter_mut().chain(&mut config.advertised_controller_listeners)
@@ -302,9 +303,9 @@ fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
     }
 }
 
-/// Adapts the configuration to this machine before the node starts or formats its storage. It
-/// detects a `metadata.log.dir` that is another path to one of `log.dirs`. It also fills in the
-/// host of advertised controller listeners that have none.
+/// Adapts the configuration to this machine before the node starts or formats its storage. A
+/// `metadata.log.dir` that leads to one of `log.dirs` is replaced by that entry. Advertised
+/// controller listeners without a host get this machine's.
 #[doc(hidden)]
 pub fn localize(config: &mut BrokerConfig) {
     lock::unify_metadata_dir(config);
@@ -318,10 +319,10 @@ pub fn localize(config: &mut BrokerConfig) {
     }
 }
 
-/// Returns the host to advertise to other controllers: the entry of
-/// `controller.quorum.bootstrap.servers` that is this machine. Without such an entry it is the
-/// machine's name, as in Kafka. Returns `None` if all controllers are on loopback, or the voters
-/// are static.
+/// Returns the host to advertise to other controllers. Prefers this machine's entry in
+/// `controller.quorum.bootstrap.servers`, and falls back to the machine's name, as Kafka does.
+/// Returns `None` if all controllers are on loopback, or `controller.quorum.voters` fixes their
+/// addresses.
 fn host_among_controllers(config: &BrokerConfig) -> Option<String> {
     let mut servers = bootstrap_servers(config);
     servers.retain(|(host, _)| !is_loopback(host));
@@ -415,7 +416,8 @@ fn web_state(
     }
 }
 
-/// Prints the startup summary for the operator.
+/// Prints the node's version, addresses, log directories and startup time. `kafka` holds the
+/// listeners' addresses, `pages` the web UI's URLs, and `parts` the bundled services.
 fn print_startup_summary(
     config: &BrokerConfig,
     kafka: &[String],
@@ -456,7 +458,7 @@ fn print_startup_summary(
     let _ = std::io::stdout().write_all(block.as_bytes());
 }
 
-/// The signals that end a server.
+/// The listeners for SIGTERM and SIGINT, which shut the server down.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,

@@ -58,10 +58,12 @@ pub trait Objects: Send + Sync {
     /// Checks that the object store's location and credentials work, by probing `key`. The caller
     /// must choose a key that no object has.
     fn check(&self, key: &str) -> Result<(), StoreFailure>;
-    /// Writes an object, which is durable when the call returns.
+    /// Writes the concatenated `parts` to remote storage as the object `key`. The object is durable
+    /// when the call returns.
     fn put(&self, key: &str, parts: Parts<'_>) -> Result<(), StoreFailure>;
     /// Reads an object, or only the bytes in `range`, into `into`.
     fn get(&self, key: &str, range: Option<Range<u64>>, into: &mut Vec<u8>) -> Result<(), StoreFailure>;
+    /// Deletes the object `key` from the remote store.
     fn delete(&self, key: &str) -> Result<(), StoreFailure>;
 
     /// Reads a small object, and returns its content with its version tag for a conditional write
@@ -106,8 +108,8 @@ struct SegmentStore {
     verifications: Quota,
 }
 
-/// A byte rate limiter. It holds the time by which the bytes counted so far would have been
-/// transferred at the permitted rate.
+/// A byte rate limiter for remote storage. Its state is the time at which all bytes charged so far
+/// would finish transferring at the permitted rate.
 struct Quota(Mutex<Instant>);
 
 /// A pooled buffer for data read from the remote store. It returns to the pool once the last
@@ -264,7 +266,8 @@ impl SegmentStore {
             .try_for_each(|suffix| self.objects.delete(&format!("{stem}{suffix}")))
     }
 
-    /// Runs a throttled `load` on a blocking thread, and fails as unavailable after `LOAD_MAX`.
+    /// Loads part of a remote segment on a blocking thread, throttled to `rate` bytes per second.
+    /// Reports the store as unavailable after the timeout `LOAD_MAX`.
     async fn load_in_time(self: Arc<Self>, load: Load, rate: i64) -> Result<Content, StoreFailure> {
         if let Piece::Records { positions, .. } = &load.piece
             && rate < i64::MAX

@@ -58,8 +58,9 @@ pub(super) struct CopyStatus {
 }
 
 impl Pipeline {
-    /// Looks up the connectors of the capture `name` in the node's Connect worker; the capture need
-    /// not exist yet. Fails if `ottla capture` did not create a connector of that name.
+    /// Loads the change data capture pipeline `name` from the node's Connect worker. The pipeline's
+    /// source and sink connectors need not exist yet. Fails if either name is taken by a connector
+    /// that `ottla capture` did not create.
     pub(super) fn find(name: String, node: NodeApi) -> Result<Self, String> {
         let all = node.call("GET", "connect/connectors?expand=info", &Value::Null)?;
         let mut pipeline = Self { name, node, exists: false, source: None, target: None };
@@ -92,10 +93,9 @@ impl Pipeline {
         format!("the node has no capture {}", self.name)
     }
 
-    /// Applies the source and target connection settings from the command line. Fails if an
-    /// existing capture uses other databases. If `source` or `target` is `None`, its stored
-    /// settings are kept, but its password is read from `PGPASSWORD`, since the Connect worker
-    /// hides stored passwords.
+    /// Sets how a capture connects to its source and target databases. Fails if that would point an
+    /// existing capture at another database. `None` keeps the stored settings, except that the
+    /// password comes from `PGPASSWORD`, since the Connect worker does not reveal stored passwords.
     pub(super) fn apply_connection_settings(
         &mut self,
         source: Option<Keys>,
@@ -161,7 +161,8 @@ impl Pipeline {
         keys.retain(|key, _| key != IDENTITIES || !keeps_identity);
     }
 
-    /// Builds the initial configuration of the source connector.
+    /// Builds the initial configuration of the PostgreSQL source connector for a new change capture
+    /// pipeline.
     fn new_source(&self) -> Keys {
         let (slot, prefix) = (self.slot(), format!("capture.{}", self.name));
         with_common_keys(&[
@@ -249,8 +250,9 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Deletes the capture's connectors. If it has no sink connector, tells the lake service to
-    /// stop writing its tables.
+    /// Removes a change data capture pipeline by deleting its connectors. If it writes to the lake
+    /// rather than through a sink connector, also tells the lake service to stop writing its
+    /// tables.
     pub(super) fn delete(&self) -> Result<(), String> {
         let call = |method, path: &str| self.node.call(method, path, &Value::Null);
         let known = call("GET", "connect/connectors")?;
@@ -283,10 +285,10 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Waits until the copies of the captured tables hold all that the source database has
-    /// committed so far, and shows the progress. The tables whose topics are in `topics` are first
-    /// copied afresh. The copies are in the database `target`, or in the lake if that is `None`.
-    /// Returns each source table with the status of its copy.
+    /// Waits, showing progress, until all changes committed in `source` so far have reached the
+    /// destination. That is the database `target`, or the lake for `None`. `topics` names the
+    /// topics of tables to copy again from scratch first. Returns each source table with its copy's
+    /// status.
     pub(super) fn catch_up(
         &self,
         source: &mut Source,
@@ -355,8 +357,9 @@ impl Pipeline {
         }
     }
 
-    /// Returns why one of the capture's connectors or tasks is failed, paused, stopped or missing,
-    /// or `None` if none is. Shows their warnings on `display`.
+    /// Asks Connect for the status of the change data capture's connectors and tasks, and shows
+    /// their warnings on `display`. Returns a message about the first that is failed, paused,
+    /// stopped or missing, if any.
     fn failure(&self, display: &mut ProgressDisplay) -> Result<Option<String>, String> {
         let all = self.node.call("GET", "connect/connectors?expand=status", &Value::Null)?;
         for name in self.connectors().iter().take(1 + usize::from(self.target.is_some())) {
@@ -410,9 +413,9 @@ fn database_tables(target: &mut Target) -> Result<BTreeMap<String, CopyStatus>, 
     Ok(target.progress()?.into_iter().map(copy).collect())
 }
 
-/// Builds a connector's configuration from its specific settings, `own`, and those common to all
-/// captures. Regardless of the worker's defaults, change events are JSON with embedded schemas, and
-/// no event is skipped.
+/// Builds the configuration of a change data capture connector by adding the common settings to
+/// `own`. These override the worker's defaults, so that events are JSON with embedded schemas and
+/// none is skipped.
 fn with_common_keys(own: &[(&str, &str)]) -> Keys {
     let converter = "org.apache.kafka.connect.json.JsonConverter";
     let common = [

@@ -112,8 +112,9 @@ fn compare(
     Ok(faults)
 }
 
-/// Prints the outcome of comparing one table with its copy, and returns whether the copy is sound.
-/// `of_writer` is a problem that the copy's writer has reported.
+/// Prints the result of comparing a captured database table with its copy. Returns true if the
+/// comparison ran and found no difference or problem. `of_writer`, a problem reported by whatever
+/// writes the copy, also counts as a failure.
 fn report(
     table: &str,
     Outcome { rows, differences, undecided, problem }: Outcome,

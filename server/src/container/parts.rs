@@ -59,8 +59,8 @@ pub(super) fn requested_part(script: &str, variables: &BTreeMap<String, String>)
     PARTS.into_iter().find(|part| script == part.command || is_unnamed && has_brokers(part))
 }
 
-/// Runs a service, such as the registry or Connect, with the settings of the environment variables.
-/// These override those of a file that its command names.
+/// Runs a service, such as the schema registry or Connect, in a container. Settings from the
+/// environment `variables` override any configuration file named in `arguments`.
 pub(super) fn run(
     part: &Part,
     script: &str,
@@ -79,8 +79,8 @@ pub(super) fn run(
     }
 }
 
-/// Builds the text of a service's properties file: first the container defaults, then the
-/// properties in `own`, then those from environment variables.
+/// Builds the properties file of a service in the container, such as Connect. `own` is properties
+/// text that overrides the container's defaults. The environment `variables` override both.
 fn properties(part: &Part, own: &str, variables: &BTreeMap<String, String>) -> String {
     let settings = variables.iter().filter_map(|(name, value)| {
         let name = name.strip_prefix(part.variable_prefix)?;

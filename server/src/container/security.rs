@@ -31,8 +31,9 @@ pub const NAMES: [&str; 15] = [
     "CONTROLLER_PASSWORD",
 ];
 
-/// Adds to `settings` the TLS and SASL settings that follow from the environment variables in
-/// `all`, and returns warnings.
+/// Translates a container's TLS and SASL environment variables, such as Bitnami's, into broker
+/// `settings`. `all` is the whole environment. Existing settings take precedence. Returns warnings
+/// for the user.
 pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
     let text = |key: &str| settings.get(key).map_or("", String::as_str).to_ascii_lowercase();
     let (listeners, controllers) = (text("listeners"), text("controller.listener.names"));
@@ -65,9 +66,9 @@ pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
     warnings
 }
 
-/// Restores the `_` and `-` in a `listener.name.` key that came from an environment variable. The
-/// conversion turns those in `SASL_SSL` or `SCRAM-SHA-256` into dots. Returns `None` if the key is
-/// not a setting of any of `listeners`.
+/// Repairs a per-listener key whose `_` and `-` became dots when it was derived from an environment
+/// variable. For example, `listener.name.sasl.ssl.…` becomes `listener.name.sasl_ssl.…`. Returns
+/// `None` if the key is not a setting of any of `listeners`.
 fn restore_listener_key(key: &str, listeners: &[&str]) -> Option<String> {
     let dotted = |text: &str| text.replace(['_', '-'], ".");
     let given = dotted(key.strip_prefix("listener.name.")?);
@@ -81,8 +82,9 @@ fn restore_listener_key(key: &str, listeners: &[&str]) -> Option<String> {
     })
 }
 
-/// Translates the `KAFKA_SSL_*_FILENAME` and `KAFKA_SSL_*_CREDENTIALS` variables into store
-/// locations and passwords.
+/// Adds the TLS keystore and truststore locations and passwords to `settings`. They come from
+/// `KAFKA_SSL_*_FILENAME` and `KAFKA_SSL_*_CREDENTIALS` in `all`, the container's environment
+/// variables.
 fn named_stores(all: &Map, settings: &mut Map, warnings: &mut Vec<String>) {
     for part in ["key", "keystore", "truststore"] {
         let variable = |end: &str| format!("KAFKA_SSL_{}_{end}", part.to_ascii_uppercase());
@@ -126,8 +128,9 @@ fn users<'a>(all: &'a Map, role: &str) -> Vec<(&'a str, &'a str)> {
     list("USER").zip(list("PASSWORD")).collect()
 }
 
-/// Builds a SASL/PLAIN JAAS line that accepts the users whom Bitnami's variables define for
-/// `roles`. The node itself logs in as the first of those users.
+/// Builds a SASL/PLAIN JAAS configuration from `all`, the environment variables of a Bitnami Kafka
+/// container. It accepts the users that they define for `roles`. The node itself logs in as the
+/// first user.
 fn jaas(all: &Map, roles: &[&str]) -> String {
     let users: Vec<_> = roles.iter().flat_map(|role| users(all, role)).collect();
     let own = users
@@ -140,8 +143,8 @@ fn jaas(all: &Map, roles: &[&str]) -> String {
     format!("org.apache.kafka.common.security.plain.PlainLoginModule required{options};")
 }
 
-/// Returns the `--add-scram` arguments of `kafka-storage format` for the users that the environment
-/// variables of Bitnami's Kafka image define.
+/// Builds the `--add-scram` arguments with which `kafka-storage format` creates the initial users.
+/// `all` holds the environment variables, which define the users as in Bitnami's Kafka image.
 pub fn first_users(all: &Map) -> Vec<String> {
     let users = ["CLIENT", "INTER_BROKER"].into_iter().flat_map(|role| users(all, role));
     let argument =

@@ -126,9 +126,9 @@ impl Variables {
         names.iter().filter_map(|name| Some(self.all.get(*name)?.trim())).find(|value| !value.is_empty())
     }
 
-    /// Adds the settings that Kafka's Docker images derive: the output of the `*_COMMAND`
-    /// variables, and `listeners` from `advertised.listeners`. Also warns of ZooKeeper security
-    /// variables that have no effect.
+    /// Fills in missing settings as Kafka's Docker images do. A variable such as
+    /// `BROKER_ID_COMMAND` holds a command whose output is the value, and `listeners` is derived
+    /// from `advertised.listeners`. Also warns of ZooKeeper security variables that have no effect.
     fn derive(&mut self) {
         for (name, key) in [
             ("KAFKA_NODE_ID_COMMAND", "node.id"),
@@ -163,8 +163,9 @@ impl Variables {
         }
     }
 
-    /// Records the settings in `file`, the text of the properties file that the environment
-    /// variables override. Syntax errors are ignored here, since the server reports them later.
+    /// Loads `file`, the text of a properties file, as the base settings that the container's
+    /// environment variables override. Syntax errors are ignored here, since the server reports
+    /// them later.
     pub fn lay_over(&mut self, file: &str) {
         self.in_file.extend(
             parse_properties(file).into_iter().flatten().map(|property| (property.key, property.value)),
@@ -187,7 +188,8 @@ impl Variables {
         &self.ignored
     }
 
-    /// Tells whether the variables configure a ZooKeeper and no broker.
+    /// Tells whether the container's environment variables have ZooKeeper settings and no broker
+    /// settings.
     pub fn are_of_zookeeper(&self) -> bool {
         self.settings.is_empty() && self.speak_of_zookeeper()
     }
@@ -200,9 +202,9 @@ impl Variables {
         self.first_of(&names).is_some() || !self.zookeeper_settings().is_empty()
     }
 
-    /// Builds the text of a broker's properties file from the environment variables, or returns
-    /// `None` if they set nothing. Defaults, such as `data` for `log.dirs`, are added unless the
-    /// broker also has a file of its own (`has_file`).
+    /// Builds a broker's properties file from the container's environment variables, or returns
+    /// `None` if they set nothing. Adds defaults too, unless `has_file` says that the broker has a
+    /// file of its own. `data` is the directory to use by default for `log.dirs`.
     pub fn broker_properties(&self, has_file: bool, data: Option<&str>) -> Option<String> {
         if self.settings.is_empty() {
             return None;
@@ -223,8 +225,9 @@ impl Variables {
         Some(settings.iter().map(|(key, value)| property_line(key, value)).collect())
     }
 
-    /// Tells whether the environment variables are meant for Bitnami's or wurstmeister's Docker
-    /// image. Those images take their defaults from Kafka's sample `server.properties`.
+    /// Tells whether the defaults should come from Kafka's sample `server.properties`. They should
+    /// if the environment variables are meant for Bitnami's or wurstmeister's Docker image, since
+    /// both start from that file.
     fn begins_with_kafkas_file(&self) -> bool {
         self.all.keys().any(|name| name.starts_with("KAFKA_CFG_") || name == "ALLOW_PLAINTEXT_LISTENER")
             || self.all.contains_key("KAFKA_CREATE_TOPICS")
@@ -232,8 +235,8 @@ impl Variables {
     }
 
     /// Tells whether the broker is configured for ZooKeeper mode: `zookeeper.connect` is set and
-    /// `process.roles` is not. Such a broker learns its cluster from there, so its storage is not
-    /// formatted in advance.
+    /// `process.roles` is not. Such a broker learns its cluster id through ZooKeeper, so its
+    /// storage is not formatted in advance.
     pub fn has_zookeeper(&self) -> bool {
         !self.effective_value("zookeeper.connect").is_empty()
             && self.effective_value("process.roles").is_empty()
@@ -252,8 +255,9 @@ impl Variables {
     }
 
     /// Returns the `kafka-storage format` option that chooses the initial voters, or `None` if
-    /// `controller.quorum.voters` is set. `has_others` tells whether the bootstrap servers name
-    /// other controllers. The error is a message for the user.
+    /// `controller.quorum.voters` is set. `is_new` means that the storage is unformatted, and
+    /// `has_others` that the bootstrap servers name other controllers. Fails with advice for the
+    /// user if the voters cannot be determined.
     pub fn first_voters(&self, is_new: bool, has_others: bool) -> Result<Option<String>, String> {
         if !self.effective_value("controller.quorum.voters").is_empty() {
             return Ok(None);
@@ -393,13 +397,14 @@ impl Variables {
         Some(settings.iter().map(|(key, value)| property_line(key, value)).collect())
     }
 
-    /// Returns this ZooKeeper's id, if the variables list an ensemble.
+    /// Returns the ZooKeeper server id from the container's environment variables. Returns `None`
+    /// unless they also list the ensemble's servers.
     pub fn zookeeper_id(&self) -> Option<&str> {
         self.first_of(&ZOOKEEPER_IDS).filter(|_| !self.servers().is_empty())
     }
 
-    /// Parses the ensemble, `a:2888:3888;b:2888:3888` or `server.1=a:2888:3888;2181 server.2=…`,
-    /// into `server.N` keys and their values.
+    /// Converts the ZooKeeper server list in the container's environment to `server.N` settings. It
+    /// accepts both `a:2888:3888;b:2888:3888` and `server.1=a:2888:3888;2181 server.2=…`.
     fn servers(&self) -> Vec<(String, String)> {
         let list = self.first_of(&ZOOKEEPER_SERVERS).unwrap_or_default();
         let is_named = list.contains("server.");

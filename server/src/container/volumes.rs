@@ -18,8 +18,8 @@ const OF_OTHERS: [&str; 6] = [
     "/kafka",
 ];
 
-/// Chooses among the data directories that other Kafka images use: one that is formatted, or else
-/// one that is mounted. Skips the paths for which `is_taken` holds.
+/// Finds a data volume at one of the paths that other Kafka container images use. Prefers an
+/// already formatted directory, then a mounted one. Skips the paths for which `is_taken` is true.
 pub fn data_directory(is_taken: impl Fn(&str) -> bool) -> Option<&'static str> {
     let device = |path: &str| {
         std::fs::metadata(path).ok().filter(|metadata| metadata.is_dir()).map(|metadata| metadata.dev())

@@ -65,8 +65,8 @@ impl BrokerClient {
         &self.targets[0]
     }
 
-    /// Asks the broker for the status report on the cluster's nodes. If `is_patient` is set,
-    /// retries until the timeout `PATIENCE` has passed.
+    /// Fetches the partition balancer's status report on the cluster's nodes. With `is_patient`, a
+    /// failed request is retried until a fixed timeout.
     pub(super) fn report(&mut self, is_patient: bool) -> Result<Report, String> {
         let text = self.send_request(&Report::request(), is_patient, |response| {
             (response.error_code, response.error_message)
@@ -75,9 +75,9 @@ impl BrokerClient {
         Report::parse(&text).ok_or_else(|| format!("{ABSENT} {STEPS}"))
     }
 
-    /// Fetches the broker's `ottla.remote.storage` setting. It is empty if the store is configured
-    /// through a plugin's keys instead. Returns `None` if tiered storage is off or the request
-    /// fails.
+    /// Asks the broker where its tiered storage is: the value of `ottla.remote.storage`. The value
+    /// is empty if a storage plugin's settings configure the store instead. Returns `None` if
+    /// tiered storage is off or the request fails.
     pub(super) fn remote_storage(&mut self, report: &Report) -> Option<Str> {
         const KEYS: [&str; 2] = ["remote.log.storage.system.enable", "ottla.remote.storage"];
         // It describes only itself, and its id is not known here.

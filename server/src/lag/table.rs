@@ -74,6 +74,7 @@ pub(super) fn escape_controls(text: &str) -> String {
         .collect()
 }
 
+/// Formats an optional value as a table cell, with `-` for `None`.
 fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

@@ -63,6 +63,7 @@ impl Workspace {
         _ = (&self.cleanup.socket).write_all(format!("{target}\n").as_bytes());
     }
 
+    /// Kills the processes that were started for the test cluster.
     pub(super) fn kill_children(&self) {
         kill_members(Pid::from_child(&self.cleanup.process));
     }
@@ -88,8 +89,8 @@ pub(super) fn run(directory: &str) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Kills the test cluster's nodes and services, even paused ones. It sends their process group
-/// SIGUSR1, which only the cleanup process survives.
+/// Kills the test cluster's nodes and services, even paused ones. Their process group gets SIGUSR1
+/// rather than SIGKILL, so that the cleanup process in the same group can survive.
 fn kill_members(group: Pid) {
     _ = (kill_process_group(group, Signal::USR1), kill_process_group(group, Signal::CONT));
 }

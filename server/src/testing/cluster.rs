@@ -42,6 +42,7 @@ impl Node {
         self.child.as_ref().map(|child| Pid::from_child(&child.process))
     }
 
+    /// Tells whether the test node's process is alive and not paused.
     fn is_running(&mut self) -> bool {
         self.pid().is_some() && !self.is_paused
     }
@@ -174,7 +175,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Repeats a check of a node until it passes.
+    /// Repeats `check` on the address of the test cluster's node `index` until it passes. Fails if
+    /// the node exits, or after `START_MAX`.
     async fn wait_until<F: Future<Output = Result<(), String>>>(
         &self,
         index: usize,

@@ -10,9 +10,9 @@ use ottla_protocol::{
 
 use super::rules::TopicFilter;
 
-/// The way in which the test proxy injects an error into a Kafka request. The proxy either answers
-/// the whole request itself, or forwards it without the topic that is to fail. The variants hold
-/// that response or that reduced request, encoded without a header.
+/// The test proxy's plan for making a Kafka request fail. It is either an error response to return
+/// without asking the broker, or a request to forward with the failing topic removed. Both are
+/// encoded without a header.
 pub(super) enum Failure {
     /// The broker never sees the request, and the client gets this response.
     Whole(Bytes),
@@ -22,8 +22,8 @@ pub(super) enum Failure {
 
 pub(super) type ResponseRewrite = Box<dyn FnOnce(Bytes) -> Option<Bytes> + Send + Sync>;
 
-/// A request that a fault rule has matched: its API and version, the error to inject, and the topic
-/// to which that is limited.
+/// An error that the test proxy is to inject into a response, because the request matched a fault
+/// rule. It may be limited to one topic.
 pub(super) struct RuleMatch {
     pub api: ApiKey,
     pub version: i16,
@@ -32,8 +32,9 @@ pub(super) struct RuleMatch {
 }
 
 impl RuleMatch {
-    /// Builds the injected failure for a request, limited to the rule's topic where the API allows.
-    /// Returns `None` if decoding or encoding fails.
+    /// Builds the error response that a fault injection rule gives to the request in `body`. Where
+    /// the API allows, only the rule's topic fails, rather than the whole request. Returns `None`
+    /// if decoding or encoding fails.
     pub(super) fn fail_request(&self, body: &Bytes) -> Option<Failure> {
         let partial = match self.api {
             ApiKey::Produce => self.split(
@@ -67,8 +68,8 @@ impl RuleMatch {
         })
     }
 
-    /// Builds a failure that sets the injected error on each partition of an OffsetFetch response.
-    /// Returns `None` for an error of the whole group.
+    /// Prepares to inject the fault rule's error into every partition of an OffsetFetch response.
+    /// Returns `None` if that error code belongs at the group level instead.
     fn fail_fetched_offsets(&self, body: &Bytes) -> Option<Failure> {
         let (version, failed) = (self.version, (self.error.code(), -1));
         let amend = move |body| {
@@ -87,8 +88,9 @@ impl RuleMatch {
         is_of_partition.then(|| Failure::Partial(body.clone(), Box::new(amend)))
     }
 
-    /// Takes the fault rule's topic out of a request, so that only that topic fails and the others
-    /// reach the broker. Returns `None` if the rule names no topic, or nothing would be left.
+    /// Splits a request so that an injected error hits only the fault rule's topic, while the other
+    /// topics reach the broker. Returns `None` if the rule names no topic, or the request has no
+    /// other topic.
     fn split<R: Request, T: Struct, U: Send + Sync + 'static>(
         &self,
         body: &Bytes,

@@ -20,9 +20,9 @@ impl Process {
     }
 }
 
-/// Tells whether this process's original parent has exited, judging by Unix session ids. A process
-/// normally leads its own session or is in its parent's. If neither holds, it is taken to have been
-/// adopted by another parent.
+/// Guesses whether this process's original parent has exited. The sign is a current parent in a
+/// different Unix session, which must have adopted the process. A session leader never counts as an
+/// orphan.
 pub(super) fn is_orphan() -> bool {
     let own = Process::read(std::process::id().cast_signed()).filter(|own| own.session != own.id);
     own.is_some_and(|own| Process::read(own.parent).is_some_and(|parent| parent.session != own.session))

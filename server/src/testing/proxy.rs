@@ -88,8 +88,9 @@ async fn serve(client: TcpStream, broker: SocketAddr, rules: Arc<Rules>) -> Opti
     }
 }
 
-/// Applies the fault injection rules to each of a client's requests, and forwards to the broker the
-/// requests that the rules let through.
+/// Proxies a client's requests to the broker, applying the fault injection `rules` to each.
+/// Requests that expect a response are announced on `waiting`. Returns, always with `None`, when
+/// forwarding is to stop.
 async fn forward_requests(
     mut client: Receiver,
     broker: &mut Sender,
@@ -112,9 +113,10 @@ async fn forward_requests(
     }
 }
 
-/// Applies the fault injection rules to a request. Returns the frame to forward to the broker,
-/// absent if the whole request is to fail, and the state for handling the response, absent with
-/// `acks=0`. Returns `None` if the connection must close.
+/// Applies the test proxy's fault injection rules to a request. Returns `None` if the connection
+/// must close, and otherwise `(frame, exchange)`. `frame` goes to the broker, and is `None` if the
+/// proxy fails the whole request itself. `exchange` says how to handle the response, and is `None`
+/// with `acks=0`.
 fn apply_rules(frame: Bytes, rules: &Rules) -> Option<(Option<Bytes>, Option<Exchange>)> {
     let mut input = Decoder::new(frame.clone());
     let Ok((api, header)) = decode_request_header(&mut input) else {
@@ -147,9 +149,9 @@ fn apply_rules(frame: Bytes, rules: &Rules) -> Option<(Option<Bytes>, Option<Exc
     Some((frame, is_awaited.then_some(exchange)))
 }
 
-/// Pairs each request that passes through the test proxy with the broker's response or an injected
-/// error. Sends the response to `ready`, with the time at which the client should get it. Returns
-/// when the connection ends or a fault injection rule drops a response.
+/// Answers each request on a test proxy's connection, in order, with the broker's response or an
+/// injected error. Answers are queued on `ready` with their delivery times. Runs until the
+/// connection ends or a fault rule drops a response.
 async fn pair_responses(
     mut broker: Receiver,
     mut exchanges: mpsc::Receiver<Exchange>,
@@ -202,9 +204,10 @@ impl Exchange {
         Some([&header, body].concat().into())
     }
 
-    /// Applies injected errors to the broker's response, and returns the frame for the client. For
-    /// Fetch and Metadata, fault rules are matched against the response instead of the request.
-    /// Such requests need not name topics, and a rule may be added while a Fetch is waiting.
+    /// Injects the test proxy's errors into the broker's response `frame`, and returns the frame
+    /// for the client, or `None` if it is malformed. For Fetch and Metadata, `rules` are matched
+    /// only now, against the response. Those requests need not name topics, and a rule may be added
+    /// while a Fetch waits.
     fn complete(&mut self, frame: Bytes, rules: &Rules) -> Option<Bytes> {
         let Some((api, header)) = self.header.clone() else { return Some(frame) };
         let (version, client_id) = (header.request_api_version, header.client_id.unwrap_or_default());

@@ -42,8 +42,9 @@ pub(super) async fn create_topics(node: SocketAddr, topics: &[Topic]) -> Result<
     }
 }
 
-/// Fails unless the node knows `topics` and its coordinators are ready, so that a client's first
-/// requests need no retry. Asking creates the coordinators' topics.
+/// Checks that a test node can serve a client's first requests without retries: it must know
+/// `topics`, and its coordinators must be ready. As a side effect, the check makes the node create
+/// the coordinators' internal topics.
 pub(super) async fn check_serving(node: SocketAddr, topics: &[Topic]) -> Result<(), String> {
     let find = |key_type| {
         send(node, 3, FindCoordinatorRequest { key: CLIENT_ID.into(), key_type, ..Default::default() })
@@ -60,7 +61,8 @@ pub(super) async fn check_serving(node: SocketAddr, topics: &[Topic]) -> Result<
     check(send(node, 0, ListTransactionsRequest::default()).await?.error_code)
 }
 
-/// Fails unless broker `id` is in the ISR of all its partitions that have a leader.
+/// Checks that broker `id` is in the ISR of every partition that it replicates, by asking `node`.
+/// Leaderless partitions are ignored.
 pub(super) async fn is_in_sync(node: SocketAddr, id: i32) -> Result<(), String> {
     let mut partitions = metadata(node).await?.topics.into_iter().flat_map(|topic| topic.partitions);
     let is_behind = partitions.any(|partition| {

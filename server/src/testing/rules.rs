@@ -60,11 +60,13 @@ pub(super) struct TopicFilter {
     ids: Vec<Uuid>,
 }
 
-/// The fault injection rules of a whole cluster, so that a rule's `count` holds across its nodes.
+/// The fault injection rules of a test cluster. All nodes share them, so that a limit on how often
+/// a rule fires applies to the cluster as a whole.
 #[derive(Default)]
 pub(super) struct Rules(Mutex<State>);
 
-/// The fault rules by id, and the topic names learnt from Metadata responses.
+/// The test proxy's fault injection rules, with the topic names that it has learnt from Metadata
+/// responses to resolve topic ids.
 #[derive(Default)]
 struct State {
     rules: BTreeMap<u64, Rule>,
@@ -158,8 +160,8 @@ impl Rules {
         rules.entry(*last_id).or_insert(rule).describe(*last_id)
     }
 
-    /// Returns the fault injection rule `id` as JSON, or all rules for `None`. With `removes`, they
-    /// are also deleted.
+    /// Returns as JSON the fault injection rule `id`, or all rules if `id` is `None`. Also deletes
+    /// the returned rules if `removes` is set.
     pub(super) fn select(&self, id: Option<u64>, removes: bool) -> Vec<Value> {
         let mut selected = Vec::new();
         self.lock().rules.retain(|own, rule| {
@@ -179,9 +181,9 @@ impl Rules {
             .extend(topics.filter_map(|topic| Some((topic.topic_id, topic.name.as_ref()?.detached()))));
     }
 
-    /// Returns the faults to inject for a message, and counts a hit for each rule used. All
-    /// matching delay rules apply, but of the other matching rules only the oldest. `can_fail` is
-    /// false for a response that has no place for an error code.
+    /// Decides which faults to inject for a message, and counts a hit on each rule used. The delays
+    /// of all matching rules add up. At most one error or lost response is injected, by the oldest
+    /// matching rule. `can_fail` is false if the response has no error code field.
     pub(super) fn apply(&self, api: ApiKey, client_id: &str, message: &dyn Struct, can_fail: bool) -> Faults {
         let State { rules, topics, .. } = &mut *self.lock();
         let mut faults = Faults::default();

@@ -16,7 +16,8 @@ pub(super) fn dialer(arguments: &[String], environment: &Environment) -> Result<
     Dialer::of_program(&client_keys(arguments, environment))
 }
 
-/// Returns the client properties that the arguments give, in files or as pairs.
+/// Collects the Kafka client properties from a tool's command line. They come from the properties
+/// files that it names, overridden by `key=value` options.
 pub(super) fn client_keys(arguments: &[String], environment: &Environment) -> Keys {
     let (mut keys, mut pairs, mut option) = (Keys::default(), Vec::new(), "");
     for argument in arguments {

@@ -50,10 +50,9 @@ pub(super) fn dialer(tls_file: Option<&str>) -> Result<Dialer, String> {
     Ok(Dialer { tls: has_tls.then(|| Connector::new(&keys)).transpose()?, login: None })
 }
 
-/// Chooses the TLS and login settings for a tool run with `--zookeeper`. It prefers the ZooKeeper
-/// client's settings, `of_zookeeper`, since Kafka 2 ignored `--command-config` for ZooKeeper. Only
-/// if a trial connection with them fails does it use `of_brokers`, which comes from
-/// `--command-config`.
+/// Chooses the TLS and login settings for a tool run with `--zookeeper`. The ZooKeeper client's
+/// settings (`of_zookeeper`) are preferred, as in Kafka 2. The `--command-config` settings
+/// (`of_brokers`) are the fallback if a trial connection fails.
 pub(super) fn choose(connect: &str, of_zookeeper: Dialer, of_brokers: Dialer) -> Dialer {
     let is_let_in = || {
         let servers: Vec<_> =

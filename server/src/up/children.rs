@@ -43,8 +43,8 @@ pub(crate) enum Event {
     Exited(String, Duration),
 }
 
-/// The launcher, node configuration and service addresses that the supervisors of `ottla up`'s
-/// child processes share.
+/// The context that `ottla up` needs to start and supervise each child process: the launcher, the
+/// node's configuration and the services' addresses.
 struct Shared {
     launcher: Launcher,
     node: BrokerConfig,
@@ -52,9 +52,9 @@ struct Shared {
     places: Vec<PartAddress>,
 }
 
-/// The URL of a service that `ottla up` runs. It is set only after a check has shown that the
-/// service's port is free. Until then, the URL might lead to another cluster's service on that
-/// port.
+/// The URL of a service that `ottla up` launches, such as Connect. It stays unset until the
+/// service's port is known to be free, so that requests cannot reach another cluster's service on
+/// that port.
 struct PartAddress {
     part: &'static Part,
     url: OnceLock<String>,
@@ -109,8 +109,8 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    /// Runs the service's process, and restarts it whenever it exits. Returns only when the node
-    /// stops.
+    /// Runs the process of the service at `index`, and restarts it whenever it exits. Returns only
+    /// when the node stops, and always with `None`.
     fn run(&mut self, index: usize) -> Option<()> {
         let (shared, _reserved) = (Arc::clone(&self.shared), self.reserve_port());
         self.wait_for_port(&shared.places[index])?;
@@ -158,8 +158,8 @@ impl Supervisor {
         Some(port)
     }
 
-    /// Waits until the service's port is free, and then publishes its URL. Returns `None` if the
-    /// node stops first.
+    /// Waits until the port of a service that `ottla up` is about to start is free, and then stores
+    /// the service's URL in `place`. Returns `None` if the node stops first.
     fn wait_for_port(&mut self, place: &PartAddress) -> Option<()> {
         let url = self.wanted.url();
         let is_busy = || {
@@ -187,14 +187,15 @@ impl Supervisor {
         [find(&REGISTRY), find(&CONNECT).filter(|_| *self.wanted.part == SQL)]
     }
 
-    /// Returns the URLs of the schema registry and of Connect. Each is `None` if the supervised
-    /// service does not call it, or if its URL is not published yet.
+    /// Returns the URLs that the supervised service needs, as `[schema registry, Connect]`. An
+    /// entry is `None` if the service does not use that peer, or the peer's URL is not known yet.
     fn urls_of_peers(&self) -> [Option<String>; 2] {
         self.peers().map(|peer| peer?.url.get().cloned())
     }
 
-    /// Registers the service's login and ACLs, starts its process and sends it its settings.
-    /// `peers` holds the URLs of the registry and of Connect.
+    /// Starts the supervised service as a child process, and sends the child its settings. The
+    /// service's login and ACLs are registered first. `peers` holds the URLs of the schema registry
+    /// and of Connect.
     fn spawn(&self, peers: &[Option<String>; 2]) -> Result<Child, String> {
         let Shared { launcher, node, listener, .. } = &*self.shared;
         let mut wanted = self.wanted.clone();
@@ -212,7 +213,9 @@ impl Supervisor {
         Ok(child)
     }
 
-    /// Waits until the child needs a restart, and returns why, or `None` if the node stops first.
+    /// Waits until a service's child process needs a restart, and returns the reason. It needs one
+    /// if it exits, or if the URLs of the services that it calls no longer match `peers`. Returns
+    /// `None` if the node stops first.
     fn watch(&mut self, child: &mut Child, peers: &[Option<String>; 2]) -> Option<String> {
         let (started, mut poll) = (Instant::now(), QUICK_POLL);
         loop {

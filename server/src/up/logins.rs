@@ -30,9 +30,9 @@ pub(super) struct Login {
     mechanism: Mechanism,
 }
 
-/// Generates a SASL login for each service in `wanted`, such as Connect, that needs one. This may
-/// add PLAIN users and super users, which only this node knows. They take effect when the node
-/// starts, so call it before then.
+/// Generates the SASL credentials with which the embedded services in `wanted`, such as Connect,
+/// log in to `listener`. Services with their own login are skipped. Call it before the node starts,
+/// since it may add PLAIN users and super users to this node alone.
 pub(super) fn generate_logins(
     node: &BrokerConfig,
     listener: &str,
@@ -78,7 +78,8 @@ fn allows_everyone(node: &BrokerConfig) -> bool {
         .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Stores a service's ACLs and generated user in the cluster, using the node's inter-broker login.
+/// Gives a service, such as Connect, access to the cluster by creating its generated user and its
+/// ACLs. The admin requests use the node's inter-broker login.
 pub(super) fn register(node: &BrokerConfig, wanted: &PlannedPart) -> Result<(), String> {
     let Some(Login { user, password, mechanism }) = &wanted.login else { return Ok(()) };
     let dialer = listeners::to_brokers(node, &Keys::of_node(&node.settings))?;
@@ -159,8 +160,9 @@ impl Login {
     }
 }
 
-/// Derives a schema registry client's login properties from a Kafka client's SASL properties.
-/// Returns `None` without SASL, or for a login that the service itself will refuse.
+/// Derives the settings for logging in to the schema registry with the same credentials as the
+/// Kafka client configured by `client`. Returns `None` without SASL. It also does for invalid SASL
+/// settings, which the service that uses them will reject itself.
 pub(super) fn registry_keys(client: &Keys) -> Option<Vec<(&'static str, String)>> {
     client.get("security.protocol").filter(|protocol| protocol.to_ascii_uppercase().starts_with("SASL"))?;
     let mechanism = Mechanism::parse(client.get("sasl.mechanism")?).ok()?;

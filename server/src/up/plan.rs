@@ -17,8 +17,9 @@ const TRUST_STORE: &str = "ssl.truststore.";
 const REGISTRY_LOGINS: [&str; 3] =
     ["basic.auth.user.info", "bearer.auth.token", "bearer.auth.issuer.endpoint.url"];
 
-/// Chooses the node's listener that the services of `ottla up` connect to. With a configuration
-/// file, one with SASL is preferred, so that the services require logins too.
+/// Chooses the broker listener to which `ottla up` connects its services, such as the console. If
+/// the user gave a configuration file (`has_file`), a SASL listener is preferred, so that the
+/// services require logins too.
 pub(super) fn listener(node: &BrokerConfig, has_file: bool) -> Option<&Listener> {
     let listeners =
         node.advertised_listeners.iter().filter(|listener| !node.is_controller_listener(&listener.name));
@@ -53,8 +54,8 @@ pub(super) fn address(node: &BrokerConfig, listener: &str) -> Option<String> {
     Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-/// Tells whether a listener requires client certificates. One with SASL does so only if its own
-/// prefixed key says so (KIP-684).
+/// Tells whether a listener requires TLS client certificates. A SASL listener ignores the global
+/// `ssl.client.auth`, and heeds only `listener.name.{listener}.ssl.client.auth` (KIP-684).
 fn needs_certificate(node: &BrokerConfig, listener: &str) -> bool {
     let (keys, protocol) = (Keys::of_node(&node.settings), node.security_protocol(listener));
     let keys = if protocol.has_sasl() { keys.without(CLIENT_AUTH) } else { keys };
@@ -81,8 +82,9 @@ impl PlannedPart {
         address(node, listener).is_some()
     }
 
-    /// Adds the settings with which this service connects to the broker, the schema registry and
-    /// Connect. The user's own settings take precedence.
+    /// Fills in the defaults of a service that `ottla up` starts, chiefly how to reach the broker,
+    /// the schema registry and Connect. `registry` and `connect` are URLs. The user's own settings
+    /// take precedence.
     pub(super) fn complete(
         &mut self,
         node: &BrokerConfig,
@@ -123,15 +125,16 @@ impl PlannedPart {
         }
     }
 
-    /// Returns whether the service's own settings specify a security protocol.
+    /// Tells whether the service's own settings specify a `security.protocol` for its Kafka
+    /// clients.
     pub(super) fn has_own_login(&self) -> bool {
         self.keys.iter().any(|(key, _)| {
             key == self.client_key("security.protocol") || key == "ksql.streams.security.protocol"
         })
     }
 
-    /// Returns a Kafka client property's name with the prefix that this service expects before it,
-    /// if any.
+    /// Returns the name of the Kafka client property `key` in this service's configuration. Some
+    /// services need a prefix, such as `kafkastore.` for the schema registry.
     pub(super) fn client_key(&self, key: &str) -> String {
         self.part.bootstrap_key.replace("bootstrap.servers", key)
     }
@@ -144,8 +147,8 @@ impl PlannedPart {
         url.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
     }
 
-    /// Enables the SQL server's PostgreSQL listener, with the `postgres` dialect. If the user has
-    /// configured that listener, it does nothing, so the default dialect stays.
+    /// Enables the SQL server's PostgreSQL listener, with the `postgres` dialect. Changes nothing,
+    /// not even the dialect, if the user has already configured that listener.
     fn enable_postgres_listener(&mut self) {
         if self.keys.written("ottla.sql.postgres.listener").is_none() {
             for (key, value) in [("listener", POSTGRES), ("dialect", "postgres"), ("optional", "true")] {
@@ -154,8 +157,9 @@ impl PlannedPart {
         }
     }
 
-    /// Configures the service to connect to `broker` by default. Unless the service has its own
-    /// login, it also gets the security settings that `listener` requires.
+    /// Makes `broker` the default bootstrap server of this service, such as Connect. Unless the
+    /// service has its own login, it also gets the security settings that `listener` requires. TLS
+    /// settings are copied from `of_listener`, that listener's configuration.
     fn lead_to_brokers(&mut self, broker: &str, node: &BrokerConfig, listener: &str, of_listener: &Keys) {
         let (protocol, prefix) = (node.security_protocol(listener), self.client_key(""));
         self.keys.set_default(self.part.bootstrap_key, broker);
@@ -172,10 +176,10 @@ impl PlannedPart {
         }
     }
 
-    /// Configures the service to use the schema registry at `url`, with the same login as for the
-    /// brokers. `owner` is a prefix for the `schema.registry.*` keys, and the trust store settings
-    /// are copied from `of_listener`. Does nothing if the user has configured another registry,
-    /// which must not receive that login.
+    /// Points the service at the schema registry `url`, with the login that it uses for the
+    /// brokers. `owner`, such as `value.converter.`, prefixes the `schema.registry.*` keys, and
+    /// `of_listener` supplies the trust store. Does nothing if the user has configured another
+    /// registry, which must not receive that login.
     fn lead_to_registry(&mut self, owner: &str, url: Option<&str>, of_listener: &Keys) {
         let prefix = format!("{owner}schema.registry.");
         let Some(url) = url.filter(|_| self.keys.written(&format!("{prefix}url")).is_none()) else { return };
@@ -193,9 +197,9 @@ impl PlannedPart {
         }
     }
 
-    /// Copies listener settings into the service's configuration, with `prefix` before each key.
-    /// `groups` lists the key prefixes to copy, such as `ssl.`. A group is skipped if the service
-    /// already has a setting in it.
+    /// Gives a service the broker listener's settings, such as its trust store, as defaults. Keys
+    /// that start with an entry of `groups`, such as `ssl.`, are copied with `prefix` prepended. A
+    /// whole group is skipped if the service sets any key in it.
     fn copy(&mut self, prefix: &str, of_listener: &Keys, groups: &[&str]) {
         for group in groups {
             if self.keys.below(&format!("{prefix}{group}")).iter().next().is_none() {

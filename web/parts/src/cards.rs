@@ -21,7 +21,8 @@ pub(crate) fn count_with_noun(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Returns the index and the leader's replica of each partition of a topic that has a leader.
+/// Iterates over a topic's partitions, yielding each index with its leader replica. Leaderless
+/// partitions are skipped.
 pub(crate) fn logs<'a>(cluster: &'a View, topic: &'a str) -> impl Iterator<Item = (i32, &'a ReplicaView)> {
     let partitions = cluster
         .topics

@@ -194,7 +194,8 @@ pub(crate) fn parse_url(url: &str) -> Result<(u16, String), Exit> {
     Err(failure_exit(code, format!("curl: ({code}) {reason}")))
 }
 
-/// Formats the status line and headers of the response.
+/// Formats an HTTP response's status line and headers for the simulated `curl`. `port` is used in
+/// the `Location` header's URL.
 fn head(port: u16, response: &Response) -> String {
     let reason = StatusCode::from_u16(response.status).ok().and_then(|status| status.canonical_reason());
     let mut head = format!("HTTP/1.1 {} {}\n", response.status, reason.unwrap_or_default());

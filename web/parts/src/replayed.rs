@@ -34,14 +34,14 @@ pub(crate) struct Replayed<M: Deterministic> {
 }
 
 impl<M: Deterministic> Replayed<M> {
-    /// Creates the wrapper with no recorded inputs. `start` builds the initial state machine, on
-    /// which the inputs are replayed.
+    /// Wraps a state machine that cannot be cloned, so that a copy can be rebuilt by replaying its
+    /// inputs. `start` builds the machine in its initial state.
     pub(crate) fn new(start: impl Fn() -> M + Send + Sync + 'static) -> Self {
         Self { start: Arc::new(start), inputs: VectorSync::new_sync(), machine: None }
     }
 
-    /// Applies an input to the state machine, and adds the input to the history. A clone starts
-    /// with only the history, so it first rebuilds the state machine by replaying that.
+    /// Applies `input` to the state machine and records it for replay. Cloning a `Replayed` copies
+    /// only the recorded inputs, so a clone's first call replays them to rebuild the state machine.
     pub(crate) fn apply(&mut self, input: M::Input) -> M::Output {
         let machine = self.machine.get_or_insert_with(|| {
             let mut machine = (self.start)();
@@ -53,8 +53,9 @@ impl<M: Deterministic> Replayed<M> {
         output
     }
 
-    /// Tells whether the inputs recorded for replaying the state machine have reached their limit.
-    /// The owner must then exit, or replays would take too long.
+    /// Tells whether the log of the state machine's inputs has reached its limit. The machine is
+    /// cloned by replaying that log, so its simulated process must then exit, or cloning would take
+    /// too long.
     pub(crate) fn is_full(&self) -> bool {
         self.inputs.len() >= INPUTS_MAX
     }

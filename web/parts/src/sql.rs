@@ -38,8 +38,8 @@ const BOOTSTRAP: &str = "localhost:9092,localhost:9093,localhost:9094";
 /// The most persistent queries. Every checkpoint of the timeline holds a copy of each.
 const QUERIES_MAX: usize = 8;
 
-/// The latest results and start offsets of the queries run at SQL prompts, for the SQL tab and the
-/// lessons' goals.
+/// A record of the SQL queries run in the playground: their latest results and their start offsets.
+/// The SQL tab displays it, and lessons check their goals against it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queries {
     /// The last of each kind, and the process that has asked.
@@ -88,8 +88,9 @@ pub(crate) fn start_prompt(
 }
 
 impl Queries {
-    /// Gives each waiting SQL command-line client the simulated SQL server's state and any table
-    /// rows that it asked for. Also records the events that the client reports.
+    /// Serves the playground's SQL prompts that are waiting for the simulated SQL server. Each
+    /// prompt receives the server's state and any table rows that it requested, has its pending
+    /// events recorded, and is woken.
     pub(crate) fn exchange(&mut self, host: &mut Host<'_>) {
         while let Some(id) = waiting_prompt(host.sight()) {
             let (sight, server) = (host.sight(), server(host.sight()));
@@ -106,8 +107,8 @@ impl Queries {
         }
     }
 
-    /// Records an event from the SQL command-line client `from` for the SQL tab: a query's result,
-    /// a query's start offsets, or a change of the catalogue.
+    /// Updates the SQL tab with an event from the SQL command-line client `from`. The event is a
+    /// query's result, a query's start offsets, or a change of the catalogue.
     fn record_event(&mut self, from: ProcessId, news: PromptEvent) {
         match news {
             PromptEvent::Answered(answer) => {
@@ -127,8 +128,8 @@ fn server(sight: Sight<'_>) -> Option<&Server> {
     sight.processes::<Server>().map(|(_, server)| server).find(|server| server.exit_code().is_none())
 }
 
-/// Finds a SQL prompt that has events to report, waits for a table's rows, or has an outdated copy
-/// of the server's state.
+/// Finds a simulated SQL command-line client that needs servicing. Such a client has events to
+/// report, has asked for a table's rows, or needs a fresh copy of the SQL server's state.
 fn waiting_prompt(sight: Sight<'_>) -> Option<ProcessId> {
     let state = || server(sight).map(|server| &server.state);
     let mut prompts = sight.processes::<Prompt>().map(|(id, prompt)| (id, &prompt.cx));

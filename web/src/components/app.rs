@@ -83,7 +83,7 @@ impl Pane {
     }
 }
 
-/// The loading or running state of the engine behind the page.
+/// The status of the playground's simulation engine, such as loading, running or failed.
 #[derive(Clone, PartialEq, Debug)]
 pub enum State {
     Loading {
@@ -647,9 +647,10 @@ impl App {
         }
     }
 
-    /// Maps a key press to a message for the app, such as play or pause for Space. Escape closes
-    /// menus and clears the focus. While a quiz question is open, only the digit of an answer is
-    /// accepted. That also needs `is_alone`, which says that the key followed a pause in typing.
+    /// Handles a keyboard shortcut, and returns the resulting message, such as play or pause for
+    /// Space. Escape closes menus and clears the focus. While a quiz question is open, only an
+    /// answer's digit works. To prevent accidental answers, the digit must follow a pause in typing
+    /// (`is_alone`).
     fn key(&self, key: &str, is_alone: bool) -> Option<Msg> {
         if let Some(open) = self.quiz.open {
             let choice = key.parse::<usize>().ok()?.checked_sub(1)?;

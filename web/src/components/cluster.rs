@@ -54,8 +54,8 @@ pub struct AnnotatedProps {
     pub annotations: Rc<Annotations>,
 }
 
-/// Renders the cluster's brokers and partitions from the view alone, without the engine's
-/// annotations.
+/// Renders a plain diagram of the cluster's brokers and partitions, without the annotations that
+/// the simulation engine adds.
 #[component]
 pub fn Cluster(props: &ClusterProps) -> Html {
     cluster(props, &Annotations::default())
@@ -130,7 +130,8 @@ fn cluster(props: &ClusterProps, annotations: &Annotations) -> Html {
     )
 }
 
-/// Draws an arrow to the new leader, while the caption describes its election.
+/// Draws an arrow from a partition's old leader to its new leader in the cluster diagram. Returns
+/// `None` unless the event on display is a leader election.
 fn election_arrow(ClusterProps { view, layout, event, .. }: &ClusterProps) -> Option<Html> {
     let Some(Event::Elected { topic, partition, leader, before, .. }) = event else { return None };
     let partitions = &view.topics.iter().find(|candidate| candidate.name == *topic)?.partitions;

@@ -25,6 +25,8 @@ pub enum Edit {
     Close,
 }
 
+/// The properties of the playground's file editor: the available files, the open file with its
+/// text, and the callback for edits.
 #[derive(Debug, Properties, PartialEq)]
 pub struct EditorProps {
     pub lang: Lang,

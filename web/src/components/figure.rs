@@ -12,8 +12,8 @@ const ROW: f64 = 52.0;
 const PLAIN: f64 = 28.0;
 const WIDTH: f64 = 228.0;
 
-/// Draws a lesson's diagram from a text description, in which each row has the form `name: tokens`.
-/// The diagram's meaning is explained in the lesson's text.
+/// Draws a lesson's illustration as labelled rows of cells, such as the records of a log. Each
+/// string in `rows` holds a label, a colon and that row's contents.
 pub fn figure(rows: &[String]) -> Html {
     let is_plain = !rows.iter().any(|row| row.contains(['|', '^']));
     let (pitch, top) = if is_plain { (PLAIN, 3.0) } else { (ROW, 16.0) };

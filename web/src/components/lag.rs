@@ -36,7 +36,7 @@ pub struct LagProps {
     pub on_type: Callback<String>,
 }
 
-/// The properties of the lag tab, together with the annotations that give each consumer group's lag
+/// The props of the UI component that shows consumer lag, extended with each consumer group's lag
 /// status.
 #[derive(Debug, Properties, PartialEq)]
 pub struct JudgedLagProps {
@@ -47,8 +47,8 @@ pub struct JudgedLagProps {
 /// Gives the status and the reason of a group's offset.
 type OffsetEvaluator<'a> = &'a dyn Fn(&GroupView, &OffsetView, &GroupPast) -> (&'a str, &'a str);
 
-/// Renders the consumer groups tab, estimating each partition's status from its recent lag. This
-/// version is used when no simulation engine supplies the statuses.
+/// Renders the consumer groups tab when no simulation engine supplies the partitions' statuses.
+/// Each status (`OK`, `WARN` or `STALL`) is estimated from the recent lag.
 #[component]
 pub fn Lag(props: &LagProps) -> Html {
     groups(props, &use_state(|| None), &|group, offset, past| {
@@ -62,8 +62,8 @@ pub fn Lag(props: &LagProps) -> Html {
     })
 }
 
-/// Renders the consumer groups tab. Each lagging partition's status and its reason come from the
-/// lag evaluation in `annotations`.
+/// Renders the consumer groups tab, showing beside each lagging partition the lag monitor's status
+/// for it and the reason.
 #[component]
 pub fn JudgedLag(JudgedLagProps { lag, annotations }: &JudgedLagProps) -> Html {
     groups(lag, &use_state(|| None), &|group, offset, _| {

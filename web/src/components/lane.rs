@@ -74,8 +74,8 @@ pub fn replica(row: &Row, log: &ReplicaView, scale: &Scale) -> Html {
     drawing(class, x + row.width, y + height, vec![element("g", "", title), group("", x, y, shapes)])
 }
 
-/// Draws the cell of a record below the high watermark: its offset, and `text` on the colour of its
-/// key.
+/// Draws a committed record as a small box with its offset above `text`. `hue` is the index of the
+/// colour for the record's key.
 pub fn tile(offset: i64, text: &str, hue: usize, width: f64) -> Vec<Html> {
     vec![
         rect("box", [0.0, 0.0, width, 31.0], 3.0),
@@ -367,8 +367,8 @@ impl Replica<'_> {
         element("g", "", runs.filter_map(bracket).collect())
     }
 
-    /// Draws a bracket over the cells between the x positions `from` and `to`, with `text` if there
-    /// is room.
+    /// Draws a bracket over a run of records in a replica's diagram, between the x positions `from`
+    /// and `to`. It is labelled with `text` if there is room.
     fn bracket(&self, class: &'static str, from: f64, to: f64, text: &str) -> Html {
         let (tag_left, tag_width, _) = self.watermark_label();
         let (tag_x, end) = (self.lane.high_watermark_x + tag_left, from + 5.0 + text_width(text));
@@ -415,7 +415,8 @@ impl Replica<'_> {
     }
 }
 
-/// Draws a line over the offsets that a replica has not yet fetched, labelled with their number.
+/// Draws a replica's lag: a line over the offsets that it has yet to fetch, labelled with how many
+/// there are.
 fn gap(Missing { from_x, to_x, count }: Missing) -> Html {
     let text = format!("−{count}");
     let (from, width) = (from_x + 5.0, 8.0 + mono_width(text.chars().count()));

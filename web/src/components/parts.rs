@@ -48,8 +48,8 @@ pub fn emits<T: Clone + 'static>(callback: &Callback<T>, value: T) -> Callback<M
     callback.reform(move |_| value.clone())
 }
 
-/// Returns an event handler that passes `callback` the value extracted from the event, if there is
-/// one.
+/// Adapts `callback` into an event handler. The handler calls `value` on each event, and passes the
+/// result to `callback` unless it is `None`.
 pub fn may_emit<E, T: 'static>(
     callback: &Callback<T>,
     value: impl Fn(E) -> Option<T> + 'static,
@@ -95,8 +95,8 @@ pub fn group(class: &'static str, x: f64, y: f64, children: Vec<Html>) -> Html {
     html! { <g {class} transform={translate(x, y)}>{ for children }</g> }
 }
 
-/// Renders a clickable SVG group at a position. Its `key` keeps its identity while its neighbours
-/// come and go.
+/// Renders a clickable SVG group at `(x, y)`. `key` lets the renderer reuse the same DOM element
+/// when siblings are added or removed.
 pub fn target(
     key: u64,
     class: Classes,
@@ -159,7 +159,8 @@ pub fn prose(tag: &'static str, text: &str) -> Html {
     element(tag, "", parts.collect())
 }
 
-/// Puts a non-breaking space between the word for a broker or an offset and the number after it.
+/// Keeps phrases such as "broker 1" and "offset 42" on one line, by making their space
+/// non-breaking.
 fn with_non_breaking_spaces(text: &str) -> String {
     let mut joined = String::new();
     for word in text.split_inclusive(' ') {

@@ -44,8 +44,8 @@ pub fn scene(lang: Lang, state: &State, on_message: &Callback<Msg>) -> Html {
     html! { <div class="scene" role="alert">{ element("div", "broken", parts) }</div> }
 }
 
-/// Renders a progress bar for the download of the simulation engine, from the bytes received and
-/// the total to transfer. For a compressed download only the total is known.
+/// Renders the progress bar for downloading the simulation engine, with sizes in bytes. If
+/// `received` is 0, as when a compressed download cannot be measured, only the `total` is shown.
 fn loading(lang: Lang, received: u64, total: Option<u64>) -> Html {
     let megabytes = |bytes: u64| format!("{}.{}", bytes / 1_000_000, bytes / 100_000 % 10);
     let amount = match total {

@@ -145,7 +145,8 @@ fn name(lang: Lang, place: Place) -> String {
     }
 }
 
-/// Draws a lifeline: thick while the broker leads, dotted during a fault.
+/// Draws the vertical line of one broker or client in the sequence diagram. A broker's line is
+/// thick while it leads the partition in `focus`, and dotted during a fault.
 fn lifeline(
     (props, history): (&SpaceTimeProps, &HistoryView),
     place: Place,

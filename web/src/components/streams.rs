@@ -66,6 +66,8 @@ struct StreamsDiagram<'a> {
 }
 
 impl<'a> StreamsDiagram<'a> {
+    /// Lays out the Kafka Streams diagram for the available space, and sets the page's CSS
+    /// variables for its zoom and columns.
     fn new(props: &'a StreamsProps) -> Self {
         let StreamsProps { view, room, .. } = props;
         let parts = view.applications.iter().flat_map(|application| &application.subtopologies);
@@ -111,9 +113,9 @@ impl<'a> StreamsDiagram<'a> {
         element("section", "", rows)
     }
 
-    /// Describes the box drawn behind task `at` of sub-topology `row`, which stands for the Streams
-    /// instance that runs the task. The box joins those of neighbouring tasks on the same instance.
-    /// It also joins those of adjacent rows that have the same assignment.
+    /// Lays out the background box that shows which Streams instance runs a task. The task is
+    /// number `at` of subtopology `row` in the application `it`. The box merges with neighbouring
+    /// tasks on the same instance, and with adjacent rows that have the same assignment.
     fn card(&self, it: &ApplicationView, row: usize, at: usize) -> Card {
         let owners = |row: usize| Some(streams::owners(&self.props.view, it.subtopologies.get(row)?));
         let here = owners(row).unwrap_or_default();
@@ -164,8 +166,9 @@ impl<'a> StreamsDiagram<'a> {
         })
     }
 
-    /// Draws the newest records of partition `at` in a row, as many as fit `width`. The last record
-    /// before offset `next` is highlighted, since the partition's task processed it most recently.
+    /// Draws the newest records of the partition with index `at` in a row, as many as fit `width`.
+    /// `next` is the next offset that its Streams task will process, and the record before that is
+    /// highlighted.
     fn lane(&self, topic: &str, at: usize, width: f64, next: Option<i64>) -> Html {
         let StreamsProps { view, hues, on_select, .. } = self.props;
         let Some(log) = streams::topic(view, topic).and_then(|topic| topic.partitions.get(at)?.led()) else {
@@ -254,8 +257,9 @@ impl<'a> StreamsDiagram<'a> {
     }
 }
 
-/// Renders one row of the Streams diagram: a title and a note, then `part` for each of `count`
-/// partitions. Those beyond `COLUMNS_MAX` become an ellipsis.
+/// Renders one row of the Streams diagram: `title`, the note `about`, and a cell for each of
+/// `count` partitions. `part` renders a cell. Cells beyond `COLUMNS_MAX` are replaced by an
+/// ellipsis.
 fn diagram_row(title: &str, about: &str, count: usize, part: &dyn Fn(usize) -> Html) -> Html {
     let name = element("p", "", vec![words("b", "", title), words("span", "", about)]);
     let more = (count > COLUMNS_MAX).then(|| words("p", "", "…"));

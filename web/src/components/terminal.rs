@@ -24,8 +24,8 @@ const FOLLOWS_PX: i32 = 40;
 /// The exit code after Ctrl C.
 const INTERRUPTED: i32 = 130;
 
-/// A command that a button on the page enters into a terminal for the user. Its serial number tells
-/// two clicks with the same text apart.
+/// A command that a button on the page types into a terminal for the user. Each click has its own
+/// serial number, so that the same command can be entered twice.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Typed {
     pub serial: u64,
@@ -197,9 +197,9 @@ impl ScrollPosition {
         }
     }
 
-    /// Handles a scroll event, noting whether the user has left the end of the terminal's output.
-    /// Only an upward move counts as leaving. The event comes a frame late, so new output may have
-    /// moved the end meanwhile.
+    /// Notes whether the user has scrolled away from the end of the terminal's output, which stops
+    /// auto-scrolling. Only an upward scroll counts, since new output can move the end before the
+    /// scroll event arrives.
     fn on_scroll(&mut self, log: &Element) {
         // A pane that is not shown has no height and stands nowhere.
         if log.client_height() > 0 {
@@ -209,8 +209,8 @@ impl ScrollPosition {
         }
     }
 
-    /// Makes the terminal scroll to its last line again if `lines` include a newly typed command,
-    /// so that the user sees that command's output.
+    /// Resumes scrolling to the terminal's last line if `lines` include a newly typed command, so
+    /// that the user sees its output.
     fn note_typed(&mut self, lines: &[LineView]) {
         let typed = lines.iter().filter(|line| matches!(line.kind, LineKind::Prompt | LineKind::Input));
         let (count, last) = typed.fold((0, ""), |(count, _), line| (count + 1, &line.text));
@@ -315,8 +315,8 @@ impl KeyHandlers {
         }
     }
 
-    /// Creates the callback of an on-screen button that stands for a key. It runs `act`, and keeps
-    /// the focus in the terminal's input.
+    /// Creates the click handler of an on-screen keyboard button. It runs `act`, and keeps the
+    /// focus in the terminal's input.
     fn on(&self, act: fn(&KeyHandlers)) -> Callback<MouseEvent> {
         let keys = self.clone();
         Callback::from(move |event: MouseEvent| {
@@ -340,8 +340,8 @@ impl KeyHandlers {
         (*self.held).clone() + &input.map_or_else(|| (*self.line).clone(), |input| input.value())
     }
 
-    /// Replaces the terminal's unsent input. The last line of `text` goes into the input field, and
-    /// earlier lines are kept to be sent with it.
+    /// Replaces the text typed at the terminal's prompt. Only the last line of `text` is editable.
+    /// Earlier lines are held, and are submitted together with it.
     fn set(&self, mut text: String) {
         let line = text.split_off(text.rfind('\n').map_or(0, |at| at + 1));
         focus_at_end(&self.field, &line);
@@ -362,9 +362,9 @@ impl KeyHandlers {
         self.set(String::new());
     }
 
-    /// Handles text pasted at the prompt. Several lines are sent together, so that the shell can
-    /// tell commands from their input and output. If the text has no final line break, it waits for
-    /// Enter.
+    /// Handles text pasted at the prompt. Several lines are submitted as one block, so that the
+    /// shell can pick the commands out of a pasted transcript. Text without a final line break
+    /// stays in the input field until Enter.
     fn on_paste(&self, event: &Event) {
         let data = event.dyn_ref::<ClipboardEvent>().and_then(ClipboardEvent::clipboard_data);
         let Some(text) = data.and_then(|data| data.get_data("text").ok()) else { return };
@@ -401,7 +401,7 @@ impl KeyHandlers {
         older.into_iter().for_each(|line| self.set(line));
     }
 
-    /// Replaces the input with the next line of the history, if any.
+    /// Replaces the terminal's input with the next newer command in its history, if any.
     fn newer(&self) {
         let newer = self.history.borrow_mut().newer();
         newer.into_iter().for_each(|line| self.set(line));

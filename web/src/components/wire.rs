@@ -28,8 +28,8 @@ pub struct WireProps {
 /// As [`Annotations::cuts`](crate::playground::Annotations::cuts) has them.
 type Cuts = [(i32, i32)];
 
-/// Draws the clients, connections and frames in flight of a cluster in which no network link is
-/// cut.
+/// Draws the network traffic of the cluster diagram: clients, connections and frames in flight. It
+/// does not mark any link as cut.
 #[component]
 pub fn Wire(props: &WireProps) -> Html {
     wires(props, &[])
@@ -63,8 +63,8 @@ pub fn wires(props: &WireProps, cuts: &Cuts) -> Html {
     element("div", "wire", vec![drawing(Classes::new(), layout.width, layout.height, layers)])
 }
 
-/// Draws the line along which a partition's replicas fetch. A network cut between two of them is
-/// crossed out in front of the broker that receives nothing.
+/// Draws the line that connects a partition's replicas, which stands for their replication traffic.
+/// A cut network link is marked with a cross next to the receiving broker.
 fn replication_line(layout: &Layout, rail: &Rail, cuts: &Cuts) -> Html {
     let columns = layout.columns.iter().filter(|column| rail.brokers.contains(&column.broker));
     let (middles, y): (Vec<f64>, _) = (columns.map(|column| column.middle()).collect(), rail.y);
@@ -86,9 +86,9 @@ fn broken_connection(line: &Line, (x, y): (f64, f64)) -> Html {
     element("g", "severed", vec![path("", &line.path(), &[]), cross])
 }
 
-/// Draws the connection between the client `pill` and broker `id` as a faint line. The line is
-/// crossed out if the connection is cut or the broker is down. It is thick if its network frames
-/// are too fast or too many to draw individually.
+/// Draws the line between a client's label in the diagram, `pill`, and broker `id`. The line is
+/// crossed out if the connection is cut or the broker is down. It is thick if its frames are too
+/// fast or too many to draw individually.
 fn wire(
     props: &WireProps,
     ends: &Ends<'_>,
@@ -144,7 +144,8 @@ fn group_name(props: &WireProps, ends: &Ends<'_>) -> Option<Html> {
     Some(group("", x, props.layout.foot + 38.5, shapes))
 }
 
-/// Draws the clickable symbol of a request or response that is crossing the network.
+/// Draws the clickable symbol for `mark`, a request or response in flight in the cluster diagram.
+/// `names` tracks the space that labels already occupy.
 fn shape(props: &WireProps, mark: &Mark, names: &mut Labels) -> Html {
     let mut shapes = vec![outline(mark.kind)];
     let name = if props.clock.is_playing { "" } else { &mark.api };

@@ -38,9 +38,9 @@ struct State {
 }
 
 impl Engine {
-    /// Hands the session over to the larger WebAssembly build, which includes Connect and SQL, once
-    /// it needs either. Returns whether it is handed over. If that build fails to load, the session
-    /// continues here, and the next use of Connect or SQL tries again.
+    /// Moves the playground session to the larger WebAssembly build once it needs Connect or SQL,
+    /// which only that build has. Returns true if the move is under way or done. If that build
+    /// fails to load, the session continues here, and the next use of Connect or SQL tries again.
     pub(super) fn maybe_hand_over(&mut self) -> bool {
         let Some(session) = &self.session else { return false };
         if session.missed_parts() > std::mem::replace(&mut self.missed_parts, session.missed_parts()) {
@@ -80,8 +80,9 @@ impl Engine {
         load.call1(&self.scope, &Uint8Array::from(state))?.dyn_into()
     }
 
-    /// Resumes the playground session in the full engine, which has Connect and SQL. It reads the
-    /// state that the smaller initial engine left in the web worker.
+    /// Resumes the playground session after a switch of engines. The page starts with a small
+    /// engine, and loads this full one for Connect and SQL. The session's state is read from the
+    /// web worker, where the small engine left it.
     pub(super) fn take_over(&mut self) {
         let bytes = Reflect::get(&self.scope, &STATE.into()).unwrap_or_default();
         let (Ok(state), Some(parts)) = (decode(&Uint8Array::new(&bytes).to_vec()), self.parts.clone()) else {

@@ -24,8 +24,9 @@ impl Engine {
     }
 }
 
-/// Carries out an order to start, message or end a Python interpreter, by calling the web worker's
-/// JavaScript. `Order::Keep` instead sends a recorded input to the page.
+/// Carries out one instruction from the playground's Python support. Most start a Python
+/// interpreter, send it a message or end it, through JavaScript. `Order::Keep` instead reports a
+/// recorded session input to the page.
 fn perform(reporter: &Reporter, order: Order) {
     let (name, id, text) = match order {
         Order::Keep(position, next) => return reporter.post(&Report::Next(position as u32, next)),

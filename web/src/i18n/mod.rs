@@ -42,8 +42,8 @@ impl Lang {
         }
     }
 
-    /// Returns whichever of the two texts is in this language. Newer texts use this method, since
-    /// [`Text`] is part of a released API and cannot gain variants.
+    /// Returns `korean` or `english`, whichever is in this language. Use it for new messages, since
+    /// the [`Text`] enum of messages is a released API and cannot gain variants.
     #[doc(hidden)]
     pub fn pick(self, korean: &'static str, english: &'static str) -> &'static str {
         if self == Lang::Ko { korean } else { english }
@@ -92,8 +92,8 @@ impl Lang {
         }
     }
 
-    /// Returns the message that explains why a file is not a valid lesson. Only a JSON syntax error
-    /// is translated; the lesson's JSON keys are the same in all languages.
+    /// Explains why a file is not a valid lesson. A JSON syntax error is given in this language.
+    /// Other problems stay in English, like the JSON keys that they name.
     pub fn lesson_fault(self, fault: &LessonFault) -> String {
         match (self, fault) {
             (Lang::Ko, LessonFault::NotJson { line, column }) => {

@@ -36,8 +36,9 @@ pub fn with(name: &str, particle: Particle) -> String {
     format!("{name}{form}")
 }
 
-/// Returns whether `last` is pronounced with a final consonant, and whether that consonant is ㄹ.
-/// Digits are read in Korean. A Latin letter is read as it sounds at the end of a word.
+/// Classifies a word's last character, to choose the Korean particle that follows the word. Returns
+/// whether it ends in a consonant sound, and whether that sound is ㄹ (l). Digits are read in
+/// Korean, and a Latin letter as it sounds at the end of a word.
 fn final_consonant(last: char) -> (bool, bool) {
     match last {
         '가'..='힣' => {

@@ -63,8 +63,8 @@ impl Tab {
     #[doc(hidden)]
     pub const ALL: [(Tab, &str); 5] = [Self::BAR[0], Self::BAR[1], Self::BAR[2], Self::BAR[3], Self::BAR[6]];
 
-    /// Returns the tab that opens first for the lesson with this number. If `lesson` is 0, meaning
-    /// none, the preset cluster `setup` decides.
+    /// Returns the playground tab to open first for lesson number `lesson`. Outside a lesson,
+    /// `lesson` is 0 and the tab depends on the preset scenario `setup`.
     pub fn home(lesson: u8, setup: Setup) -> Self {
         match lesson {
             19 => Self::Connect,
@@ -134,7 +134,8 @@ impl Settings {
         }
     }
 
-    /// Writes the settings to the document, the URL and the browser's storage.
+    /// Applies the page's settings, such as language and theme, and sets the document's `title`.
+    /// The URL and the browser's storage are updated so that the settings survive a reload.
     pub fn apply(&self, title: &str) {
         let document = window().document();
         if let Some(root) = document.as_ref().and_then(|document| document.document_element()) {
@@ -192,8 +193,8 @@ pub fn brought() -> (Option<String>, Option<String>) {
     (Some(recording.to_owned()).filter(|text| !text.is_empty()), lesson.filter(|text| !text.is_empty()))
 }
 
-/// Puts a session's recording and an optional lesson file into the fragment of the page's URL, so
-/// that the link can be shared. The page is not reloaded.
+/// Makes the page's URL a shareable link to this playground session, without a reload. The
+/// session's recording and an optional lesson file go into the URL's fragment.
 pub fn bring(recording: &str, lesson: Option<&str>) {
     let lesson = lesson.map(|text| format!("~{}", to_base64url(text.as_bytes()))).unwrap_or_default();
     if let Ok(history) = window().history() {
@@ -216,7 +217,7 @@ pub fn window() -> Window {
     web_sys::window().expect("the page runs in a window")
 }
 
-/// Whether a media query holds now.
+/// Tells whether a CSS media query currently matches.
 pub fn media(query: &str) -> bool {
     window().match_media(query).ok().flatten().is_some_and(|list| list.matches())
 }

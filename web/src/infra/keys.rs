@@ -9,9 +9,9 @@ use super::address::window;
 /// A key so soon after another is part of a line that the visitor is typing, ms.
 const TYPING_MS: f64 = 600.0;
 
-/// Installs the page's permanent handler of keyboard shortcuts, which calls `pressed` with a key's
-/// name and whether the key followed a pause in typing. While an input field has the focus, only
-/// Escape is reported. While another element has the focus, only letters and Escape are.
+/// Installs the page's permanent handler of keyboard shortcuts. `pressed` receives the key's name,
+/// and true if the key came after a pause rather than in the middle of typing. A focused input
+/// field lets only Escape through. Any other focused element lets letters through too.
 pub fn listen(pressed: Callback<(String, bool)>) {
     let Some(document) = window().document() else { return };
     let mut last_ms = 0.0;

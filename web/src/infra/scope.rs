@@ -19,7 +19,8 @@ pub trait Work {
     /// Does the web worker's periodic work. A timer calls it in real time, not simulated time.
     fn tick(&mut self);
 
-    /// Handles a line that a Python interpreter has sent. The default ignores it.
+    /// Handles a line that a Python interpreter has sent to this web worker. The default ignores
+    /// it.
     #[doc(hidden)]
     fn hear(&mut self, _line: &str) {}
 }
@@ -29,7 +30,7 @@ pub fn scope() -> DedicatedWorkerGlobalScope {
     js_sys::global().unchecked_into()
 }
 
-/// Milliseconds since the worker began.
+/// Returns the real, not simulated, time in milliseconds since the web worker started.
 pub fn wall_ms(scope: &DedicatedWorkerGlobalScope) -> f64 {
     scope.performance().map_or(0.0, |performance| performance.now())
 }

@@ -6,8 +6,8 @@ use wasm_bindgen::prelude::Closure;
 use web_sys::{Element, IntersectionObserver, IntersectionObserverEntry};
 use yew::prelude::*;
 
-/// Tracks, as a hook, whether the element `place` is in the viewport. Returns true until the
-/// browser's first report.
+/// Returns whether the element `place` is in the browser's viewport, as a UI hook. The element
+/// counts as visible until the browser first reports on it.
 #[hook]
 pub fn use_seen(place: &NodeRef) -> bool {
     let is_seen = use_state_eq(|| true);

@@ -4,7 +4,7 @@ use js_sys::{ArrayBuffer, Uint8Array};
 use wasm_bindgen::prelude::*;
 use web_sys::{BinaryType, DedicatedWorkerGlobalScope, Event, MessageEvent, WebSocket};
 
-/// An event of a WebSocket.
+/// An event on a WebSocket: it opened, received a message or closed.
 #[derive(Clone, Debug)]
 pub enum Heard {
     Opened,

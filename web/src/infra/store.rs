@@ -56,16 +56,16 @@ impl Store {
         Some(path)
     }
 
-    /// Reads a file's current text from local storage. If the browser refused to save the last
-    /// change, it returns the in-memory text instead, unless another tab has since changed the
-    /// file.
+    /// Returns a file's latest text, normally from the browser's local storage. An edit that the
+    /// browser refused to store takes precedence, unless another tab has changed the file since.
     fn current_text(&self, path: &str) -> Option<String> {
         let stored = read(path);
         let is_outdated = self.refused.iter().any(|(other, text)| other == path && *text == stored);
         if is_outdated { self.text(path).map(str::to_owned) } else { stored }
     }
 
-    /// Reads the storage, which another tab may have changed, and returns the changes.
+    /// Reloads the user's files from the browser's local storage, where another tab may have
+    /// changed them. Returns the changed files.
     pub fn refresh(&mut self) -> FileChanges {
         let Some(storage) = storage() else { return FileChanges::new() };
         let keys = (0..storage.length().unwrap_or(0)).filter_map(|at| storage.key(at).ok()?);

@@ -19,7 +19,8 @@ pub fn read(lesson: u8, file: Option<&str>) -> Option<String> {
     entry.strip_prefix(&entry_header(lesson, file)).map(str::to_owned)
 }
 
-/// Saves the recording of the open lesson in session storage, ignoring failure.
+/// Saves `recording`, the visitor's actions in a lesson, in the browser's session storage, so that
+/// they survive a reload. `lesson` and `file` identify the lesson. A failure is ignored.
 pub fn write(lesson: u8, file: Option<&str>, recording: &str) {
     // Storage that is full or refused only costs the work at a reload.
     storage().inspect(|storage| _ = storage.set_item(KEY, &(entry_header(lesson, file) + recording)));

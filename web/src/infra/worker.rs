@@ -76,8 +76,9 @@ impl Engine {
     }
 }
 
-/// Takes the engine's worker that the page's script has already started, so that both load at once.
-/// Returns `None` if there is none or it was taken before.
+/// Takes the web worker for the simulation engine, which the page's script starts early so that the
+/// engine and the user interface load in parallel. Returns `None` if there is none or it was
+/// already taken.
 fn take_preloaded_worker() -> Option<Worker> {
     let (window, name) = (window(), JsValue::from_str("engine"));
     let worker = Reflect::get(&window, &name).ok()?.dyn_into::<Worker>().ok()?;

@@ -4,8 +4,9 @@ use std::fmt::Write as _;
 
 use super::{DAY_MS, Item, MONTHS, WEEKDAYS, is_number};
 
-/// A formatter of timestamps by Java patterns, following the rules of either `DateTimeFormatter` or
-/// `SimpleDateFormat`. It holds the time zone's offset and names as of the time to be formatted.
+/// A formatter of timestamps by the patterns of Java's `DateTimeFormatter` or `SimpleDateFormat`.
+/// Its time zone offset and names are fixed, so they must be right for the timestamp being
+/// formatted.
 #[expect(missing_debug_implementations, reason = "it holds a closure")]
 pub struct Writer<'a> {
     pub offset_seconds: i32,
@@ -32,7 +33,8 @@ struct Time {
 }
 
 impl Writer<'_> {
-    /// Formats a time by a pattern. The error is a pattern letter for which the value has no field.
+    /// Formats the time `epoch_ms` by the parsed pattern `items`. Fails with the offending letter
+    /// if the pattern asks for a field that the value lacks, such as the hour of a plain date.
     pub fn write(&self, items: &[Item], epoch_ms: i64) -> Result<String, char> {
         let local_ms = epoch_ms.saturating_add(i64::from(self.offset_seconds) * 1000);
         let time = Time::new(local_ms.div_euclid(DAY_MS), local_ms.rem_euclid(DAY_MS));
@@ -40,8 +42,8 @@ impl Writer<'_> {
         self.write_items(items, &time, &mut text).map(|()| text)
     }
 
-    /// Appends the formatted time to `text`. Fails with the letter of an unsupported field, unless
-    /// it is in an optional section, which is then left out.
+    /// Formats `time` by the pattern `items`, and appends it to `text`. The error is the pattern
+    /// letter of an unsupported field. An optional section with such a field is omitted instead.
     fn write_items(&self, items: &[Item], time: &Time, text: &mut String) -> Result<(), char> {
         for item in items {
             match *item {
@@ -62,7 +64,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Returns the value of the numeric field written as `count` repetitions of `letter`.
+    /// Returns the number that a field of a Java date pattern stands for. For `yy`, `letter` is
+    /// `y`, `count` is 2, and the result is the two-digit year.
     fn numeric_field(&self, time: &Time, letter: char, count: usize) -> i64 {
         let (hour, nanos) = (time.day_ms / 3_600_000, time.day_ms % 1000 * 1_000_000);
         let year = |year: i64| if count == 2 { year.rem_euclid(100) } else { year };
@@ -96,7 +99,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Formats a textual field, such as a month name or a zone offset.
+    /// Formats a non-numeric field of a Java date pattern, in which `letter` is repeated `count`
+    /// times. For example, `MMM` gives `Jan`.
     fn text_field(&self, time: &Time, letter: char, count: usize) -> String {
         let name = |full: &str| match count {
             ..=3 => full[..3].to_owned(),
@@ -127,8 +131,8 @@ impl Writer<'_> {
 }
 
 impl Time {
-    /// Computes the Gregorian calendar fields from days since 1970 and milliseconds since midnight.
-    /// Internally it counts years from March, so that a leap day comes last.
+    /// Computes the Gregorian calendar fields, such as year, month and weekday, from days since
+    /// 1970 and milliseconds since midnight.
     fn new(epoch_days: i64, day_ms: i64) -> Self {
         let shifted = epoch_days + 719_468;
         let (era, of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));

@@ -29,7 +29,8 @@ pub(super) struct Buffer {
     is_queued: bool,
 }
 
-/// The state of a buffer that is stuck at a batch that cannot be decoded.
+/// A fetched batch that the consumer cannot decode, and that blocks its partition until it is
+/// retried or skipped.
 #[derive(Clone, Copy, Debug)]
 struct Unreadable {
     /// The offset to go on at if the caller skips the batch.
@@ -107,9 +108,10 @@ impl Position {
         }
     }
 
-    /// Decodes up to `room` buffered records, passes them to `take` and subtracts their number from
-    /// `room`. Stops early once `expansion`, a running total of the bytes added by decompression,
-    /// reaches the limit for one poll. The error says why the next batch cannot be read.
+    /// Decodes this partition's buffered records for a poll, and passes each to `take`. Updates two
+    /// per-poll counters, and stops when either reaches its limit: `room`, the records still
+    /// wanted, and `expansion`, the bytes added by decompression. Fails if the next batch is
+    /// unreadable.
     fn read(
         &mut self,
         (topic, partition): &TopicPartition,

@@ -88,7 +88,8 @@ impl ExplicitCommits {
         id
     }
 
-    /// Removes the first waiting commit and records its outcome.
+    /// Completes the oldest pending offset commit that the application requested, and stores its
+    /// outcome for the application.
     fn finish(&mut self, outcome: Result<(), ErrorCode>) {
         self.outcomes.extend(self.waiting.pop_front().map(|commit| (commit.id, outcome)));
     }
@@ -99,7 +100,8 @@ impl ExplicitCommits {
         self.outcomes.extend(unsent.map(|commit| (commit.id, Err(error))));
     }
 
-    /// Finishes the commit in flight or schedules its retry. Ignores responses to other requests.
+    /// Handles the result of an OffsetCommit request: completes the commit in flight, or schedules
+    /// a retry for `retry_at`. Ignores responses to other requests.
     pub fn answered(&mut self, request: RequestId, error: Option<ErrorCode>, retry_at: Instant) {
         if self.request.take_if(|id| *id == request).is_none() {
             return;
@@ -140,8 +142,8 @@ impl Consumer {
         std::mem::take(&mut self.chosen_commits.outcomes)
     }
 
-    /// Sends the next of the offset commits that the caller has queued, if it is due and none is in
-    /// flight.
+    /// Sends the next offset commit that the application has queued, if it is due and no such
+    /// commit is in flight.
     pub(super) fn send_chosen_commit(&mut self, now: Instant) {
         self.chosen_commits.not_before.take_if(|at| *at <= now);
         while self.chosen_commits.request.is_none() {

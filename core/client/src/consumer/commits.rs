@@ -128,15 +128,15 @@ impl Consumer {
         Some(id)
     }
 
-    /// Tells whether the final commit before rejoining or leaving the group must wait for the
-    /// caller's queued commits, or for the caller to finish a revocation.
+    /// Tells whether the commit made before rejoining or leaving the group has to wait for the
+    /// application. It waits while the application has commits queued, or is still handling revoked
+    /// partitions.
     fn last_commit_waits(&self) -> bool {
         !self.chosen_commits.is_empty() || self.awaits_revocation() && !self.closing
     }
 
-    /// Returns the next deadline of the final offset commit before the consumer rejoins or leaves
-    /// its group. That is the time either to send the commit or to give it up. Returns `None` if no
-    /// such commit is pending.
+    /// Returns when to send, or to give up on, the offset commit that the consumer makes before it
+    /// rejoins or leaves its group. Returns `None` if no such commit is pending.
     pub(super) fn last_commit_deadline(&self) -> Option<Instant> {
         let FinalCommit { not_before, asked, until } = self.last_commit.as_ref()?;
         Some(if asked.is_some() || self.last_commit_waits() { *until } else { *not_before.min(until) })

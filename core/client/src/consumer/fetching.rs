@@ -67,9 +67,9 @@ impl Consumer {
         }
     }
 
-    /// Tells whether the buffers have room for another fetch. If necessary, it makes room by
-    /// dropping the buffered records of partitions that the caller has stopped with
-    /// `Consumer::hold`.
+    /// Tries to make room in the record buffers for another fetch, and returns whether there is
+    /// room. If needed, drops the buffered records of partitions that the application has put on
+    /// hold, to be fetched again later.
     fn make_room(&mut self) -> bool {
         let bytes_max = usize::try_from(self.config.fetch_max_bytes).unwrap_or(0).max(1);
         let has_room = |positions: &mut dyn Iterator<Item = &Position>| {
@@ -90,6 +90,8 @@ impl Consumer {
         true
     }
 
+    /// Sends a Fetch request to the broker `leader`. Each partition is paired with the offset to
+    /// fetch from.
     fn send_fetch(&mut self, now: Instant, leader: i32, partitions: Vec<(TopicPartition, i64)>) {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (place @ (topic, partition), fetch_offset) in &partitions {
@@ -127,6 +129,8 @@ impl Consumer {
         }
     }
 
+    /// Buffers the records of a Fetch response, and handles each partition's error. `asked` has the
+    /// requested offsets; a partition whose position has moved since is ignored.
     pub(super) fn handle_fetch_response(
         &mut self,
         now: Instant,
@@ -178,9 +182,9 @@ impl Consumer {
         self.rotate_fetch_order(now, &shares);
     }
 
-    /// Keeps fetching fair: if a Fetch response was full, moves the partitions that got data to the
-    /// end of the fetch order. A broker fills a response in the request's order, and lets only its
-    /// first batch exceed the limits (KIP-74).
+    /// Prevents partitions from starving: after a full Fetch response, moves those that got data,
+    /// as listed in `shares`, to the end of the fetch order. Order matters because a broker fills a
+    /// response in request order, and lets only its first batch exceed the limits (KIP-74).
     fn rotate_fetch_order(&mut self, now: Instant, shares: &FetchTally) {
         let room = self.config.fetch_max_bytes.saturating_sub(self.config.max_partition_fetch_bytes);
         if shares.has_starved || shares.bytes > usize::try_from(room).unwrap_or(0) {
@@ -200,7 +204,8 @@ impl Consumer {
     }
 
     /// Buffers a partition's fetched batches and advances its fetch position. Skips control
-    /// batches, and aborted ones under `read_committed`.
+    /// batches, and aborted batches under `read_committed`. `shares` tallies which partitions got
+    /// data, to keep fetching fair.
     fn buffer_batches(&mut self, partition: &TopicPartition, data: &PartitionData, shares: &mut FetchTally) {
         let read_committed = self.config.read_committed;
         let Some(position) = self.positions.get_mut(partition) else { return };
@@ -279,7 +284,8 @@ impl AbortedTransactions {
         Self { ahead: ahead.into(), open: SmallSet::new() }
     }
 
-    /// Marks as open the aborted transactions that begin at or before `offset`.
+    /// Notes that reading has reached `offset`. Each aborted transaction that has begun by then
+    /// takes effect, so that its producer's records are skipped until the abort marker.
     fn advance_to(&mut self, offset: i64) {
         while let Some((_, producer_id)) = self.ahead.pop_front_if(|(first, _)| *first <= offset) {
             self.open.insert(producer_id);

@@ -43,9 +43,9 @@ impl Consumer {
         self.gaps.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Takes the end offset of the last range from which compaction had removed records, if one was
-    /// fetched since the last call. Markers and aborted records that are still in the log do not
-    /// count as removed.
+    /// Returns the end offset of the latest compaction gap that the consumer has fetched past since
+    /// the last call, if any. Offsets skipped because they hold transaction markers or aborted
+    /// records are not such gaps.
     #[doc(hidden)]
     pub fn take_compacted_end(&mut self, partition: &TopicPartition) -> Option<i64> {
         self.positions.get_mut(partition)?.compacted_end.take()
@@ -69,9 +69,9 @@ impl Consumer {
         self.session.cluster().topics.get(&partition.0).is_some_and(|topic| position.is_replaced_by(topic.id))
     }
 
-    /// Detects recreated topics and skipped offsets, and queues reports of them if the caller has
-    /// asked for those. Each position remembers its topic's id, and moves to the partition's start
-    /// when that id changes.
+    /// Detects where the consumer may have missed records, because a topic was recreated or an
+    /// offset reset skipped ahead. A recreated topic, recognised by its new id, is normally read
+    /// again from its start. Each gap is queued for the application if gap reporting is enabled.
     pub(super) fn find_gaps(&mut self) {
         let reports_gaps = self.gaps.is_some();
         let caller_decides = !reports_gaps && self.config.auto_offset_reset == AutoOffsetReset::None;

@@ -12,7 +12,8 @@ use crate::membership::{Membership, MembershipEvent};
 use crate::producer::GroupOffsets;
 use crate::session::Topics;
 
-/// A change of the assignment; see [`Consumer::announce_rebalances`].
+/// A notice that a consumer's partitions have been assigned, are being revoked or were lost; see
+/// [`Consumer::announce_rebalances`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rebalance {
     /// These partitions are added. Each begins at its committed offset.
@@ -122,8 +123,9 @@ impl Consumer {
         }
     }
 
-    /// Prepares for a rebalance: suspends polling unless it is cooperative, schedules a final
-    /// commit, and announces the partitions to be revoked.
+    /// Prepares the consumer to give up partitions in a rebalance. Schedules a final offset commit,
+    /// and tells the application which partitions will be revoked. An eager rebalance also suspends
+    /// polling.
     fn prepare_rebalance(&mut self, now: Instant) {
         let Some(membership) = &self.membership else { return };
         self.suspended = !membership.is_cooperative();

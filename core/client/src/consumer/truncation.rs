@@ -20,7 +20,8 @@ const VERSIONS: (i16, i16) = (3, 4);
 const DOUBT_MAX_MS: i64 = 120_000;
 
 impl Consumer {
-    /// Asks each new partition leader for the end offset of the epoch that was last consumed.
+    /// Checks for log truncation after leader changes (KIP-320). Asks each new partition leader for
+    /// the end offset of the leader epoch that was last consumed.
     pub(super) fn validate_positions(&mut self, now: Instant) {
         let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i32)>> = SmallMap::new();
         let mut is_outdated = false;
@@ -85,8 +86,8 @@ impl Consumer {
         }
     }
 
-    /// Validates positions against an OffsetForLeaderEpoch response, and handles any truncation
-    /// that it shows.
+    /// Validates the consumer's positions against an OffsetForLeaderEpoch response, and handles any
+    /// log truncation that it shows.
     pub(super) fn epoch_ends_found(&mut self, now: Instant, asked: &[(TopicPartition, i32)], reply: &Reply) {
         let answer = match reply.decode::<OffsetForLeaderEpochResponse>() {
             Ok(answer) => answer,

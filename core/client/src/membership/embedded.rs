@@ -34,9 +34,9 @@ pub(super) struct EmbeddedProtocol {
 
 #[doc(hidden)]
 impl Membership {
-    /// Creates a member, not yet joined, of a group whose protocol type is not `consumer`, such as
-    /// Connect's. Each rebalance waits for [`Membership::join_now`], while heartbeats keep the
-    /// session alive.
+    /// Creates an unjoined group member whose caller implements the group's protocol, as Connect
+    /// does. `protocol_type` takes the place of `consumer`. In a rebalance, the member keeps
+    /// sending heartbeats, but rejoins only on [`Membership::join_now`].
     pub fn embedded(config: MembershipConfig, protocol_type: Str) -> Self {
         let embedded =
             EmbeddedProtocol { protocol_type, protocols: Vec::new(), protocol_name: None, step: None };
@@ -52,20 +52,21 @@ impl Membership {
         }
     }
 
-    /// Returns the protocol that the coordinator chose for this generation.
+    /// Returns the name of the protocol that the coordinator chose for this generation of a
+    /// non-consumer group, such as Connect's.
     pub fn embedded_protocol(&self) -> Option<&str> {
         self.embedded.as_ref()?.protocol_name.as_deref()
     }
 
-    /// Takes the pending rebalance action, if any, for a group whose protocol is not the
-    /// consumer's. The caller must then compute the group's assignment as its leader, or adopt its
-    /// own assignment.
+    /// Takes the rebalance action that the application must perform, if any: computing the
+    /// assignment as group leader, or adopting its own assignment. Only for groups with their own
+    /// assignment protocol, such as Connect's.
     pub fn take_embedded_step(&mut self) -> Option<EmbeddedStep> {
         self.embedded.as_mut()?.step.take()
     }
 
-    /// Sends a SyncGroup request with the assignments that the caller has computed as group leader.
-    /// This completes [`EmbeddedStep::Lead`].
+    /// Sends a SyncGroup request with each member's encoded assignment. Call it when
+    /// `EmbeddedStep::Lead` has asked the caller, as group leader, to compute the assignments.
     pub fn assign(&mut self, now: Instant, session: &mut Session, assignments: Vec<(Str, Bytes)>) {
         if matches!(self.state, State::AwaitingCaller) {
             let each = |(member_id, assignment)| SyncGroupRequestAssignment { member_id, assignment };

@@ -17,7 +17,8 @@ const RECORD_OVERHEAD: usize = 32;
 const INLINE_HEADERS: usize = 8;
 const SPARE_BUILDERS_MAX: usize = 8;
 
-/// Records that wait for metadata or for memory, in the order of their ids.
+/// The producer's queue of records that are not yet in a batch, because they wait for topic
+/// metadata or buffer memory. It is ordered by record id.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnassignedRecords {
     /// The records, each with the deadline of its `max.block.ms`.
@@ -52,7 +53,8 @@ impl UnassignedRecords {
     }
 }
 
-/// A topic's partitioner state and the time of its last use.
+/// A producer's state for one topic: its sticky or next round-robin partition, and when the topic
+/// was last used.
 #[derive(Clone, Debug)]
 pub(super) struct TopicUse {
     sticky: Option<Sticky>,
@@ -62,7 +64,8 @@ pub(super) struct TopicUse {
 }
 
 impl Producer {
-    /// Returns the memory, in bytes, of the records that have no outcome yet.
+    /// Returns the memory, in bytes, of the records that have been neither acknowledged nor failed
+    /// yet.
     pub fn buffered_bytes(&self) -> usize {
         self.batched_bytes + self.unassigned.bytes
     }
@@ -78,7 +81,8 @@ impl Producer {
         used == 0 || self.options.buffer_memory.is_none_or(|limit| used.saturating_add(more) <= limit)
     }
 
-    /// Copies a record into a batch, unless it has to wait for metadata, memory or other records.
+    /// Copies a record straight into its partition's batch. Returns `None` if the record must wait
+    /// for topic metadata, for buffer memory, or behind earlier waiting records.
     pub fn try_append(&mut self, now: Now, record: BorrowedRecord<'_>) -> Option<RecordId> {
         let is_next = self.unassigned.is_empty() && self.accepts_records() && self.has_room_for(record);
         let partitions = self.partitions_for(record).filter(|_| is_next)?;
@@ -88,7 +92,8 @@ impl Producer {
         Some(id)
     }
 
-    /// Queues a record to wait for metadata or buffer memory, for at most `max.block.ms`.
+    /// Queues a record that cannot join a partition's batch yet, for lack of metadata or buffer
+    /// memory. It waits for at most `max.block.ms`.
     pub(super) fn keep_unassigned(&mut self, now: Instant, id: RecordId, record: ProducerRecord) {
         if let Some(topic) = self.topics.get_mut(&record.topic) {
             topic.used_at = now;
@@ -109,17 +114,17 @@ impl Producer {
         self.unassigned.records.push_back((id, record, now.plus_ms(self.config.max_block_ms)));
     }
 
-    /// Returns when to recheck the records that wait for metadata or memory, even if no metadata
-    /// arrives. That is at once if enough memory has become free, and otherwise when the oldest
-    /// record times out.
+    /// Returns when to next process the records that are not yet in a batch because they wait for
+    /// metadata or memory. That is now if enough memory has become free, and otherwise when the
+    /// oldest record times out.
     pub(super) fn unassigned_deadline(&self) -> Option<Instant> {
         let (.., give_up) = self.unassigned.records.front()?;
         let has_room = self.unassigned.needed_bytes.is_some_and(|bytes| self.fits(self.batched_bytes, bytes));
         Some(if has_room { Instant(0) } else { *give_up })
     }
 
-    /// Moves the records that wait for metadata or buffer memory into batches where possible, and
-    /// fails those that have waited too long.
+    /// Moves records that were waiting for metadata or buffer memory into batches, where possible.
+    /// Fails records that have waited too long.
     pub(super) fn assign(&mut self, now: Now) {
         let updates = self.session.metadata_updates();
         let has_new_metadata = std::mem::replace(&mut self.unassigned.metadata_updates, updates) != updates;
@@ -132,8 +137,8 @@ impl Producer {
         }
     }
 
-    /// Moves waiting records into batches as metadata and memory allow, and fails those refused or
-    /// timed out.
+    /// Moves the records that wait for topic metadata or buffer memory into batches, as far as both
+    /// now allow. Fails a record if it has timed out or its topic has a non-retriable error.
     fn assign_waiting(&mut self, now: Now) {
         let mut kept = Vec::new();
         self.unassigned.needed_bytes = None;
@@ -171,10 +176,10 @@ impl Producer {
         kept.into_iter().rev().for_each(|waiting| self.unassigned.records.push_front(waiting));
     }
 
-    /// Stops tracking the topics that have no queued records and are either deleted or unused for
-    /// `idle_ms`. Then enables topic auto-creation if a topic with queued records does not exist.
-    /// The order matters: auto-creation applies to every tracked topic, and would recreate the
-    /// deleted ones.
+    /// Stops requesting metadata for topics that have no queued records and are deleted or unused
+    /// for `idle_ms`. Only then enables auto-creation, if queued records need a missing topic.
+    /// Auto-creation covers every requested topic, so the reverse order would recreate deleted
+    /// topics.
     fn forget_topics(&mut self, now: Instant, idle_ms: i64) {
         let batched = self.queues.iter().filter(|(_, queue)| !queue.batches.is_empty());
         let mut busy: BTreeSet<&Str> = batched.map(|((topic, _), _)| topic).collect();
@@ -201,6 +206,9 @@ impl Producer {
         (count > 0 && record.partition.is_none_or(|partition| partition < count)).then_some(count)
     }
 
+    /// Chooses a record's partition. An explicit partition takes precedence, then a custom
+    /// partitioner, then the key's hash if partitioning is by key. Other records get the
+    /// round-robin or sticky partition.
     fn choose_partition(&mut self, record: BorrowedRecord<'_>, partitions: i32) -> i32 {
         let own = || self.options.partitioner.as_ref()?.partition(record, partitions);
         let key = record.key.filter(|_| self.options.partitioning == Partitioning::ByKey);
@@ -237,8 +245,8 @@ impl Producer {
         }
     }
 
-    /// Chooses the record's partition and appends the record to a batch. `headers` holds the
-    /// record's headers in the form that the batch builder takes.
+    /// Chooses the record's partition, out of the topic's `partitions`, and appends the record with
+    /// `headers` to a batch. Fails its delivery if it is too large or names an unknown partition.
     fn append_with(
         &mut self,
         now: Now,

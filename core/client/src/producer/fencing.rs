@@ -18,7 +18,8 @@ use crate::assignor::TopicPartition;
 /// The highest epoch that Kafka gives to a producer.
 const FENCE_EPOCH: i16 = i16::MAX - 1;
 
-/// The producers to fence, and the topics in which to fence them.
+/// The ids of other idempotent producers that this producer must fence, and the topics that are to
+/// refuse their writes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fences {
     producer_ids: Vec<i64>,
@@ -26,7 +27,9 @@ pub(super) struct Fences {
 }
 
 impl Fences {
-    /// Encodes the fence that must precede the queue's next batch, if there is one.
+    /// Builds a batch that fences another producer out of the partition, by using that producer's
+    /// id with a very high epoch. It must be sent before the queue's next batch. Returns `None` if
+    /// no fencing is due.
     pub fn build_next(
         &self,
         topic: &Str,
@@ -45,8 +48,10 @@ impl Fences {
 }
 
 impl Producer {
-    /// Sets the producers to fence in each partition of `topics`, before the next write to it. Each
-    /// fence repeats one record. Call it on an idle producer without transactions.
+    /// Arranges for the partitions of `topics` to reject the idempotent producers `producer_ids`.
+    /// Before its next write to a partition, this producer sends a batch under each of those ids
+    /// with a very high epoch. A batch cannot be empty, so each duplicates one record. Call it on
+    /// an idle producer without transactions.
     #[doc(hidden)]
     pub fn fence(&mut self, mut producer_ids: Vec<i64>, topics: &[Str]) {
         debug_assert!(self.is_idle() && self.transactions.is_none());
@@ -57,7 +62,9 @@ impl Producer {
         self.fences = Fences { producer_ids, topics: topics.to_vec() };
     }
 
-    /// Handles the response to a fence. An error counts against the batch that waits behind it.
+    /// Handles the result of fencing `producer_id` on a partition, which is done by producing a
+    /// batch with that id and a very high epoch. If fencing failed, the partition's first queued
+    /// batch is retried or failed as if it had got the error itself.
     pub(super) fn settle_fence(
         &mut self,
         now: Instant,

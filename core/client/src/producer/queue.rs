@@ -46,6 +46,8 @@ pub(super) struct Sequence {
 }
 
 impl Batch {
+    /// Creates a producer batch that collects its records in `builder`, with no sequence number
+    /// yet.
     pub fn new(builder: BatchBuilder, created: Instant, retries_left: u32) -> Self {
         Self {
             builder,
@@ -90,6 +92,8 @@ pub(super) struct PartitionQueue {
 }
 
 impl PartitionQueue {
+    /// Creates an empty queue of one partition's batches. `next_sequence` is the idempotent
+    /// producer's sequence number for the first record.
     pub fn new(next_sequence: i32, batch_bytes_max: usize) -> Self {
         let batches = VecDeque::new();
         Self {
@@ -144,9 +148,9 @@ impl PartitionQueue {
             && self.batches.get(self.in_flight).is_some_and(|next| next.sequence.is_none() && is_known(next))
     }
 
-    /// Removes and returns the batch at `index`, which has failed for good. If a broker may still
-    /// append it, the batches sent after it are marked: a sequence error no longer proves that they
-    /// were not appended.
+    /// Removes and returns the batch at `index`, which will not be retried. If a broker may still
+    /// append that batch, the batches sent after it are flagged as uncertain. For a flagged batch,
+    /// a sequence error does not prove that it is absent from the log.
     pub fn give_up(&mut self, index: usize) -> Option<Batch> {
         let batch = self.batches.remove(index)?;
         if batch.is_in_doubt {

@@ -13,7 +13,8 @@ use super::{BatchDelivery, DeliveryError, Producer, RecordId};
 use crate::assignor::TopicPartition;
 
 impl DeliveryError {
-    /// Tells whether a record's own size, key or timestamp is at fault, so that others may succeed.
+    /// Tells whether the send failed because of a record's own size, key or timestamp, so that
+    /// other records may still succeed.
     #[doc(hidden)]
     pub fn is_of_record(&self) -> bool {
         use ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge, RecordListTooLarge};
@@ -26,9 +27,9 @@ impl DeliveryError {
 }
 
 impl Producer {
-    /// Splits a batch that the broker refused. The records at the indexes `named` fail, and the
-    /// others are queued in the batch's place. If none is named, halves the batch to find the
-    /// record at fault.
+    /// Separates the bad records of a batch that the broker refused, so that the rest can be
+    /// retried. `named` holds the indexes of the records that the broker blamed; those fail with
+    /// `error`. If it blamed none, the batch is halved to find the bad record.
     pub(super) fn isolate_refused(
         &mut self,
         now: Instant,
@@ -82,10 +83,10 @@ impl Producer {
 }
 
 impl PartitionQueue {
-    /// Renumbers the sequences of the batches from index `next` on, after the batch `shrunk` was
-    /// cut to `kept` records. Does nothing if a broker may have seen any of those later batches.
-    /// The gap then remains, and the broker refuses the batch after it. That batch is resent under
-    /// a new producer id, or its transaction is aborted.
+    /// Closes the gap in sequence numbers left when the batch `shrunk` was cut to `kept` records,
+    /// by renumbering the queued batches from index `next` on. Does nothing if a broker may already
+    /// have seen one of them. The broker then refuses the batch after the gap, which leads to a
+    /// resend under a new producer id or aborts the transaction.
     fn close_gap(&mut self, next: usize, shrunk: &Batch, kept: i32) {
         let Some(sequence) = shrunk.sequence else { return };
         let is_unseen = |batch: &Batch| {

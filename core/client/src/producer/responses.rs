@@ -53,9 +53,10 @@ impl Producer {
         }
     }
 
-    /// Returns the base offset or the error of each partition in `places`, from a Produce response.
-    /// Partitions for which it names the current leader are added to `redirected` (KIP-951). The
-    /// indexes of the records that it rejects are added to `invalid` (KIP-467).
+    /// Reads a Produce response, and returns the base offset or error for each partition in
+    /// `places`. Partitions whose leader was updated from the response are added to `redirected`
+    /// (KIP-951). `invalid` receives the indexes of individually rejected records within their
+    /// batches (KIP-467).
     fn outcomes(
         &mut self,
         now: Instant,
@@ -105,8 +106,8 @@ impl Producer {
         outcomes
     }
 
-    /// Removes an acknowledged batch from its queue and reports its records as written from
-    /// `offset`.
+    /// Reports an acknowledged batch as delivered at the base offset `offset`, and dequeues it. The
+    /// batch is at `index` in the queue of the partition `place`.
     fn complete_batch(&mut self, now: Instant, place: TopicPartition, index: usize, offset: i64) {
         let Some(queue) = self.queues.get_mut(&place) else { return };
         let Some(batch) = queue.batches.remove(index) else { return };

@@ -90,7 +90,8 @@ impl Producer {
         }
     }
 
-    /// Returns the batches that are due, by leader, for the leaders whose links are open.
+    /// Returns the batches that are ready to send, grouped by their leader's broker id. Leaders
+    /// without an open connection are left out, and connected to for later.
     fn due_batches(&mut self, now: Instant) -> SmallMap<i32, Vec<DueBatch>> {
         let is_due = |place, queue| self.next_batch_due(place, queue).is_some_and(|due| due <= now);
         let due = self.queues.iter().filter(|(place, queue)| is_due(place, queue));
@@ -203,8 +204,8 @@ impl Producer {
         self.in_flight.insert(id, (leader, places));
     }
 
-    /// Encodes a partition's next batch, and assigns its sequence if it has none. A fence that is
-    /// due goes in its place.
+    /// Encodes a partition's next batch, and assigns its sequence number if it has none. If another
+    /// producer must first be fenced out of the partition, returns the batch that does so instead.
     fn build_next_batch(&mut self, place: &TopicPartition, compressors: &Compressors) -> Option<Records> {
         let topic_id = self.topic_id(&place.0);
         let queue = self.queues.get_mut(place)?;

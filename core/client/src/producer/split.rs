@@ -30,9 +30,9 @@ impl PartitionQueue {
     }
 }
 
-/// Copies the records whose indexes `is_kept` selects into new batches, starting another whenever
-/// `fits` is false. Their sequence numbers count up from the original's base sequence. Returns
-/// `None` if the batch cannot be read.
+/// Rebuilds a producer batch as new batches, to split it or to drop records. `is_kept` selects
+/// records by index. `fits` tells whether a new batch has room for the next record. Sequence
+/// numbers count up from the original's base sequence. Returns `None` if `batch` cannot be read.
 pub(super) fn rebatch(
     batch: &Batch,
     compressors: &Compressors,

@@ -109,8 +109,8 @@ impl OpenTransaction {
 }
 
 impl Transactions {
-    /// Tells whether a partition's batches may be sent. The partition must have been added to the
-    /// open transaction, and that must still be able to commit.
+    /// Tells whether batches may be sent to `place`, a topic and partition. The partition must have
+    /// been added to the open transaction, and the transaction must still be able to commit.
     pub fn admits(&self, place: &(Str, i32)) -> bool {
         self.open.as_ref().is_some_and(|open| !open.must_abort() && open.added.contains(place))
     }
@@ -173,8 +173,9 @@ impl Producer {
         self.open_transaction().map(|open| open.commits = Some(false)).is_some()
     }
 
-    /// Returns the open transaction, unless its commit or abort has already been requested. Also
-    /// marks the producer as needing a tick.
+    /// Returns the current transaction for the caller to change; `None` if there is none, or its
+    /// commit or abort was already requested. Schedules a tick, so that the producer acts on the
+    /// change.
     fn open_transaction(&mut self) -> Option<&mut OpenTransaction> {
         self.needs_tick = true;
         self.transactions.as_mut()?.open.as_mut().filter(|open| open.commits.is_none())

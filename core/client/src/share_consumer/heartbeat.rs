@@ -28,6 +28,8 @@ pub(super) struct Heartbeat {
 }
 
 impl Heartbeat {
+    /// Creates the heartbeat state of a share group member that subscribes to `topics` and has not
+    /// joined yet.
     pub fn new(group_id: Str, member_id: Str, topics: Vec<Str>) -> Self {
         Self {
             group_id,
@@ -84,7 +86,8 @@ impl Heartbeat {
         };
     }
 
-    /// Handles a FindCoordinator or heartbeat response. Fails only with a non-retriable error.
+    /// Handles the response to a share consumer's FindCoordinator or heartbeat request. Fails only
+    /// with a non-retriable error.
     pub fn answered(&mut self, now: Instant, session: &mut Session, reply: &Reply) -> Result<(), ErrorCode> {
         if self.asked.take_if(|id| *id == reply.id).is_none() || self.epoch == LEAVE_EPOCH {
             return Ok(());

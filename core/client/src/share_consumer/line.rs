@@ -21,7 +21,8 @@ const FETCH_MAX_BYTES: i32 = 52_428_800;
 /// The most acquired offsets of one partition in one response that are checked for gaps.
 const GAPS_MAX: usize = 1 << 20;
 
-/// A share session with one broker, with its acquired records and their acknowledgements.
+/// A share consumer's session with one broker, with the records acquired from that broker and their
+/// acknowledgements.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Line {
     broker: i32,
@@ -52,8 +53,9 @@ impl Line {
         self.asked == Some(reply.id)
     }
 
-    /// Queues an acknowledgement of the type `word` for the record that `receipt` identifies.
-    /// Returns false if the record is not currently acquired through this share session.
+    /// Queues a share consumer's acknowledgement of the record that `receipt` identifies. `word`
+    /// says whether to accept, release, reject or renew it. Returns false if the record is not
+    /// currently acquired through this share session.
     pub fn acknowledge(&mut self, receipt: Receipt, word: AcknowledgeType) -> bool {
         let is_held = if word == AcknowledgeType::Renew {
             self.held.contains(&receipt)
@@ -127,8 +129,8 @@ impl Line {
         })
     }
 
-    /// Records the id of the request just sent to this broker. A `request` of `None` means that the
-    /// broker is unknown and nothing was sent; the share session is then ended.
+    /// Records the id of the request now in flight to this broker. `None` means that sending failed
+    /// because the broker is unknown, which ends the share session.
     pub fn sent(&mut self, request: Option<RequestId>, inbox: &mut Inbox) {
         self.asked = request;
         if request.is_none() {
@@ -136,8 +138,9 @@ impl Line {
         }
     }
 
-    /// Handles a ShareFetch response. Returns false after an error, which calls for a metadata
-    /// refresh and a backoff.
+    /// Handles one broker's ShareFetch response, and puts its records and acknowledgement results
+    /// in `inbox`. Returns false after an error, in which case the caller should refresh the
+    /// metadata and back off.
     pub fn answered(
         &mut self,
         reply: &Reply,
@@ -185,9 +188,9 @@ impl Line {
         report_acknowledgements(inbox, ended.sent.into_iter().chain(ended.unsent), error);
     }
 
-    /// Adds the records that a ShareFetch response has acquired in one partition to `inbox`, and
-    /// skips the other records in its batches. An acquired offset that has no record is
-    /// acknowledged as a gap, or released if a batch is corrupt.
+    /// Queues in `inbox` the records of one partition that a ShareFetch response acquired for this
+    /// member. An acquired offset without a record is acknowledged as a gap. If a batch is corrupt,
+    /// such offsets are released instead, for another member to try.
     fn queue_records(
         &mut self,
         partition: TopicIdPartition,

@@ -41,9 +41,9 @@ struct Progress {
 }
 
 impl Monitor {
-    /// Begins to read the commits added to `__consumer_offsets` since the last polling round, and
-    /// returns the monitor's next state. That state holds a consumer, which takes over the
-    /// monitor's client session until the reading ends.
+    /// Starts consuming the commits added to `__consumer_offsets` since the last polling round.
+    /// Returns the lag monitor's next state, which holds the consumer. That consumer takes over the
+    /// monitor's broker connections until it finishes.
     pub(super) fn begin_reading(&mut self, now: Now) -> Step {
         for partition in std::mem::take(&mut self.unsampled) {
             self.tracker.sample(now.wall, partition, None);
@@ -73,8 +73,9 @@ impl Monitor {
         Step::Commits { reader, until: now.monotonic.plus_ms(READING_MS_MAX) }
     }
 
-    /// Ends a read of `__consumer_offsets`, skipping any unread commits, and goes on to request the
-    /// groups' members. The monitor takes back the client session that it had lent to `reader`.
+    /// Stops reading `__consumer_offsets`, skipping any unread commits, and starts the monitor's
+    /// next step: requesting the groups' members. The monitor takes back its broker connections,
+    /// which `reader` was using.
     pub(super) fn end_reading(&mut self, now: Now, mut reader: Consumer) -> Step {
         std::mem::swap(&mut self.session, reader.session());
         for (index, end) in std::mem::take(&mut self.offsets_topic.reading) {
@@ -139,8 +140,9 @@ impl OffsetsTopic {
         self.reading.is_empty() || self.is_denied
     }
 
-    /// Finishes reading a partition of `__consumer_offsets` for this polling round. If `position`
-    /// is short of `end`, it skips to `end` and notes that commits may have been missed.
+    /// Ends this polling round's read of partition `index` of `__consumer_offsets`. If the read
+    /// `position` has not reached the end offset `end`, the rest is skipped, and the partition is
+    /// flagged as possibly missing commits.
     fn end_partition(&mut self, index: i32, position: Option<i64>, end: i64) {
         if let Some(progress) = usize::try_from(index).ok().and_then(|index| self.partitions.get_mut(index)) {
             progress.has_gap = position < Some(end);
@@ -150,8 +152,8 @@ impl OffsetsTopic {
     }
 }
 
-/// Applies a `__consumer_offsets` record that commits or deletes an offset to the lag tracker.
-/// Returns `None` for other or unreadable records.
+/// Updates the lag tracker from one `__consumer_offsets` record. Returns `None` if the record is
+/// unreadable, or is neither an offset commit nor an offset deletion.
 fn replay(now: Timestamp, record: &ConsumerRecord, tracker: &mut Tracker) -> Option<()> {
     let key = GroupKey::decode(record.key.clone()?).ok()?;
     let (group, partition) = match &key {

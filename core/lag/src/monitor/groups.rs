@@ -50,8 +50,8 @@ pub(super) struct Groups {
 type Member = (Str, Str, Vec<(Str, i32)>);
 
 impl Monitor {
-    /// Sends ListGroups to every broker, and forgets the groups' coordinators until the responses
-    /// arrive.
+    /// Rediscovers the consumer groups by sending ListGroups to every broker. The known
+    /// coordinators are cleared, since the responses show which broker now coordinates each group.
     pub(super) fn list_groups(&mut self, now: Instant) {
         self.groups.known.values_mut().for_each(|group| group.coordinator = None);
         self.groups.silent = self.session.cluster().brokers.keys().copied().collect();
@@ -65,8 +65,9 @@ impl Monitor {
         }
     }
 
-    /// Forgets deleted groups, and asks the coordinators for the members of the remaining ones.
-    /// Also requests the offsets of groups whose commits cannot be read from `__consumer_offsets`.
+    /// Refreshes the lag monitor's view of the groups. It forgets deleted groups and asks the
+    /// coordinators for the other groups' members. It also requests any committed offsets that it
+    /// cannot read from `__consumer_offsets`.
     pub(super) fn ask_for_members(&mut self, now: Instant) {
         // A group whose coordinator cannot answer stays as it was last seen.
         let is_complete = self.groups.silent.is_empty() && self.session.is_ready();
@@ -145,7 +146,8 @@ impl Monitor {
         }
     }
 
-    /// Passes this round's group descriptions and polled offsets to the tracker.
+    /// Updates the lag tracker with the consumer group descriptions and committed offsets from the
+    /// latest poll of the cluster.
     pub(super) fn update_tracked_groups(&mut self, now: Timestamp) {
         self.tracker.describe(self.groups.known.clone());
         for (id, offsets) in std::mem::take(&mut self.groups.polled) {
@@ -158,14 +160,15 @@ impl Monitor {
     }
 }
 
-/// Wraps `question` in `RequestPurpose::Groups` and pairs it with the `broker` to ask, as the
-/// argument for `Monitor::send_request`.
+/// Builds the destination and purpose of a request about consumer groups, in the form that
+/// `Monitor::send_request` takes.
 fn request_purpose(broker: i32, question: GroupRequest) -> (i32, super::RequestPurpose) {
     (broker, super::RequestPurpose::Groups(question))
 }
 
 impl Groups {
-    /// Handles a coordinator's reply. A failed one leaves the groups unchanged.
+    /// Updates the monitored groups from `broker`'s reply to `question`, a request for groups,
+    /// members or offsets. A failed request changes nothing.
     pub(super) fn handle_reply(&mut self, broker: i32, question: GroupRequest, reply: &Reply) {
         _ = match question {
             GroupRequest::List => reply.decode().map(|response| self.record_listed_groups(broker, response)),
@@ -233,8 +236,9 @@ impl Groups {
         }
     }
 
-    /// Records a streams group's members. A task owns its partition of each source topic of its
-    /// subtopology.
+    /// Records the members of each described streams group, with the partitions that they consume.
+    /// Those follow from their active tasks: task `0_3` consumes partition 3 of every source topic
+    /// of subtopology 0.
     fn record_streams_groups(&mut self, response: StreamsGroupDescribeResponse) {
         for group in response.groups.into_iter().filter(|group| group.error_code == 0) {
             let subtopologies =
@@ -283,8 +287,8 @@ impl Groups {
         }
     }
 
-    /// Records the start offsets and lags of the share groups that the response describes without
-    /// errors.
+    /// Records each share group's start offsets and lags from the response. Skips a group that has
+    /// any error.
     fn take_share_offsets(&mut self, response: DescribeShareGroupOffsetsResponse) {
         for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let all = group.topics.iter().flat_map(|topic| {

@@ -48,7 +48,8 @@ pub(super) struct Probes {
 }
 
 impl Monitor {
-    /// Requests the partitions' end, last stable and start offsets, and the list of groups.
+    /// Sends a polling round's ListOffsets and ListGroups requests. The offsets requested are the
+    /// partitions' log start, last stable and end offsets.
     pub(super) fn ask_for_logs(&mut self, now: Now) -> Step {
         let topics = &self.session.cluster().topics;
         self.tracker.set_topics(topics.iter().map(|(name, topic)| (name.to_string(), topic.id)).collect());
@@ -68,8 +69,8 @@ impl Monitor {
         Step::Logs
     }
 
-    /// Queues small fetches that read the timestamp of each group's oldest unread records. Before
-    /// the monitor's first report it may also look up earlier log end offsets, so that this report
+    /// Queues small fetches to learn how old each group's oldest unread records are. Before the
+    /// monitor's first report it may also request past log end offsets, so that even that report
     /// can detect a growing lag.
     pub(super) fn ask_for_records(&mut self, now: Now) -> Step {
         self.update_tracked_groups(now.wall);
@@ -132,9 +133,9 @@ impl Monitor {
         }
     }
 
-    /// Sends the queued Fetch requests for the consumer groups' oldest unread records, within this
-    /// polling round's limits on time and bytes. Each partition gets its own request, because only
-    /// the first partition of a Fetch is sure to get a whole batch.
+    /// Fetches the consumer groups' oldest unread records, to measure lag in time. Sends queued
+    /// requests up to this polling round's time and byte limits. Each partition gets its own Fetch,
+    /// because only a Fetch's first partition is sure to get a whole batch.
     pub(super) fn send_probes(&mut self, now: Instant) {
         while self.asked.len() < PROBES_IN_FLIGHT_MAX
             && now < self.probes.until
@@ -176,7 +177,9 @@ impl Monitor {
     }
 }
 
-/// Finds the first data record at or after `from`, skipping markers and gaps left by compaction.
+/// Finds the offset and timestamp of the first data record at or after the offset `from`, in the
+/// fetched batches `bytes`. Transaction markers and gaps left by compaction are skipped. `made_at`
+/// is stored as the time of this lookup.
 fn first_record(made_at: Timestamp, from: i64, bytes: &bytes::Bytes) -> Probe {
     let mut next = from;
     for batch in batches(bytes).map_while(Result::ok) {

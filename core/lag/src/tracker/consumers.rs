@@ -4,7 +4,8 @@ use ottla_base::rng::Rng;
 
 use super::*;
 
-/// The behaviour of a simulated consumer.
+/// The true behaviour of a simulated consumer, such as healthy, slow or stuck, against which the
+/// lag tracker's status is tested.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     Healthy,
@@ -16,8 +17,8 @@ enum Kind {
     MovedOn,
 }
 
-/// Simulates a consumer of this kind for 15 minutes, and returns its group's status after each of
-/// the lag monitor's rounds. A faulty consumer starts to misbehave within the first two minutes.
+/// Simulates a consumer of this kind for 15 minutes, and returns its group's status at each
+/// evaluation by the lag monitor. A faulty kind starts to misbehave within the first two minutes.
 fn play(kind: Kind, seed: u64) -> Vec<GroupStatus> {
     let (mut rng, mut tracker, mut reports) = (Rng::from_seed(seed), Tracker::default(), Vec::new());
     let mut any = |from: i64, to: i64| from + rng.below((to - from + 1) as u64) as i64;
@@ -59,7 +60,8 @@ fn play(kind: Kind, seed: u64) -> Vec<GroupStatus> {
 }
 
 /// Tests that simulated healthy, slow and stuck consumers get the expected lag status in every
-/// polling round. Unhealthy ones are checked only from round 80 on.
+/// polling round. Unhealthy consumers are checked only from round 80, since a problem takes time to
+/// detect.
 #[test]
 fn each_kind_of_consumer_gets_its_verdict_in_every_round() {
     let truths = [

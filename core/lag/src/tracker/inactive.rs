@@ -17,9 +17,9 @@ pub(super) const WINDOWS_MAX: usize = 2_500;
 const DEAD_MS: i64 = 12 * 3_600_000;
 
 impl Tracker {
-    /// Chooses the groups for which a history of recent commits is kept. Every consuming group gets
-    /// one. Other groups get one in order of most recent activity, up to a total of `WINDOWS_MAX`
-    /// partitions. The rest keep only their last offsets.
+    /// Bounds the lag tracker's memory by choosing which groups keep a history of recent commits.
+    /// Groups that are consuming always do. Idle groups share a budget of `WINDOWS_MAX` partitions,
+    /// most recently active first. Groups beyond the budget keep only their last offsets.
     pub(super) fn share_out_windows(&mut self, now: Timestamp) {
         let mut groups = Vec::from_iter(self.groups.values_mut());
         groups.sort_by_cached_key(|group| Reverse(group.active_at));
@@ -46,16 +46,17 @@ impl Group {
         now.saturating_sub(self.active_at) > DEAD_MS
     }
 
-    /// Records that the group committed an offset at time `at`, and so was active then. A group
-    /// counts as consuming once it has committed twice on the same partition.
+    /// Records that the group was active at time `at`, when it committed an offset. A second commit
+    /// on the same partition marks it as really consuming, rather than just having had its offsets
+    /// set.
     pub(super) fn note_commit(&mut self, partition: &Partition, at: Timestamp) {
         self.is_consumer |= self.windows.contains_key(partition) || self.bare_offsets.contains_key(partition);
         self.active_at = self.active_at.max(at);
     }
 
-    /// Starts keeping a history of the group's recent commits if the group is active. Returns true
-    /// if the group is tracked with such a history, and false if only its last offsets are kept.
-    /// `has_room` says whether the limit allows a history for one more inactive group.
+    /// Decides whether to keep a history of the group's commits (true) or only its last offsets
+    /// (false). An active group always gets a history, which this starts. An inactive group keeps
+    /// an existing history, or gets one if it is new and `has_room` says that the limit allows it.
     pub(super) fn try_open_windows(&mut self, now: Timestamp, has_room: bool) -> bool {
         let has_members = self.membership.as_ref().is_some_and(|membership| membership.members > 0);
         if has_members || self.is_consumer && !self.is_dead(now) {
@@ -65,8 +66,9 @@ impl Group {
         !self.windows.is_empty() || has_room && self.bare_offsets.is_empty()
     }
 
-    /// Starts tracking the recent commits of each partition for which only the last committed
-    /// offset was kept. That offset becomes the first entry of its lag evaluation window.
+    /// Starts full lag tracking for a consumer group that was inactive, for which only the last
+    /// committed offsets were kept. Each partition gets a window of recent commits that begins with
+    /// its kept offset.
     fn open_windows(&mut self, now: Timestamp) {
         for (partition, (offset, timestamp)) in std::mem::take(&mut self.bare_offsets) {
             self.windows
@@ -74,7 +76,7 @@ impl Group {
         }
     }
 
-    /// Drops an inactive group's commit and lag history, and keeps only the last commit of each
+    /// Drops an inactive group's commit and lag history, keeping only the last commit of each
     /// partition.
     fn close_windows(&mut self) {
         for (partition, window) in std::mem::take(&mut self.windows) {
@@ -83,7 +85,8 @@ impl Group {
         self.history = [].into();
     }
 
-    /// Fills in the total and per-topic lag of an inactive group from its last offsets.
+    /// Returns `status` with the total and per-topic lag of this inactive consumer group, measured
+    /// from its last committed offsets to the end offsets in `logs`.
     pub(super) fn sum_up_bare_offsets(
         &self,
         status: GroupStatus,

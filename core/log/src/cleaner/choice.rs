@@ -95,8 +95,8 @@ impl<S: LogStore> Log<S> {
         dirty.iter().find(|segment| segment.largest_timestamp() > bound).map(|segment| segment.base_offset)
     }
 
-    /// Returns how far the oldest inactive segment from offset `from` is past
-    /// `max.compaction.lag.ms`, or zero.
+    /// Returns by how many ms compaction is overdue under `max.compaction.lag.ms`, or zero. It goes
+    /// by the oldest inactive segment from offset `from` onwards.
     fn max_compaction_delay_ms(
         &mut self,
         store: &mut S,

@@ -9,9 +9,9 @@ use std::ops::Range;
 use crate::{Log, LogError, LogStore, ProducerState};
 
 impl<S: LogStore> Log<S> {
-    /// Closes each open transaction in a producer snapshot if compaction has removed all its
-    /// batches below the snapshot's offset. Replaying a later batch of the transaction opens it
-    /// again.
+    /// Corrects a producer snapshot by closing open transactions whose batches before the snapshot
+    /// were all compacted away. Their markers may be gone too, which would stall the last stable
+    /// offset for ever. Replaying a later batch reopens the transaction.
     pub(crate) fn end_emptied_transactions(
         &self,
         store: &mut S,

@@ -40,8 +40,8 @@ pub(super) struct CleanedBatch {
 }
 
 impl Filter<'_> {
-    /// Compacts the log's next batch: returns it unchanged, without its obsolete records, or as
-    /// dropped.
+    /// Compacts one batch by removing its obsolete records. The batch may be kept whole, shrunk or
+    /// dropped. Batches must be passed in log order.
     pub fn clean(
         &mut self,
         batch: &Batch,
@@ -98,8 +98,9 @@ impl Filter<'_> {
         Ok(CleanedBatch { batch, aborted })
     }
 
-    /// Tells whether a record survives: it is the last of its key and not a removable tombstone, or
-    /// it lies beyond the offset map's range.
+    /// Tells whether compaction keeps a record. It keeps the latest record of each key, unless that
+    /// is a tombstone due for removal. Records past the last offset in the cleaner's offset map are
+    /// always kept.
     fn keeps(&mut self, header: &BatchHeader, record: &RecordView<'_>, stats: &mut CleaningStats) -> bool {
         let offset = record.offset(header);
         if offset > self.map.latest_offset() {
@@ -129,8 +130,8 @@ impl Filter<'_> {
         })
     }
 
-    /// Tells whether this batch carries an active producer's last sequence or, if the producer has
-    /// no data batch, its epoch.
+    /// Tells whether compaction must keep this batch to preserve an active producer's state. That
+    /// is the producer's last data batch or, if it has none, a control batch of its current epoch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         if !header.has_producer_id() {
             return false;

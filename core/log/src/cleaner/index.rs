@@ -87,7 +87,8 @@ impl Indexing {
         Ok(false)
     }
 
-    /// Puts the keys of a batch into the map. Returns false if the map is full.
+    /// Records the latest offset of each of the batch's keys in `map`, for compaction. Returns
+    /// false if the map fills up first.
     fn add(
         &mut self,
         batch: &Batch,

@@ -89,7 +89,8 @@ impl CleanerLimits {
     }
 }
 
-/// The outcome of one step of a cleaning.
+/// The outcome of one step of log compaction: it progressed, needs files synced, finished or was
+/// abandoned.
 #[derive(Clone, Debug)]
 pub enum Step<F> {
     /// The step made progress, and there is more to do.
@@ -112,7 +113,7 @@ pub enum Step<F> {
     Abandoned,
 }
 
-/// The statistics of one cleaning.
+/// The statistics of one compaction of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleaningStats {
     /// The start of the dirty range when the cleaning began.
@@ -174,8 +175,8 @@ enum Phase<F> {
 }
 
 impl<S: LogStore> Cleaning<S> {
-    /// Starts a compaction of `log`. This call reads only the indexes of aborted transactions.
-    /// `hash_key` seeds the hashing of record keys, and must be random.
+    /// Starts a compaction of `log`. No records are read yet, only the indexes of aborted
+    /// transactions. `hash_key` seeds the hashing of record keys, and must be random.
     pub fn start(
         store: &mut S,
         log: &Log<S>,
@@ -221,8 +222,9 @@ impl<S: LogStore> Cleaning<S> {
         self.run_step(store, compressors, log, now).map_err(|error| error.in_dir(log.dir()))
     }
 
-    /// Tells whether the cleaner's key-to-offset map was too small for the log's whole dirty
-    /// section. Always false once rewriting of the segments has begun.
+    /// Tells whether this compaction is worth restarting with a larger key-to-offset map. That is
+    /// so if the map filled up before the end of the dirty section, and no segment has been
+    /// rewritten yet.
     #[doc(hidden)]
     pub fn has_outgrown_its_map(&self) -> bool {
         matches!(self.phase, Phase::Rewriting { current: None, .. })
@@ -231,7 +233,7 @@ impl<S: LogStore> Cleaning<S> {
             && self.stats.next_dirty_offset < self.first_uncleanable_offset
     }
 
-    /// Tells whether the segments being rewritten are still part of the log.
+    /// Tells whether the segments that this compaction is rewriting are still part of the log.
     fn has_its_segments(&self, log: &Log<S>) -> bool {
         match &self.phase {
             Phase::Rewriting { current: Some(rewrite), .. } => {
@@ -241,7 +243,8 @@ impl<S: LogStore> Cleaning<S> {
         }
     }
 
-    /// Removes the files of an unfinished rewrite.
+    /// Abandons the log compaction, deleting the `.cleaned` files of the segment that it was
+    /// writing.
     pub fn abandon(&mut self, store: &mut S, log: &Log<S>) -> Result<(), LogError> {
         if let Phase::Rewriting { current, .. } = &mut self.phase
             && let Some(rewrite) = current.take()
@@ -359,6 +362,8 @@ struct StepContext<'a, S: LogStore> {
 }
 
 impl<'a, S: LogStore> StepContext<'a, S> {
+    /// Creates the context for one step of log compaction, which counts the step's work against
+    /// `limits`.
     fn new(store: &'a mut S, compressors: &'a Compressors, limits: CleanerLimits) -> Self {
         Self { store, compressors, limits, io_bytes: 0, spent: 0 }
     }

@@ -37,9 +37,9 @@ pub(super) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// Creates a map for up to `entries_max` keys in at most `slots_max` slots, with `k0` and `k1`
-    /// as the SipHash key. The map is made smaller if `records`, the number of records to index,
-    /// needs less.
+    /// Creates the log cleaner's hash table from record keys to offsets, with at most `entries_max`
+    /// keys and `slots_max` slots. It is smaller if `records`, the number of records to index,
+    /// allows. `k0` and `k1` are the SipHash key.
     pub fn new([k0, k1]: [u64; 2], slots_max: usize, entries_max: usize, records: usize) -> Self {
         let slots_max = slots_max.max(1);
         let entries_max = entries_max.min(records).clamp(1, slots_max);
@@ -120,7 +120,8 @@ impl OffsetMap {
         found.checked_sub(1).and_then(|offset| i64::try_from(offset).ok())
     }
 
-    /// Returns the last offset that the map covers; initially −1.
+    /// Returns the offset up to which log compaction has scanned records into this key-to-offset
+    /// map, or -1 before any.
     pub fn latest_offset(&self) -> i64 {
         self.latest_offset
     }
@@ -138,8 +139,8 @@ impl OffsetMap {
         [hash.h1, hash.h2]
     }
 
-    /// Returns the index of a hash's slot, or of the free slot where it belongs; `None` if there is
-    /// neither.
+    /// Finds the slot that holds a key's 128-bit hash, given as two halves, or else the free slot
+    /// for it. Returns `None` if the hash is absent and the table is full.
     fn find(&self, high: u64, low: u64) -> Option<usize> {
         let home = self.initial_slot(high);
         let (before, from_home) = self.slots.split_at_checked(home)?;

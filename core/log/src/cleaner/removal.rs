@@ -9,9 +9,8 @@
 //! A marker is needed for as long as any replica has a batch of its transaction. Committed batches
 //! are removed by later records, so a marker also waits until those are compacted everywhere.
 
-/// The offset limits below which a compaction may remove expired tombstones and transaction
-/// markers. It also counts those that are kept because other replicas have not yet compacted far
-/// enough.
+/// The offsets below which compaction may remove expired tombstones and transaction markers. It
+/// also counts the expired records that must stay until other replicas have compacted far enough.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Removals {
@@ -27,10 +26,10 @@ impl Removals {
     /// The limits of a log that has no other replica to wait for.
     pub const UNLIMITED: Self = Self::new(i64::MAX, 0);
 
-    /// Creates the offset limits below which compaction may remove expired tombstones and
-    /// transaction markers. `cleaned_everywhere` is the offset up to which all other replicas have
-    /// compacted. The records that superseded the markers' transactions lie below `emptied_below`,
-    /// so markers are kept until `cleaned_everywhere` has reached that offset too.
+    /// Creates the offset limits for removing expired tombstones and transaction markers in a
+    /// compaction. All other replicas have compacted up to `cleaned_everywhere`. Markers stay until
+    /// that offset also reaches `emptied_below`, since a replica that has compacted less may still
+    /// hold their transactions' records.
     pub const fn new(cleaned_everywhere: i64, emptied_below: i64) -> Self {
         Self { cleaned_everywhere, emptied_below, held_back: 0, awaited_offset: 0 }
     }
@@ -41,15 +40,16 @@ impl Removals {
         self.is_cleaned_everywhere(offset.saturating_add(1))
     }
 
-    /// Tells whether compaction may remove the transaction marker at `offset`. All replicas must
-    /// have compacted past the marker, and past the records that superseded the transaction's data.
-    /// If they have not, the removal is recorded as postponed.
+    /// Tells whether compaction may remove the transaction marker at `offset`. It is needed while
+    /// any replica may still hold a batch of its transaction. So all replicas must have compacted
+    /// past the marker and past the records that replaced those batches. Otherwise the removal is
+    /// recorded as postponed.
     pub(super) fn may_remove_marker(&mut self, offset: i64) -> bool {
         self.is_cleaned_everywhere(offset.saturating_add(1).max(self.emptied_below))
     }
 
-    /// Tells whether all replicas have compacted their logs up to `offset`. If not, notes that a
-    /// tombstone or transaction marker has to be kept until they have.
+    /// Checks that all replicas have compacted up to `offset`, before a tombstone or transaction
+    /// marker is removed. If they have not, counts the removal as postponed and returns false.
     fn is_cleaned_everywhere(&mut self, offset: i64) -> bool {
         if offset <= self.cleaned_everywhere {
             return true;

@@ -9,7 +9,8 @@ use crate::producer_state::Marker;
 use crate::record::BatchHeader;
 use crate::txn_index::AbortedTxn;
 
-/// The state of transactions at the cleaner's position in the log.
+/// The log cleaner's tracker of committed and aborted transactions, as of the offset that cleaning
+/// has reached.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {
     /// The aborted transactions that have not been reached yet, by first offset.
@@ -21,8 +22,8 @@ pub(super) struct Transactions {
     committed: BTreeSet<i64>,
 }
 
-/// The cleaner's finding at a commit or abort marker: whether the transaction still had batches in
-/// the log.
+/// The state of a transaction when log compaction reaches its commit or abort marker. Either some
+/// of its batches remain, so that the marker must stay, or none do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EndedTransaction {
     /// The transaction still had batches, so its marker stays. If aborted, it belongs in the new
@@ -33,12 +34,14 @@ pub(super) enum EndedTransaction {
 }
 
 impl Transactions {
-    /// Adds aborted transactions from the index. Adding one twice has no effect.
+    /// Registers aborted transactions from the transaction index, so that the cleaner recognises
+    /// their batches when it reaches them. Adding one twice has no effect.
     pub fn expect_aborted(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
         self.ahead.extend(aborted.into_iter().map(|aborted| (aborted.first_offset, aborted)));
     }
 
-    /// Notes a data batch. Returns true if it belongs to an aborted transaction.
+    /// Records that the log cleaner has read a data batch, so that the batch's transaction is known
+    /// to be non-empty. Returns true if that transaction was aborted.
     pub fn saw_batch(&mut self, header: &BatchHeader) -> bool {
         self.begin_up_to(header.last_offset());
         if !header.is_transactional() {
@@ -64,9 +67,9 @@ impl Transactions {
         }
     }
 
-    /// Records that compaction has reached a control batch. Returns whether any data batches of the
-    /// transaction that it ends are still in the log. `marker` is `None` if the batch is empty, or
-    /// does not end a transaction.
+    /// Stops tracking a transaction when compaction reaches its control batch. The result tells
+    /// whether the log still has data batches of that transaction. `marker` is the commit or abort
+    /// marker, or `None` if the batch holds none.
     pub fn saw_control(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> EndedTransaction {
         self.begin_up_to(header.last_offset());
         let Some(marker) = marker else {

@@ -10,8 +10,9 @@ use ottla_base::tree::BTreeMap;
 use crate::file_names::ABORT_CHECKSUMS_FILE;
 use crate::{Log, LogStore, StoreError, checkpoint};
 
-/// Reads the saved checksum of each segment's index of aborted transactions, keyed by base offset
-/// and size. Returns an empty map if the checksum file is only partly written.
+/// Reads the saved checksums of a log's aborted-transaction indexes. Each is keyed by its segment's
+/// base offset and size, so that a stale checksum is not used. A partly written file gives an empty
+/// map.
 pub(crate) fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<BTreeMap<(i64, u64), u32>, StoreError> {
     let lines = checkpoint::parse(&store.read(&format!("{dir}/{ABORT_CHECKSUMS_FILE}"))?, |fields| {
         let [base_offset, size, checksum] = fields else { return None };
@@ -21,8 +22,9 @@ pub(crate) fn read<S: LogStore>(store: &mut S, dir: &str) -> Result<BTreeMap<(i6
 }
 
 impl<S: LogStore> Log<S> {
-    /// Returns a checkpoint line for each segment with an index of aborted transactions: its base
-    /// offset, its size and that index's checksum.
+    /// Formats the checksums of the aborted-transaction indexes for a checkpoint file, so that
+    /// corruption can be detected after a restart. Each line has a segment's base offset, the
+    /// segment's size and the checksum.
     pub(super) fn abort_checksum_lines(&self) -> Vec<String> {
         let indexed = self.segments.iter().filter(|segment| segment.txn_index.is_some());
         indexed

@@ -9,8 +9,9 @@ use crate::record::{Batch, BatchHeader, EndTxnMarker};
 use crate::{AbortedTxn, Log, LogError, LogStore};
 
 impl<S: LogStore> Log<S> {
-    /// Adds missing abort markers to `batches`, which were fetched to replace the damaged
-    /// `offsets`. A marker is recreated only if this log still has records of its transaction.
+    /// Recreates abort markers that are missing from `batches`, another replica's copy of this
+    /// log's damaged `offsets`. That replica may have compacted them away. A marker is added only
+    /// if this log still has its transaction's records, which would otherwise count as committed.
     pub(super) fn restore_abort_markers(
         &self,
         store: &mut S,

@@ -17,8 +17,8 @@ use crate::{FetchDataInfo, Log, LogError, LogStore, Segment, StoreError, checkpo
 /// A read checks whole blocks, and each block takes 40 bytes of memory.
 const BLOCK_BYTES: u64 = 256 << 10;
 
-/// The checksums over the base offsets of a run of batches in a segment, from which one corrupt
-/// base offset can be found and corrected.
+/// A pair of checksums that protect the base offsets of consecutive batches, which the batches' own
+/// CRCs do not cover. Together they can locate and correct one corrupt base offset.
 #[derive(Clone, Debug)]
 pub(crate) struct ChecksumBlock {
     pub positions: Range<u64>,
@@ -37,13 +37,14 @@ pub(crate) struct Correction {
 }
 
 impl ChecksumBlock {
-    /// Creates a block that begins at byte `position` of a segment and covers no batches yet.
+    /// Starts an empty checksum over the base offsets of the batches from byte `position` of a
+    /// segment.
     fn starting_at(position: u64) -> Self {
         Self { positions: position..position, weights: 0, sum: 0, weighted_sum: 0 }
     }
 
-    /// Extends the byte range that this checksum of base offsets covers to the end of `batch`, and
-    /// includes that batch's base offset in the checksum.
+    /// Adds the next `batch` to this block of consecutive batches, and updates the checksum of
+    /// their base offsets. A batch's own CRC does not cover its base offset.
     fn add(&mut self, batch: &BatchAt) {
         let offset = batch.header.base_offset;
         self.positions.end = batch.end();
@@ -52,8 +53,9 @@ impl ChecksumBlock {
         self.weighted_sum = self.weighted_sum.wrapping_add(offset.wrapping_mul(weight(batch)));
     }
 
-    /// Uses the block's checksums to find the one batch whose base offset is corrupt, and returns
-    /// its position and original base offset.
+    /// Finds and corrects a single corrupt base offset among `batches`, using this block's
+    /// checksums over their base offsets. Returns that batch's position and true base offset, or
+    /// `None` if nothing is corrupt or no correction fits.
     fn correction(&self, batches: &[BatchAt]) -> Option<Correction> {
         let mut found = Self::starting_at(self.positions.start);
         batches.iter().for_each(|batch| found.add(batch));
@@ -90,16 +92,17 @@ impl ChecksumBlock {
     }
 }
 
-/// Returns a batch's weight in the checksum over a segment's base offsets, which multiplies each
-/// base offset by its weight. The weight combines the batch's byte position and CRC. It is thus
-/// unique within the segment, and changes if other records take that position.
+/// Returns the factor by which a batch's base offset is multiplied in the segment's offset
+/// checksum. Each batch has a different factor, so a mismatch reveals which offset is corrupt. The
+/// factor is made of the batch's position and CRC, and so changes if other records take that
+/// position.
 fn weight(batch: &BatchAt) -> i64 {
     (u64::from(batch.header.crc) << 32 | batch.position << 1 | 1).cast_signed()
 }
 
 impl<F: Clone> Segment<F> {
-    /// Adds a batch's base offset, which its CRC does not cover, to the segment's checksums of base
-    /// offsets.
+    /// Adds a batch's base offset to the segment's own checksums, so that its corruption can be
+    /// detected later. The batch's CRC does not cover that field.
     pub(crate) fn note_base_offset(&mut self, batch: &BatchAt) {
         let has_room = |block: &mut ChecksumBlock| {
             let Range { start, end } = block.positions;
@@ -110,8 +113,9 @@ impl<F: Clone> Segment<F> {
         self.blocks.push(block);
     }
 
-    /// Finds the batches whose base offset is corrupt, and returns their original base offsets. It
-    /// checks each checksummed block of batches that begins in the byte range `starts`.
+    /// Recovers the true base offsets of batches in which that field is corrupt. It uses the
+    /// checksums kept for each block of batches, and covers the blocks that begin in the byte range
+    /// `starts`.
     pub(crate) fn corrections<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -142,8 +146,9 @@ impl<F: Clone> Segment<F> {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Checks that the batches returned by a read at `offset`, and those just before them, have
-    /// undamaged base offsets. Does nothing unless `offset` is in the log's compacted part.
+    /// Detects corrupt base offsets, which a batch's CRC does not cover, in and just before the
+    /// batches read at `offset`. Only the log's compacted part is checked, since elsewhere the
+    /// neighbouring batches reveal a wrong offset.
     pub(super) fn check_base_offsets(
         &self,
         store: &mut S,
@@ -171,9 +176,10 @@ impl<S: LogStore> Log<S> {
         offset.max(1) <= self.compacted_below
     }
 
-    /// Formats the checksums of the batches' base offsets in compacted segments, as lines for the
-    /// log's checksum file. As a side effect, it discards the checksums of inactive segments that
-    /// have no offset gaps.
+    /// Returns the lines of the file that saves the checksums of batch base offsets across
+    /// restarts. Only compacted segments need such checksums, since their offset gaps can hide a
+    /// corrupt base offset. The checksums of other inactive segments are therefore dropped from
+    /// memory.
     pub(super) fn offset_checksum_lines(&mut self) -> Vec<String> {
         let compacted = self.segments.partition_point(|segment| self.has_gaps_from(segment.base_offset));
         self.segments
@@ -201,8 +207,8 @@ impl<S: LogStore> Log<S> {
         format!("{}:{end}:{}", segment.base_offset, segment.size)
     }
 
-    /// Loads the saved checksums of batch base offsets into the segments of a compacted log.
-    /// Entries that match no segment are ignored.
+    /// Loads a compacted log's saved checksums of batch base offsets, which a batch's own CRC does
+    /// not cover. Entries that match no segment are ignored.
     pub(crate) fn load_offset_checksums(&mut self, store: &mut S) -> Result<(), StoreError> {
         let lines = checkpoint::parse(&store.read(&self.path(OFFSET_CHECKSUMS_FILE))?, |fields| {
             let [identity, start, end, weights, sum, weighted_sum] = fields else { return None };
@@ -222,9 +228,9 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Returns the index of the segment that an entry of the log's checksum file refers to.
-    /// `identity` is the entry's description of the segment, beginning with its base offset.
-    /// Returns `None` if no segment matches it any more.
+    /// Finds the segment for which a stored checksum was computed, and returns its index in the
+    /// log. `identity` is the text saved with the checksum to identify the segment, starting with
+    /// its base offset. Returns `None` if that segment is gone or has changed.
     fn segment_with_identity(&self, identity: &str) -> Option<usize> {
         let index = self.segment_index(identity.split_once(':')?.0.parse().ok()?)?;
         (self.segment_identity(index, self.segments.get(index)?) == identity).then_some(index)

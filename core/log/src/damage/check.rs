@@ -60,7 +60,8 @@ struct Cursor {
 }
 
 impl BatchCheck {
-    /// Begins to check a segment of `size` bytes, which is read `window_bytes` at a time.
+    /// Starts checking a segment of `size` bytes for corrupt batches, reading `window_bytes` at a
+    /// time. `offsets` is the range in which its batches must lie.
     pub fn new(offsets: Range<i64>, size: u64, window_bytes: u64) -> Self {
         Self {
             next: Cursor { position: 0, offset: offsets.start, epoch: 0 },
@@ -86,15 +87,15 @@ impl BatchCheck {
         self
     }
 
-    /// Sets the leader epoch of the records just after the checked range, against which the last
-    /// batch's epoch is checked.
+    /// Sets the leader epoch of the records just after the range being checked for corruption.
+    /// Epochs never decrease, so the range's last batch must not have a higher one.
     pub(super) fn followed_by(mut self, epoch: i32) -> Self {
         self.following_epoch = epoch;
         self
     }
 
-    /// Makes the check also collect the segment's aborted transactions, if `producers` gives the
-    /// producer state at the segment's start.
+    /// Makes this check of a segment's batches also collect the aborted transactions. That needs
+    /// `producers`, the producer state at the segment's start; `None` turns it off.
     pub fn replaying(mut self, producers: Option<ProducerState>) -> Self {
         self.producers = producers;
         self
@@ -105,8 +106,9 @@ impl BatchCheck {
         &self.aborted
     }
 
-    /// Tells whether an offset index entry agrees with the scan: the next batch lies at `position`,
-    /// and no earlier one has reached `offset`.
+    /// Tells whether an offset index entry is valid for the point that the scan of the segment has
+    /// reached. The next batch must start at byte `position`, and all batches before it must lie
+    /// below `offset`.
     pub fn confirms_index_entry(&self, offset: i64, position: u64) -> bool {
         self.next.position == position && self.next.offset <= offset
     }
@@ -142,8 +144,8 @@ impl BatchCheck {
         self.found
     }
 
-    /// Applies a transactional batch to the producer state, if one is tracked, to collect aborted
-    /// transactions.
+    /// Replays a transactional batch to find the aborted transactions in the log being checked.
+    /// Does nothing for other batches, or if this check keeps no producer state.
     fn replay<E>(&mut self, header: &BatchHeader, read: Read<'_, E>) -> Result<(), E> {
         let Some(mut producers) = self.producers.take_if(|_| header.is_transactional()) else {
             return Ok(());
@@ -160,8 +162,9 @@ impl BatchCheck {
         Ok(())
     }
 
-    /// Marks the previous batch as damaged if its leader epoch is higher than those of both its
-    /// neighbours. `next_epoch` is the epoch of the batch after it.
+    /// Detects a corrupt leader epoch in the previous batch, which the CRC does not cover. Epochs
+    /// never decrease, so the 9 in a sequence such as 3, 9, 4 marks its batch as damaged.
+    /// `next_epoch` is the last of the three.
     fn check_previous_epoch(&mut self, next_epoch: i32) {
         if let Some((previous, before)) = self.previous
             && self.checks_epochs
@@ -171,7 +174,8 @@ impl BatchCheck {
         }
     }
 
-    /// Moves past a valid batch, ending any damaged range before it.
+    /// Advances the scan for log corruption past the valid batch with this `header`. If the scan
+    /// was in a damaged range, that range ends at this batch.
     fn accept(&mut self, header: BatchHeader) {
         self.check_previous_epoch(header.partition_leader_epoch);
         self.end_damage(header.base_offset);
@@ -183,8 +187,8 @@ impl BatchCheck {
         };
     }
 
-    /// Records the start of a corrupt range, at or before the batch that failed its check. Then
-    /// moves the cursor to where the next valid batch may begin.
+    /// Opens a corrupt range because a batch has failed its check, and skips to where the next
+    /// valid batch may begin. The range starts earlier if the preceding batches are in doubt too.
     fn begin_damage<E>(&mut self, read: Read<'_, E>) -> Result<(), E> {
         let position = self.next.position;
         let header = self.header_at(position, read)?;
@@ -269,7 +273,8 @@ impl BatchCheck {
         Ok(BatchHeader::read_stored(self.bytes_at(position, BATCH_HEADER_SIZE as u64, read)?).ok())
     }
 
-    /// Returns the bytes from `position` on: at least `wanted`, unless the segment ends sooner.
+    /// Returns at least `wanted` bytes of the segment from `position` on, or fewer at its end.
+    /// Calls `read` only if they are not buffered.
     fn bytes_at<E>(&mut self, position: u64, wanted: u64, read: Read<'_, E>) -> Result<&[u8], E> {
         if position >= self.size {
             return Ok(&[]);

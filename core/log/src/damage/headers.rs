@@ -38,9 +38,9 @@ impl<S: LogStore> Log<S> {
 }
 
 impl<F: Clone> Segment<F> {
-    /// Returns the offset range of the batches in the `size` bytes at `position`, or `None` unless
-    /// their offsets are consecutive. `window` holds the start of those bytes if it was already
-    /// read.
+    /// Returns the offsets covered by the batches in the `size` bytes at `position`. Returns `None`
+    /// unless the batches fill those bytes exactly and have consecutive offsets. `window` holds any
+    /// leading bytes that the caller has already read.
     fn consecutive_offsets<S: LogStore<File = F>>(
         &self,
         store: &mut S,

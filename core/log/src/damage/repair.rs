@@ -271,8 +271,9 @@ impl<S: LogStore> Repair<S> {
         Ok(patch.rest.offsets.start > start)
     }
 
-    /// Gives up on the damaged range for which batches are being fetched, and moves on to the next.
-    /// `has_no_copy` says that every other replica has responded and cannot supply it.
+    /// Gives up repairing the current damaged range of the log from other replicas, and moves on to
+    /// the next range. `has_no_copy` says that every other replica has responded, and none can
+    /// supply those records.
     pub fn skip(&mut self, log: &mut Log<S>, has_no_copy: bool) {
         let index = self.segment(log).map(|(index, _)| index);
         let Stage::Gathering(current) = &mut self.stage else { return };
@@ -326,8 +327,9 @@ fn empty_patches<S: LogStore>(log: &Log<S>, index: usize) -> VecDeque<Patch> {
     damage.map(patch).collect()
 }
 
-/// Creates an empty repair patch for the offsets that are missing after the segment at `index`.
-/// Returns `None` if none are missing, or if the gap has a legitimate cause.
+/// Prepares to repair offsets that are missing after the segment at `index`. Returns an empty
+/// `Patch`, to be filled with batches from other replicas. Returns `None` if there is no gap, or
+/// the gap is not due to damage.
 fn gap_patch<S: LogStore>(store: &mut S, log: &Log<S>, index: usize) -> Result<Option<Patch>, LogError> {
     let Some(segment) = log.segments.get(index) else { return Ok(None) };
     let gap = match log.unexplained_gap(store, segment.base_offset) {
@@ -363,9 +365,9 @@ impl Patch {
         Ok(())
     }
 
-    /// Appends the batches fetched from other replicas to `new`. If they do not cover all the
-    /// damaged offsets, the damaged bytes of `old` are copied too. Returns the position in `old`
-    /// from which to continue copying.
+    /// Writes the replacement for a damaged range of the segment `old` into `new`, using batches
+    /// fetched from other replicas. If some offsets could not be recovered, the damaged bytes are
+    /// copied too. Returns the byte position in `old` at which to continue.
     fn write<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -425,8 +427,9 @@ fn copy_batches<S: LogStore>(
 }
 
 impl<S: LogStore> Log<S> {
-    /// Tells whether the producer state should be rebuilt now: it was built while skipping damaged
-    /// batches, and no segment needs repair any more.
+    /// Tells whether the log should now be replayed to rebuild its producer state. That is so if
+    /// damaged batches were skipped when the state was built, and no repair is outstanding any
+    /// more.
     fn is_replay_due(&self) -> bool {
         self.producers.skipped_offset().is_some() && !self.needs_repair()
     }
@@ -443,9 +446,9 @@ impl<S: LogStore> Log<S> {
         if has_changed { self.write_epochs(store) } else { Ok(()) }
     }
 
-    /// Replaces the segment at `index` with the repaired one, and rebuilds the aborted transactions
-    /// and producer state where needed. Returns the files that have changed besides the new
-    /// segment's.
+    /// Replaces the segment at `index` with its repaired copy, `new`. Where needed, replays batches
+    /// to rebuild the aborted transaction indexes and the producer state. Returns the changed
+    /// files, apart from those of `new`.
     fn swap_and_replay(
         &mut self,
         store: &mut S,
@@ -481,10 +484,10 @@ impl<S: LogStore> Log<S> {
         Ok(files)
     }
 
-    /// Returns the aborted transactions of segment `index` whose markers are still in its repaired
-    /// copy `new`, or `None` if no marker is missing. One can be missing because the replica that
-    /// supplied the batches has compacted it away. Its index entry must then go too, or consumers
-    /// and the cleaner would treat the producer's next transaction as aborted.
+    /// Computes the aborted-transaction index for `new`, the repaired copy of segment `index`;
+    /// `None` if it needs no change. An entry is dropped if its abort marker is gone, compacted
+    /// away by the replica that supplied the repair. Keeping it would make consumers and the
+    /// cleaner treat the producer's next transaction as aborted.
     fn remaining_aborts(
         &self,
         store: &mut S,
@@ -545,9 +548,9 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Rebuilds the aborted transaction index of each segment at the list positions `indexes`, and
-    /// adds the rewritten files to `files`. Returns the producer state at the end of the last of
-    /// those segments.
+    /// Rebuilds the aborted transaction indexes of `self.segments[indexes]` by replaying their
+    /// batches. Adds the rewritten files to `files`, and returns the producer state after the last
+    /// of those segments.
     fn replay_segments(
         &mut self,
         store: &mut S,
@@ -565,7 +568,8 @@ impl<S: LogStore> Log<S> {
 }
 
 impl<F: Clone> Segment<F> {
-    /// Rewrites the index of aborted transactions, and returns its file.
+    /// Replaces the contents of the segment's transaction index with `aborted`. Returns the index
+    /// file, or `None` if the segment has none.
     fn replace_aborted<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,

@@ -21,10 +21,10 @@ const LAST_OFFSET_DELTA: Range<usize> = 23..27;
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 impl<F: Clone> Segment<F> {
-    /// Decides whether the invalid batch at `position` was corrupted on disk, rather than partly
-    /// written before a power loss. If so, records it as damaged and returns true. `offset` is the
-    /// batch's expected base offset. The file's last batch qualifies only if `may_end_segment`
-    /// returns true for the offset after it.
+    /// Records the invalid batch at `position` as damaged if it was corrupted on disk, and returns
+    /// whether it did so. A batch that a power loss left partly written does not count. `offset` is
+    /// the batch's expected base offset. The file's last batch counts only if `may_end_segment`
+    /// accepts the offset after it as the segment's end.
     pub(crate) fn keep_untorn_damage<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -70,9 +70,9 @@ impl<F: Clone> Segment<F> {
     }
 }
 
-/// Lists the possible originals of the batch header `found`, assuming that at most one bit has
-/// flipped. The bit may be in the base offset, length, magic or last offset delta. Only headers
-/// with the base offset `offset` are listed.
+/// Lists what the damaged batch header `found` may have been, if at most one bit has flipped. Flips
+/// are tried in the base offset, length, magic and last offset delta. Every candidate has the
+/// expected base offset, `offset`.
 fn possible_headers(found: &[u8], offset: i64) -> impl Iterator<Item = Vec<u8>> {
     let base_offset = found.first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes));
     let fields: &[Range<usize>] = match (base_offset ^ offset).count_ones() {
@@ -91,7 +91,8 @@ fn possible_headers(found: &[u8], offset: i64) -> impl Iterator<Item = Vec<u8>> 
     flipped.chain([found.to_vec()]).filter(move |header| header.starts_with(&offset.to_be_bytes()))
 }
 
-/// Returns whether a sector ends in at least `TORN_ZEROS_MIN` zeros, the sign of a torn write.
+/// Tells whether a disk sector within `bytes` ends in at least `TORN_ZEROS_MIN` zeros, the sign of
+/// a torn write. `position` is where `bytes` begins in the file.
 fn has_zeroed_sector(bytes: &[u8], position: u64) -> bool {
     let ends = position.saturating_add(TORN_ZEROS_MIN as u64)..;
     let mut runs = ends.zip(bytes.windows(TORN_ZEROS_MIN));

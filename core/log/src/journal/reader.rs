@@ -21,7 +21,7 @@ pub(super) struct Contents {
     pub(super) is_damaged: bool,
 }
 
-/// A group of journal entries written under one checksum.
+/// A checksummed group of entries in a log directory's write-ahead journal.
 struct Frame {
     generation: u64,
     /// Unreadable bytes come before it in its half.
@@ -29,8 +29,8 @@ struct Frame {
     entries: Bytes,
 }
 
-/// Parses a journal file into the entries that are still to be replayed. Returns `None` for a file
-/// of another format or version, or with a damaged header.
+/// Parses a log directory's journal, the write-ahead log shared by its partitions, into the entries
+/// still to be replayed. Returns `None` for another format or version, or a damaged header.
 pub(super) fn read(mut file: Bytes) -> Option<Contents> {
     // A journal grows only once its header is synced.
     let Some(mut header) = take(&mut file, HEADER_BYTES as usize).filter(|_| !file.is_empty()) else {
@@ -62,9 +62,10 @@ pub(super) fn read(mut file: Bytes) -> Option<Contents> {
 }
 
 impl Contents {
-    /// Adds a journal entry to its partition's list. An entry without batches clears the list
-    /// instead. In a damaged journal, the earlier entries are also dropped if this one does not
-    /// follow on from them.
+    /// Adds an entry of the write-ahead journal to those to replay for its partition. An entry
+    /// without batches instead cancels the partition's earlier entries. A damaged journal may have
+    /// lost such a cancellation, so there the earlier entries are kept only if this entry follows
+    /// on from them.
     fn add(&mut self, entry: Entry) {
         let continues = |last: &Entry| {
             last.at.segment_base_offset == entry.at.segment_base_offset
@@ -81,9 +82,9 @@ impl Contents {
     }
 }
 
-/// Finds the valid frames, current or outdated, in `half`, which is one of the two halves of a
-/// write-ahead journal file. It locates frames by their common prefix, the first four bytes of
-/// `salt`.
+/// Scans one half of a write-ahead journal file for valid frames, its checksummed groups of
+/// entries. The halves are reused in turn, so stale frames may be included. Every frame starts with
+/// the first four bytes of `salt`, which lets the scan skip damage.
 fn frames(mut half: Bytes, salt: u64) -> Vec<Frame> {
     let (mut frames, mut follows_gap, [first, second, third, fourth, ..]) =
         (Vec::new(), false, salt.to_be_bytes());
@@ -104,9 +105,9 @@ fn frames(mut half: Bytes, salt: u64) -> Vec<Frame> {
     frames
 }
 
-/// Parses one checksummed frame of the journal file, and returns its generation number and the
-/// bytes of its entries. Returns `None` if it is cut short or fails its checksum, which is computed
-/// with `salt`.
+/// Parses one frame, a checksummed group of entries, of the log directory's write-ahead journal.
+/// Returns its generation number and the entries' bytes, or `None` if it is cut short or corrupt.
+/// `salt` comes from the file's header and is part of the checksum.
 fn frame(mut bytes: Bytes, salt: u64) -> Option<(u64, Bytes)> {
     let mut header = take(&mut bytes, FRAME_HEADER_BYTES)?;
     let (generation, entries) = (header.get_u64() ^ salt, take(&mut bytes, header.get_u32() as usize)?);

@@ -38,8 +38,8 @@ pub fn replay<S: LogStore>(store: &mut S, log_dir: &str) -> Result<Option<Replay
     Ok(Some(outcome))
 }
 
-/// A planned replay of a journal: the writes that would restore lost batches to their segments, and
-/// the outcome to report.
+/// A plan for restoring batches that a crash lost from their segments, using their copies in the
+/// write-ahead journal. It holds the writes to make and the outcome to report.
 #[derive(Debug)]
 pub struct Replay<F> {
     pub outcome: Replayed<F>,
@@ -47,8 +47,9 @@ pub struct Replay<F> {
 }
 
 impl<F: Clone> Replay<F> {
-    /// Plans the replay of a log directory's journal without writing anything. Returns `None` if
-    /// there is no journal. Its errors are those of [`replay`].
+    /// Works out which batches to restore to their segments from the journal, a write-ahead log
+    /// shared by the partitions in `log_dir`. Writes nothing. Returns `None` if there is no
+    /// journal, and fails as [`replay`] does.
     pub fn plan<S: LogStore<File = F>>(store: &mut S, log_dir: &str) -> Result<Option<Self>, LogError> {
         let path = super::path(log_dir);
         let bytes = match store.read(&path) {
@@ -98,10 +99,10 @@ impl<F: Clone> Replay<F> {
         Ok(Some(replay))
     }
 
-    /// Plans the writes that restore a segment's missing records from the journal. Fails if records
-    /// are missing and another program has changed the segment. Also fails if records are missing
-    /// and `was_stopped` is set, which means that another program has run and shut down cleanly
-    /// since the journal was written.
+    /// Plans the writes that restore a segment's missing records from the journal, the log
+    /// directory's write-ahead log. Fails rather than restore records if another program has
+    /// changed the segment, or if `was_stopped`. That flag means that another program has run and
+    /// shut down cleanly since the journal was written.
     fn add<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -138,8 +139,8 @@ impl<F: Clone> Replay<F> {
     }
 }
 
-/// A segment file with the journal entries to replay into it. Each partition has at most one such
-/// segment, since rolling a new segment makes the partition's earlier entries obsolete.
+/// A segment file, with the appends from the write-ahead journal that recovery must replay into it.
+/// A partition has at most one, since rolling a segment makes its earlier journal entries obsolete.
 struct JournaledSegment<'a, F> {
     path: String,
     file: F,
@@ -149,8 +150,9 @@ struct JournaledSegment<'a, F> {
 }
 
 impl<'a, F: Clone> JournaledSegment<'a, F> {
-    /// Opens the segment in `dir` that the journal entries belong to. Returns `None` without
-    /// entries, or if retention or a truncation has removed the segment.
+    /// Opens the segment in `dir` into which `entries` of the write-ahead journal are to be
+    /// replayed. Returns `None` if there are no entries, or if retention or a truncation has
+    /// removed the segment.
     fn open<S: LogStore<File = F>>(
         store: &mut S,
         dir: &str,
@@ -189,14 +191,15 @@ impl<'a, F: Clone> JournaledSegment<'a, F> {
         Ok(lost)
     }
 
-    /// Tells whether the journal entry's batches end at or before the base offset of every segment
-    /// after this one.
+    /// Tells whether the journal entry's batches can be restored into this segment without
+    /// overlapping the offsets of a later segment.
     fn ends_after(&self, entry: &Entry) -> bool {
         self.later.iter().all(|(base_offset, _)| end_offset(&entry.batches) <= *base_offset)
     }
 
-    /// Tells whether the log on disk has other batches at the positions or offsets of the journal's
-    /// entries, which means that another program has written to it.
+    /// Tells whether another program has written to the log, so that the write-ahead journal must
+    /// not be replayed into this segment. The sign is a different batch on disk where a journal
+    /// entry belongs.
     fn conflicts_with_log<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         let end = self.entries.last().map_or(0, |last| end_offset(&last.batches));
         if self.later.iter().any(|(base_offset, size)| *base_offset < end && *size > 0) {

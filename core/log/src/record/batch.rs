@@ -125,6 +125,7 @@ impl Batch {
         &self.header
     }
 
+    /// Returns the whole encoded record batch, including its header.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }

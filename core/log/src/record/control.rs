@@ -27,6 +27,7 @@ pub enum ControlRecordType {
 impl ControlRecordType {
     const KEY_VERSION: i16 = 0;
 
+    /// Returns the type's code, as stored in a control record's key.
     pub const fn id(self) -> i16 {
         match self {
             Self::Abort => 0,

@@ -31,9 +31,9 @@ pub struct DeleteHorizon {
 }
 
 impl Batch {
-    /// Filters the batch down to the records that `keep` accepts. Rewriting the batch fails with
-    /// `RecordError::Malformed` if the kept records' offsets do not increase, or lie outside the
-    /// batch's range.
+    /// Removes the records that `keep` rejects, for compaction. `horizon` sets when the remaining
+    /// tombstones may be deleted. A rewrite fails with `RecordError::Malformed` if the kept offsets
+    /// do not increase or lie outside the batch's range.
     pub fn filter(
         &self,
         horizon: DeleteHorizon,

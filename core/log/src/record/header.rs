@@ -33,7 +33,8 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// The attributes of a batch, as they are on the wire.
+/// The 16-bit `attributes` field of a record batch's header: the compression codec, the timestamp
+/// type and flags such as transactional.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Attributes(pub i16);
 
@@ -44,6 +45,7 @@ impl Attributes {
     const CONTROL: i16 = 0x20;
     const DELETE_HORIZON: i16 = 0x40;
 
+    /// Creates the attributes field of a record batch, with all other flags clear.
     pub const fn new(compression: CompressionType, timestamp_type: TimestampType) -> Self {
         Self(compression.id()).with_timestamp_type(timestamp_type)
     }
@@ -92,6 +94,8 @@ impl Attributes {
         self.with_flag(Self::CONTROL, set)
     }
 
+    /// Sets or clears the flag which says that the batch's base timestamp is its delete horizon:
+    /// the time after which compaction may remove its tombstones and transaction markers.
     pub const fn with_delete_horizon(self, set: bool) -> Self {
         self.with_flag(Self::DELETE_HORIZON, set)
     }
@@ -157,6 +161,7 @@ impl BatchHeader {
         Ok(header)
     }
 
+    /// Decodes a record batch's header without validating it.
     #[rustfmt::skip]
     fn from_array(h: &[u8; BATCH_HEADER_SIZE]) -> Self {
         Self {

@@ -135,7 +135,9 @@ fn read_set(
     Ok(set)
 }
 
-/// Decompresses a wrapper message and appends its inner records, with absolute offsets.
+/// Unpacks a v0 or v1 wrapper message, whose value is a compressed message set. Appends the inner
+/// messages to `records`, with absolute offsets. `allowed` says whether their format version may
+/// differ from the wrapper's.
 fn decompress_wrapper(
     wrapper: &Message,
     compression: CompressionType,
@@ -234,6 +236,7 @@ impl Message {
         }
     }
 
+    /// Returns the timestamp type in a v1 message's attributes, or `CreateTime` for a v0 message.
     fn timestamp_type(&self) -> TimestampType {
         if self.magic == MAGIC_V1 && self.attributes & LOG_APPEND_TIME != 0 {
             TimestampType::LogAppendTime

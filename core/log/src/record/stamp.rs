@@ -51,9 +51,9 @@ const BYTE_POWERS: [u32; 64] = {
     powers
 };
 
-/// Returns the XOR of two CRC-32C values after identical data has been appended to both their
-/// inputs. `difference` is their XOR before that, and `bytes` is the data's length. Only the length
-/// matters, so the data is treated as zeros.
+/// Computes how an edit changes a message's CRC-32C, without reading the `bytes` bytes that follow
+/// the edit. `difference` is the XOR of the old and new CRCs just after the edit. The result is
+/// their XOR at the end of the message.
 fn followed_by_zeros(difference: u32, bytes: u64) -> u32 {
     let powers = BYTE_POWERS.iter().enumerate().filter(|(index, _)| bytes >> index & 1 != 0);
     powers.fold(difference, |product, (_, &power)| multiply(power, product))

@@ -14,9 +14,9 @@ use super::{
 const MESSAGE_ATTRIBUTES: u8 = 0x0f;
 
 impl BatchHeader {
-    /// Reads the header of a stored batch. A v0 or v1 message is presented as a batch of one
-    /// record. A compressed message states only its last offset, so its other records look like an
-    /// offset gap.
+    /// Reads a batch header from a log, also accepting the legacy message formats v0 and v1. A
+    /// legacy message appears as a batch of one record. If it is compressed, only its last offset
+    /// is known, so its other records look like an offset gap.
     pub fn read_stored(bytes: &[u8]) -> Result<Self, BatchError> {
         Self::read(bytes).or_else(|error| message_header(bytes).ok_or(error))
     }
@@ -27,8 +27,8 @@ impl BatchHeader {
     }
 }
 
-/// Reads the start of a v0 or v1 message as the header of a one-record batch; `None` if it is no
-/// such message.
+/// Parses a legacy message (magic 0 or 1) into the equivalent header of a one-record batch. Returns
+/// `None` if `bytes` does not start with such a message.
 fn message_header(bytes: &[u8]) -> Option<BatchHeader> {
     let mut cursor = Cursor::new(bytes);
     let base_offset = i64::from_be_bytes(cursor.array()?);

@@ -24,8 +24,8 @@ const HEADER: [(&str, usize); 13] = [
     ("recordsCount", 4),
 ];
 
-/// Returns a tree of fields for each whole batch in a range of a frame. Compressed records are not
-/// decoded.
+/// Dissects each complete record batch in `frame[range]` into a tree of named fields with their
+/// byte ranges, for display. Compressed records are not decoded.
 pub fn batch_tree(frame: &[u8], range: Range<usize>) -> Vec<Node> {
     let mut nodes = Vec::new();
     let mut at = range.start;
@@ -99,7 +99,8 @@ fn text(cursor: &mut Cursor<'_>) -> Option<String> {
     Some(bytes.map_or_else(|| "null".to_owned(), |bytes| format!("{:?}", String::from_utf8_lossy(bytes))))
 }
 
-/// A cursor over one record that makes a tree node of each field that it reads.
+/// A parser of one Kafka record for a byte viewer. It notes each field's name and byte range as a
+/// node of the tree to display.
 struct Reader<'a> {
     cursor: Cursor<'a>,
     /// Bytes that were left at the record's beginning.

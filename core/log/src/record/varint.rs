@@ -69,6 +69,7 @@ impl<'a> Cursor<'a> {
         Some((value >> 1) as i32 ^ ((value & 1) as i32).wrapping_neg())
     }
 
+    /// Reads a zigzag-encoded variable-length `i64`. Returns `None` if it is truncated or too long.
     #[inline]
     pub fn varlong(&mut self) -> Option<i64> {
         let value = self.unsigned(VARLONG_BYTES_MAX)?;
@@ -118,6 +119,7 @@ pub(super) fn varlong_len(value: i64) -> usize {
     unsigned_len((value.wrapping_shl(1) ^ (value >> 63)) as u64)
 }
 
+/// Returns the encoded size of `bytes`, including the varint length prefix. A null takes one byte.
 pub(super) fn nullable_bytes_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varint_len(length_i32(bytes)).saturating_add(bytes.len()))
 }

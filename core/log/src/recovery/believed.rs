@@ -24,7 +24,7 @@ pub(super) fn ends_at_recovery_point<S: LogStore>(
         && last.has_sound_txn_index(store, end)?)
 }
 
-/// Tells whether the log is unchanged since its last sync, despite an unclean stop. It must end at
+/// Tells whether a log that stopped uncleanly is unchanged since its last sync. The log must end at
 /// its recovery point, and its indexes must show no later write. The caller must already have
 /// checked the last index entries of `segments`.
 pub(super) fn is_as_synced<S: LogStore>(
@@ -73,8 +73,9 @@ pub(super) fn has_index_files(entries: &[Entry], base_offset: i64) -> bool {
         && whole(file_names::TIME_INDEX_SUFFIX, TIME_INDEX_ENTRY_SIZE)
 }
 
-/// Tells whether the last entries of a segment's indexes are plausible. The last offset index entry
-/// must name the batch at its position.
+/// Spot-checks a segment's offset and time indexes against its batches, using only each index's
+/// last entry. For example, the last offset index entry must point at a batch that ends at that
+/// offset.
 pub(super) fn index_is_possible<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,
@@ -99,8 +100,9 @@ pub(super) fn index_is_possible<S: LogStore>(
     }
 }
 
-/// Tells whether the segment has a batch with a later timestamp than the last entry of its time
-/// index. Only two batches are examined: `last_indexed`, and the batch that this entry points to.
+/// Spot-checks whether the segment has a later timestamp than its time index records. Only two
+/// batches are examined: `last_indexed`, from the offset index's last entry, and the batch at the
+/// time index's last entry.
 fn has_newer_batch<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

@@ -13,9 +13,9 @@ const BATCH_BYTES_MAX: u64 = 16 << 20;
 /// The base offset and the length, which counts the bytes after them.
 const PREFIX_BYTES: u64 = 12;
 
-/// Repairs the base offset, length and magic of a segment's last batch, at `position`; no checksum
-/// covers these fields. The repair is written only if it yields one batch with the expected
-/// `offsets` and a valid checksum. Returns true if the file has changed.
+/// Repairs the header fields that the CRC does not cover (base offset, length and magic) in a
+/// segment's last batch, at `position`. Writes only if the result is a valid batch with the
+/// expected `offsets`. Returns whether the file changed.
 pub(super) fn restore<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

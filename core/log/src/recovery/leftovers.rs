@@ -23,6 +23,7 @@ pub(super) struct DirectoryState {
 
 /// Removes the files left in `dir` by an interrupted segment deletion or compaction, and index
 /// files that have no `.log` file. Returns the remaining files, and whether anything changed.
+/// `planted` lets a simulation inject a bug.
 pub(super) fn remove<S: LogStore>(
     store: &mut S,
     dir: &str,
@@ -63,8 +64,8 @@ pub(super) fn remove<S: LogStore>(
     Ok(found)
 }
 
-/// Renames `.cleaned` files to `.swap`, or the reverse, if a simulation has deliberately enabled
-/// that recovery bug.
+/// Injects a deliberate recovery bug, if the simulation has enabled it in `planted`. Unfinished
+/// compaction output (`.cleaned`) is renamed as finished (`.swap`), or the reverse.
 fn misplace_swaps<S: LogStore>(store: &mut S, dir: &str, planted: Planted) -> Result<(), LogError> {
     let renames = [
         (Mutation::CleanedTakenForWhole, CLEANED_SUFFIX, SWAP_SUFFIX),

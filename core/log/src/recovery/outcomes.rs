@@ -9,9 +9,9 @@ use std::ops::Range;
 use crate::record::BATCH_HEADER_SIZE;
 use crate::{AbortedTxn, Log, LogError, LogStore, ProducerState, producer_snapshot};
 
-/// The evidence from which recovery decides whether a transaction committed or aborted when its
-/// marker is in a damaged batch. It consists of a producer snapshot and a segment's aborted
-/// transactions, read before recovery rebuilds those files.
+/// Fallback evidence of whether a transaction committed or aborted, for when log recovery finds its
+/// marker damaged. The evidence comes from a producer snapshot and the segment's
+/// aborted-transaction index, both read before recovery rebuilds them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TransactionOutcomes {
     /// The newest snapshot of synced records.
@@ -21,8 +21,9 @@ pub(super) struct TransactionOutcomes {
 }
 
 impl TransactionOutcomes {
-    /// Reads the newest producer snapshot at or below the offset `synced`. Call it before recovery
-    /// removes that file.
+    /// Loads the newest producer snapshot at or below the offset `synced`, as evidence of how
+    /// transactions ended in case their markers are damaged. Call it before recovery removes that
+    /// file.
     pub fn read<S: LogStore>(store: &mut S, log: &Log<S>, synced: i64) -> Result<Self, LogError> {
         let Some(&offset) = log.snapshots.iter().rfind(|offset| **offset <= synced) else {
             return Ok(Self::default());
@@ -31,9 +32,9 @@ impl TransactionOutcomes {
         Ok(Self { snapshot, aborted: Vec::new() })
     }
 
-    /// Advances the producer state past the damaged `offsets` of the segment at `index`. The damage
-    /// may hide commit or abort markers. Where possible, those outcomes are inferred from the saved
-    /// producer snapshot and the lists of aborted transactions.
+    /// Advances `producers` past the unreadable `offsets` of the segment at `index`, during
+    /// recovery. Commit or abort markers may have been lost there. Their outcomes are inferred,
+    /// where possible, from the producer snapshot and the aborted transaction indexes.
     pub fn skip<S: LogStore>(
         &self,
         store: &mut S,

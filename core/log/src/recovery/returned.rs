@@ -29,7 +29,8 @@ pub(super) fn restore_epochs<S: LogStore>(store: &mut S, log: &mut Log<S>) -> Re
     Ok(has_news)
 }
 
-/// Finds, by binary search, the leader epochs of the batches from the log start offset up to `end`.
+/// Rebuilds the leader epoch history for the offsets below `end` from the log's batch headers. Each
+/// epoch's start is found by binary search.
 fn epochs_below<S: LogStore>(store: &mut S, log: &Log<S>, end: i64) -> Result<LeaderEpochs, LogError> {
     let mut epochs = LeaderEpochs::default();
     let mut next = log.log_start_offset;

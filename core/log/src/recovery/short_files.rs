@@ -14,8 +14,8 @@ use crate::{Log, LogError, LogStore, Segment, StoreError};
 
 const DAMAGE: [u8; BATCH_HEADER_SIZE] = [0xff; BATCH_HEADER_SIZE];
 
-/// Creates a file with an invalid batch header in place of a lost segment, so that a repair copies
-/// its records from other replicas.
+/// Creates a deliberately corrupt placeholder for a lost segment file. The repair of corrupt
+/// segments then restores its records from other replicas.
 pub(super) fn mark_missing<S: LogStore>(
     store: &mut S,
     log: &Log<S>,
@@ -37,9 +37,9 @@ pub(super) fn mark_if_short<S: LogStore>(
     Ok(())
 }
 
-/// Marks the offsets `end..synced_end`, which were synced but are missing from the log, for repair.
-/// A segment with an invalid batch header takes their place. A new, empty segment starts at
-/// `synced_end`.
+/// Marks the offsets `end..synced_end` for repair, because they were synced but are missing from
+/// the log. It writes a deliberately corrupt placeholder segment, so that the gap is treated as
+/// damage. An empty segment follows at `synced_end`.
 pub(super) fn mark_missing_tail<S: LogStore>(
     store: &mut S,
     log: &Log<S>,
@@ -57,8 +57,8 @@ pub(super) fn mark_missing_tail<S: LogStore>(
     Ok(())
 }
 
-/// Deliberately appends an invalid batch header to the segment's file, so that later scans treat
-/// the segment's end as damaged.
+/// Marks a segment that has lost synced records as damaged, so that a repair copies them again. The
+/// mark is an invalid batch header, appended to the file for later scans to find.
 fn append_damage<S: LogStore>(store: &mut S, segment: &mut Segment<S::File>) -> Result<(), StoreError> {
     store.append(&segment.log, &[IoSlice::new(&DAMAGE)])?;
     segment.size = segment.size.saturating_add(BATCH_HEADER_SIZE as u64);

@@ -71,7 +71,8 @@ pub struct Device {
     overwritten: BTreeSet<Inode>,
 }
 
-/// A sync under way on a [`Device`].
+/// An unfinished fsync on a simulated [`Device`], with the file contents and directories that it
+/// will make durable.
 #[derive(Clone, Debug)]
 pub struct PendingSync {
     number: u64,
@@ -80,7 +81,7 @@ pub struct PendingSync {
 }
 
 impl PendingSync {
-    /// Tells whether the sync covers any file.
+    /// Tells whether the sync covers any file, as opposed to only directories.
     pub fn has_files(&self) -> bool {
         !self.files.is_empty()
     }
@@ -97,8 +98,8 @@ impl Device {
         Self { next_directory: 1, ..Self::default() }
     }
 
-    /// Returns a copy of the device with its current files but no record of what is durable, which
-    /// is enough for reads.
+    /// Returns a copy of the simulated disk, for reading its current files. The copy does not know
+    /// which data has been synced.
     pub(super) fn copy_for_reads(&self) -> Self {
         Self { cache: self.cache.clone(), ..Self::new() }
     }
@@ -112,8 +113,8 @@ impl Device {
         disk
     }
 
-    /// Splits a path into the id of its parent directory and its last component. A top-level path
-    /// is returned whole, with directory 0.
+    /// Splits a path on the simulated disk into its parent directory's id and its last component. A
+    /// top-level path is returned whole, with the root's id 0.
     fn parent_and_name<'a>(&self, path: &'a str) -> (DirectoryId, &'a str) {
         match path.rsplit_once('/') {
             Some((parent, name)) if !parent.is_empty() => {
@@ -136,7 +137,7 @@ impl Device {
         self.record_change(parent, Change::Link(name, child));
     }
 
-    /// Applies the creation, removal or renaming of a directory entry to the state that survives a
+    /// Makes a directory entry's creation, removal or renaming durable, so that it survives a
     /// simulated power loss.
     fn apply(&mut self, directory: DirectoryId, change: Change) {
         let entries = self.durable_directories.entry(directory).or_default();
@@ -151,8 +152,9 @@ impl Device {
         }
     }
 
-    /// Makes the pending directory changes durable for which `durable` is true, given the change's
-    /// sequence number and directory. They are applied in order, and the others stay pending.
+    /// Makes selected unsynced directory changes durable on the simulated disk, in order. The
+    /// predicate `durable` selects a change by its sequence number and directory. The other changes
+    /// stay pending.
     fn persist_changes(&mut self, mut durable: impl FnMut(u64, DirectoryId) -> bool) {
         let journal = std::mem::take(&mut self.journal);
         for (number, directory, change) in journal {
@@ -235,7 +237,8 @@ impl Device {
         })
     }
 
-    /// Recursively reconstructs a directory as it survives a power loss.
+    /// Copies what survives a simulated power loss from `directory` and its subdirectories to
+    /// `into`. `rng` decides the fate of unsynced file contents.
     fn rebuild(&mut self, path: &str, directory: DirectoryId, rng: &mut Rng, into: &mut RebuiltFileSystem) {
         let entries = self.durable_directories.get(&directory).cloned().unwrap_or_default();
         for (name, child) in &entries {
@@ -270,9 +273,9 @@ struct RebuiltFileSystem {
     damaged: u64,
 }
 
-/// Returns a file's durable content when a sync succeeds after a failed one. `new` is the current
-/// content, `forsaken` the content at the failure, and `old` the last durable content. A page that
-/// has not changed since the failure is not written again, so it keeps its bytes from `old`.
+/// Simulates the data loss when an `fsync` succeeds after a failed one, and returns what is then on
+/// disk. Only pages modified since the failure get written. `new` is the file's current content,
+/// `forsaken` its content at the failure, and `old` what was on disk before.
 fn content_after_resync(new: &Content, forsaken: &Content, old: &Content) -> Content {
     let mut kept = new.clone();
     for index in (0..new.pages()).filter(|index| new.page(*index) == forsaken.page(*index)) {
@@ -343,8 +346,8 @@ impl Device {
         Losses { files: damaged, entries }
     }
 
-    /// Simulates a failed sync. The pages that it covered are marked clean, so later syncs do not
-    /// write them unless they change.
+    /// Simulates a failed fsync. As on Linux, the unwritten pages are marked clean, so later syncs
+    /// skip them unless they change again.
     pub fn forsake(&mut self, pending: PendingSync) {
         self.forsaken.extend(pending.files.into_iter().map(|(inode, content)| (inode.0, content)));
     }

@@ -53,7 +53,7 @@ impl DiskOp {
     ];
 }
 
-/// A fault that is injected into a device.
+/// A fault injected into a simulated disk, such as running out of space or a failed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// The device has space for only this many more bytes.
@@ -126,7 +126,8 @@ impl SimDisk {
         }
     }
 
-    /// Plants a bug in this disk, for the simulator's checkers to find.
+    /// Enables a deliberate bug in the simulated disk, to test that the simulator's checkers detect
+    /// it.
     pub fn plant(&mut self, planted: Planted) {
         self.planted = planted;
     }
@@ -136,7 +137,8 @@ impl SimDisk {
         self.devices.len()
     }
 
-    /// Returns a copy of the disk without faults or a planned kill.
+    /// Returns a copy of the simulated disk with its injected I/O faults and any scheduled crash
+    /// removed.
     pub fn untroubled(&self) -> Self {
         let mut disk = self.clone();
         disk.planned_kill = PlannedKill::None;
@@ -146,8 +148,8 @@ impl SimDisk {
         disk
     }
 
-    /// Returns a copy of the disk with the files as a process sees them, without injected faults.
-    /// That is cheap, since the copy does not track what is durable.
+    /// Copies the simulated disk for inspection, including unsynced writes but no injected faults.
+    /// The copy is cheap, since it does not track what is durable.
     #[doc(hidden)]
     pub fn readable(&self) -> Self {
         let copy = |slot: &MountedDevice| MountedDevice {
@@ -195,15 +197,15 @@ impl SimDisk {
         self.planned_kill = PlannedKill::Lit(op, after);
     }
 
-    /// Cancels the simulated process crash that was scheduled on this disk. Returns true if one was
-    /// scheduled and had not happened yet.
+    /// Cancels the process crash that the simulation scheduled for a later operation on this disk.
+    /// Returns whether a crash was still pending.
     pub fn live_on(&mut self) -> bool {
         matches!(std::mem::take(&mut self.planned_kill), PlannedKill::Lit(..))
     }
 
-    /// Counts down to a simulated crash that is planned for a disk operation of the kind `op`. When
-    /// the count runs out, saves a copy of the disk as the crash would leave it. `partly` applies
-    /// the interrupted operation's partial effect to that copy.
+    /// Counts one disk operation of the kind `op` towards a simulated crash, which is planned for
+    /// the nth such operation. On the nth, saves a copy of the disk as the crash would leave it.
+    /// `partly` applies the interrupted operation's partial effect to that copy.
     fn advance_planned_kill(&mut self, op: DiskOp, partly: impl FnOnce(&mut Self)) {
         match &mut self.planned_kill {
             PlannedKill::Lit(lit, 0) if *lit == op => {
@@ -217,7 +219,8 @@ impl SimDisk {
         }
     }
 
-    /// Returns the index of the device that holds `path`, by default the first.
+    /// Returns the index of the simulated device that holds `path`, or 0 if `path` is under no
+    /// mount point.
     fn index(&self, path: &str) -> usize {
         let is_in = |slot: &MountedDevice| {
             path.strip_prefix(slot.path.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -282,9 +285,9 @@ impl MountedDevice {
         StoreError::Io("input/output error".to_owned())
     }
 
-    /// Counts one disk operation towards an injected fault, which is due after `left` more
-    /// successful operations. If `left` is 0, clears the fault and fails this operation with an I/O
-    /// error. Otherwise stores `next(left - 1)` as the pending fault.
+    /// Counts down to an injected one-off I/O error, and fails this disk operation if `left` is 0.
+    /// `left` is the number of operations that may still succeed. `next` rebuilds the pending fault
+    /// with the reduced count.
     fn count_down_fault(&mut self, left: u64, next: impl FnOnce(u64) -> Trouble) -> Result<(), StoreError> {
         match left.checked_sub(1) {
             Some(left) => {
@@ -298,7 +301,8 @@ impl MountedDevice {
         }
     }
 
-    /// Applies the device's injected fault, if any, to a write of this size.
+    /// Decides whether a write of this many bytes fails because of the simulated device's injected
+    /// fault, such as a full disk.
     fn write(&mut self, bytes: u64) -> Result<(), StoreError> {
         match self.trouble {
             Some(Trouble::Dead) => Err(self.fail_operation()),
@@ -336,8 +340,8 @@ impl SimDisk {
         self.split(targets)
     }
 
-    /// Completes a sync from [`SimDisk::begin_sync`]. It fails if a device that it covers is dead
-    /// or has a sync fault.
+    /// Completes a simulated disk sync that `begin_sync` started, making its writes durable. The
+    /// outcome is a failure if a device involved is dead or has an injected sync fault.
     pub fn synced(&mut self, pending: Vec<PendingSync>) -> SyncOutcome {
         for (op, is_meant) in [
             (DiskOp::Sync, pending.iter().any(PendingSync::has_files)),

@@ -26,9 +26,8 @@ pub(super) enum AckCondition {
     PassedOn,
 }
 
-/// One partition that a delayed response waits for. The wait ends when the condition `until`, such
-/// as replication, holds up to the offset `up_to`. `index` is the partition's position in the
-/// request.
+/// A partition whose writes must be confirmed up to some offset, for example by replication, before
+/// a delayed response is sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AwaitedPartition {
     pub(super) partition: TopicIdPartition,
@@ -96,9 +95,9 @@ impl<S: LogStore> Acknowledgements<S> {
         self.parts.contains_key(&(partition, until))
     }
 
-    /// Records that the condition `until`, such as replication, now holds for a partition up to the
-    /// offset `up_to`. The waits for those offsets end, with `error` if given. Returns the delayed
-    /// responses that are now complete.
+    /// Completes the writes to `partition` that are waiting for the condition `until`, such as
+    /// replication, up to the offset `up_to`. With `error`, they fail instead. Returns the delayed
+    /// responses that have nothing left to wait for.
     pub(super) fn complete_up_to(
         &mut self,
         partition: TopicIdPartition,
@@ -115,7 +114,8 @@ impl<S: LogStore> Acknowledgements<S> {
         reached.into_iter().filter_map(|(_, key, index)| self.complete_part(key, index, error)).collect()
     }
 
-    /// Fails the waits on a partition with `error`, except those for forwarded writes. Returns the
+    /// Fails with `error` the requests that wait for `partition` to be synced, replicated or
+    /// trimmed. Writes forwarded to another broker keep waiting for its answer. Returns the
     /// responses that are now complete.
     pub(super) fn fail_partition(
         &mut self,
@@ -168,8 +168,9 @@ impl<S: LogStore> Acknowledgements<S> {
         self.complete_part(key, index, None)
     }
 
-    /// Marks the partition at `index` in the delayed response `key` as done, with `error` if given.
-    /// Returns the response if it waits for no other partition.
+    /// Stops the delayed response `key` from waiting for its partition at `index`, and sets that
+    /// partition's `error` if given. Returns the response, ready to send, once it waits for no
+    /// other partition.
     fn complete_part(
         &mut self,
         key: u64,

@@ -207,13 +207,13 @@ pub fn of_listener(config: &BrokerConfig, listener: &str) -> &'static [Supported
     }
 }
 
-/// Tells whether `apis` is the list of a broker listener, not of a controller listener.
+/// Tells whether `apis` lists the APIs of a broker listener, as opposed to a controller listener.
 pub fn is_of_brokers(apis: &[Supported]) -> bool {
     apis.first().is_some_and(|api| api.key == ApiKey::Produce)
 }
 
 /// Returns the lowest version of a client API that Apache Kafka 4 still supports (KIP-896). Ottla
-/// also serves the lower ones, as Kafka 3.9 does.
+/// also serves older versions, as Kafka 3.9 does.
 pub fn kept_from(key: ApiKey) -> i16 {
     match key {
         ApiKey::Fetch => 4,

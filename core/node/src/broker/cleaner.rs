@@ -83,7 +83,8 @@ impl<S: LogStore> Cleaner<S> {
         cleaner
     }
 
-    /// Applies the dynamic cleaner settings. A cleaning that has begun keeps its buffers.
+    /// Applies changed dynamic settings to the log cleaner. A compaction already under way keeps
+    /// its old buffer sizes.
     pub(super) fn reconfigure(&mut self, config: &BrokerConfig, shards: u16) {
         let among = |shards| {
             CleanerLimits::new(
@@ -212,9 +213,9 @@ impl<S: LogStore> Cleaner<S> {
         None
     }
 
-    /// Handles the grant of the node's whole deduplication buffer to this shard. A compaction that
-    /// outgrew the shard's own share is restarted with the whole buffer. If no compaction needs the
-    /// buffer any more, it is marked to be given back.
+    /// Handles the notice that this shard may use the node's whole deduplication buffer, which is
+    /// normally divided among the shards. Restarts the compaction that ran out of buffer space. If
+    /// there is none any more, the buffer will be given back.
     pub(super) fn handle_buffer_lent(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         self.whole_buffer = BufferLoanState::Returning;
         let waiting = self.current.as_ref().filter(|(_, cleaning)| cleaning.has_outgrown_its_map());
@@ -224,8 +225,8 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// Sends this shard's pending request, if any, to borrow or return the node's whole cleaner
-    /// deduplication buffer. Normally each shard has only a share of that buffer.
+    /// Sends any pending request to borrow the whole deduplication buffer for compaction, or to
+    /// give it back. That buffer is normally divided among the node's shards.
     pub(super) fn send_buffer_request(&mut self, cx: &mut Cx<'_, S>, shard: ShardId) {
         let is_wanted = self.whole_buffer == BufferLoanState::Wanted;
         if is_wanted || self.whole_buffer == BufferLoanState::Returning {
@@ -286,8 +287,8 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// Ends a failed cleaning, and marks the partition uncleanable or backs off if the error calls
-    /// for it.
+    /// Ends a compaction that has failed. Backs off if the disk is full, or marks the partition to
+    /// be skipped if `error` says that it is uncleanable.
     fn fail_cleaning(&mut self, now: Instant, partition: &Partition<S>, error: NotCleaned) {
         self.touched.push(partition.id());
         self.finish_cleaning(now);
@@ -311,7 +312,7 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// Undoes the cleaning of a partition, if one is under way.
+    /// Abandons the partition's log compaction, if one is in progress.
     pub(super) fn abort_cleaning(&mut self, cx: &mut Cx<'_, S>, partition: &mut Partition<S>) {
         let id = partition.id();
         if let Some((_, mut cleaning)) = self.current.take_if(|(current, _)| *current == id) {

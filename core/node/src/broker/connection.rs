@@ -112,7 +112,8 @@ pub struct Peer {
 }
 
 impl<S: LogStore> Connection<S> {
-    /// Creates the machine for a connection that was just accepted.
+    /// Creates the broker's state machine for a newly accepted client connection. `published` is
+    /// the current cluster metadata, and `shards` is the broker's number of shards.
     pub fn new(
         peer: Peer,
         config: Arc<BrokerConfig>,
@@ -159,15 +160,16 @@ impl<S: LogStore> Connection<S> {
         self
     }
 
-    /// Enables SASL logins; without this call a SASL listener refuses every client. `nonce` must be
-    /// printable, free of commas and unguessable.
+    /// Enables SASL logins on this connection, checked against the credentials in `realm`. Without
+    /// this call, a SASL listener refuses every client. `nonce` is the server's SCRAM nonce, and
+    /// must be printable, free of commas and unguessable.
     #[must_use]
     pub fn in_realm(self, realm: Arc<Realm>, nonce: String) -> Self {
         Self { authentication: Some(Box::new(Authentication::new(realm, nonce))), ..self }
     }
 
-    /// Sets the user of a client that the server's I/O layer has already authenticated, for example
-    /// by its TLS certificate. No SASL login follows.
+    /// Marks the connection as already authenticated as the given user, for example by a TLS client
+    /// certificate. No SASL login follows.
     #[must_use]
     pub fn of_user(self, User { principal, has_token, .. }: User) -> Self {
         Self {
@@ -194,6 +196,7 @@ impl<S: LogStore> Connection<S> {
         self.backlog.is_empty() && self.in_flight.iter().all(|one| one.request.api != ApiKey::Produce)
     }
 
+    /// Closes the client's connection, discarding its queued and in-flight requests.
     fn close(&mut self, cx: &mut Cx<'_, S>, reason: String) {
         self.closed = true;
         self.backlog.clear();
@@ -215,8 +218,8 @@ impl<S: LogStore> Connection<S> {
                 && self.in_flight.iter().all(|other| other.request.api == ApiKey::Produce))
     }
 
-    /// Starts handling the connection's queued requests in order, and stops at the first that may
-    /// not start yet.
+    /// Starts handling the connection's queued requests in order, and stops at the first that must
+    /// still wait.
     fn start_what_may(&mut self, cx: &mut Cx<'_, S>) {
         while !self.closed && self.muted_until.is_none() {
             let may_start = self.backlog.front().is_some_and(|frame| self.may_start(frame));
@@ -240,8 +243,9 @@ impl<S: LogStore> Connection<S> {
         matches!(**pending, Pending::Metadata(_)).then_some(first.request.id)
     }
 
-    /// Runs a frame through the connection's authentication, and returns `true` if it should go on
-    /// to the request handlers. A frame of the SASL exchange is handled here instead.
+    /// Passes a request frame through SASL authentication, and returns true if it may go on to the
+    /// request handlers. Returns false if the frame was part of the login or was refused, both of
+    /// which are handled here.
     fn passes_login(&mut self, cx: &mut Cx<'_, S>, frame: &Bytes) -> bool {
         let Some(authentication) = &mut self.authentication else { return true };
         let (config, image) = (&*self.config, &self.published.image);
@@ -260,7 +264,7 @@ impl<S: LogStore> Connection<S> {
         false
     }
 
-    /// Parses and authorizes a request, and runs its handler.
+    /// Parses and authorises the request in `frame`, and runs its handler.
     fn start(&mut self, cx: &mut Cx<'_, S>, frame: Bytes) {
         if !self.passes_login(cx, &frame) {
             return;
@@ -403,8 +407,8 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// Completes a request that was waiting to learn its quota delay, `throttle_ms`. Then sends the
-    /// responses that are ready.
+    /// Finishes a request's response now that its quota throttle time, `throttle_ms`, is known.
+    /// Then sends all responses that are ready.
     fn complete_throttled(&mut self, cx: &mut Cx<'_, S>, request: u64, throttle_ms: i32) {
         let Some(position) = self.in_flight.iter().position(|other| other.request.id == request) else {
             return;

@@ -106,7 +106,8 @@ impl Coordinators {
         self.all_mut::<S>().into_iter().flat_map(|coordinators| coordinators.take_actions()).collect()
     }
 
-    /// Takes the partitions that were appended to since the last call.
+    /// Returns the partitions of internal topics, such as `__consumer_offsets`, to which the
+    /// coordinators have appended since the last call.
     pub(super) fn take_grown<S: LogStore>(&mut self) -> Vec<TopicIdPartition> {
         self.all_mut::<S>().into_iter().flat_map(|coordinators| coordinators.take_grown()).collect()
     }

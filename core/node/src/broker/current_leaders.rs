@@ -13,15 +13,16 @@ pub struct CurrentLeaders {
 }
 
 impl CurrentLeaders {
-    /// Returns a partition's leader and leader epoch, and remembers the leader for `endpoints`.
+    /// Returns a partition's leader id and leader epoch for a response that redirects the client.
+    /// The leader is remembered, so that its address can be added to that response.
     pub fn of(&mut self, image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option<(i32, i32)> {
         let registration = image.partition(topic_id, partition)?;
         self.named.insert(registration.leader);
         Some((registration.leader, registration.leader_epoch))
     }
 
-    /// Returns the id, host, port and rack of each leader that the response names, for `listener`.
-    /// Fenced brokers are left out.
+    /// Returns the id, host, port and rack of each partition leader to which a response redirects
+    /// the client (KIP-951). The address is that of `listener`. Fenced brokers are left out.
     pub fn endpoints<'a>(
         &self,
         image: &'a MetadataImage,

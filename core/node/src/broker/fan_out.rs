@@ -61,8 +61,8 @@ pub fn led_here(
     if leader == config.node_id { Ok(id) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
-/// Returns a partition's id if this node has a replica of it, and otherwise the error for the
-/// client.
+/// Returns a partition's id if this node has a replica of it. Otherwise fails with
+/// `UnknownTopicOrPartition` or `NotLeaderOrFollower`.
 pub fn held_here(
     image: &MetadataImage,
     config: &BrokerConfig,

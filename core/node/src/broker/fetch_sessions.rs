@@ -84,15 +84,17 @@ struct CachedPartition {
     answered: Option<Bounds>,
 }
 
-/// The saved state that rolls a fetch session back when a response is not sent.
+/// The state of a fetch session from before a response was built. It is restored if that response
+/// is never sent.
 #[derive(Clone, Debug)]
 pub struct Unanswered {
     resolved: Resolved,
     before: Vec<(usize, CachedPartition)>,
 }
 
-/// A connection's subscription to changes in the partitions that it fetches, which the shards
-/// report. It is valid for one fetch session and reader, until it expires.
+/// A fetch session's subscription to changes in its partitions. Until it expires, the shards that
+/// own those partitions notify the connection of changes. It applies only to the session and the
+/// consumer or follower for which it was made.
 #[derive(Clone, Debug)]
 pub struct Watching {
     pub session_id: i32,
@@ -165,10 +167,10 @@ impl FetchSessions {
         })
     }
 
-    /// Replaces the connection's subscription to partition changes with `next`, unless the Fetch is
-    /// incremental and the current subscription is still valid. Returns true if it was replaced.
-    /// The caller must then cancel the old subscription, and the Fetch reads all of its session's
-    /// partitions.
+    /// Renews the watch that tells this connection which partitions of its fetch session have
+    /// changed. An incremental Fetch keeps a watch that is still valid; otherwise `next` replaces
+    /// it. Returns true if replaced: the caller must then cancel the old watch, and the Fetch reads
+    /// all the session's partitions.
     pub fn renew_watches(&mut self, now: Instant, resolved: Resolved, next: Watching) -> bool {
         let is_valid = |last: &Watching| {
             last.session_id == next.session_id
@@ -185,19 +187,20 @@ impl FetchSessions {
         true
     }
 
-    /// Expires the connection's subscription to partition changes, so that the next Fetch checks
-    /// all permissions and leaders again.
+    /// Forces this connection's next Fetch to check every partition's permissions and leader again.
+    /// Normally a fetch session skips an idle partition until a watch on it reports a change.
     pub fn expire_watches(&mut self) {
         self.watching.iter_mut().for_each(|watching| watching.until = Instant(0));
     }
 
-    /// Tells whether the connection's subscription to partition changes is missing or has expired.
+    /// Tells whether the connection must renew its request that shards notify it of changes to its
+    /// fetched partitions. Also true if it has made no such request.
     pub fn have_watches_expired(&self, now: Instant) -> bool {
         self.watching.as_ref().is_none_or(|watching| watching.until <= now)
     }
 
-    /// Returns the partitions that a Fetch must read, in order and with their indexes. In a fetch
-    /// session, this leaves out those that are known to have nothing new.
+    /// Returns the partitions that a Fetch must read, in order, each with its position in the fetch
+    /// session or request. A session leaves out partitions that are known to have nothing new.
     pub fn active(&self, resolved: Resolved, request: &FetchRequest) -> Vec<(usize, RequestedPartition)> {
         match self.sessions.get(&resolved.session_id) {
             Some(session) => {
@@ -217,7 +220,8 @@ impl FetchSessions {
             .is_some_and(|session| session.active.len() < session.partitions.len())
     }
 
-    /// Returns the fetch parameters of the session's partition at `index`.
+    /// Returns the fetch parameters, such as the fetch offset, of the partition at `index` in the
+    /// fetch session that `resolved` identifies.
     pub fn wanted(&self, resolved: Resolved, index: usize) -> Option<&RequestedPartition> {
         Some(&self.sessions.get(&resolved.session_id)?.partitions.get(&index)?.wanted)
     }
@@ -231,9 +235,9 @@ impl FetchSessions {
         }
     }
 
-    /// Handles a shard's report that the fetch session's partitions at `indexes` have changed, by
-    /// marking them to be read again. Returns false if the report belongs to a subscription that
-    /// has ended, judging by the request id `request`.
+    /// Marks the fetch session's partitions at `indexes` to be read again, after a shard has
+    /// reported that they changed. `request` is the id of the request that asked the shard to watch
+    /// them. Returns false, ignoring the report, if that watch has since ended.
     pub fn reported(&mut self, request: u64, indexes: impl Iterator<Item = usize>) -> bool {
         let Some(watching) = self.watching.as_ref().filter(|watching| request >= watching.since) else {
             return false;
@@ -244,17 +248,17 @@ impl FetchSessions {
         true
     }
 
-    /// Returns a copy of the fetch session's state for the partitions at `indexes`. It serves to
-    /// roll the session back if the response is not sent, as when it is throttled.
+    /// Saves the fetch session's state for the partitions at `indexes`. The copy lets the session
+    /// be rolled back if the response is withheld, as when it is throttled.
     pub fn unanswered(&self, resolved: Resolved, indexes: impl Iterator<Item = usize>) -> Unanswered {
         let session = self.sessions.get(&resolved.session_id);
         let before = indexes.filter_map(|index| Some((index, session?.partitions.get(&index)?.clone())));
         Unanswered { resolved, before: before.collect() }
     }
 
-    /// Undoes the changes to a fetch session that were made for a response that will not be sent.
-    /// Returns the session id for the response that replaces it. After a full fetch the session is
-    /// removed, and that id is `INVALID_SESSION_ID`.
+    /// Restores a fetch session after a response was built for it but will not be sent. Returns the
+    /// session id to use in the replacement response. A session that a full fetch has just created
+    /// is removed instead, which gives `INVALID_SESSION_ID`.
     pub fn take_back(&mut self, Unanswered { resolved, before }: Unanswered) -> i32 {
         let Some(session) = self.sessions.get_mut(&resolved.session_id).filter(|_| resolved.incremental)
         else {
@@ -265,9 +269,9 @@ impl FetchSessions {
         resolved.session_id
     }
 
-    /// Caches the log offsets, such as the high watermark, of the fetch session's partition at
-    /// `index`. Returns true if the response must include the partition, because the offsets have
-    /// changed or no session holds the partition.
+    /// Remembers the offsets, such as the high watermark, last reported for a fetch session's
+    /// partition at `index`. Returns true if the response must include the partition: its offsets
+    /// have changed, or it is in no session.
     pub fn update_bounds(&mut self, resolved: Resolved, index: usize, bounds: Option<Bounds>) -> bool {
         let cached = self
             .sessions
@@ -276,7 +280,8 @@ impl FetchSessions {
         cached.is_none_or(|cached| std::mem::replace(&mut cached.answered, bounds) != bounds)
     }
 
-    /// Moves a partition that has returned records behind the others, so that all get their turn.
+    /// Moves a partition that has just returned records to the back of its fetch session, so that
+    /// it cannot starve the other partitions.
     pub fn rotate(&mut self, resolved: Resolved, index: usize) {
         if let Some(session) = self.sessions.get_mut(&resolved.session_id)
             && let Some(cached) = session.partitions.remove(&index)
@@ -290,7 +295,8 @@ impl FetchSessions {
         self.sessions.values().map(|session| session.partitions.len()).sum()
     }
 
-    /// Creates a session, evicting a long-idle one if necessary. Returns its id, or
+    /// Creates a fetch session for the partitions in `wanted`, evicting a long-idle session if
+    /// necessary. `by_id` tells whether the client names topics by id. Returns the session's id, or
     /// `INVALID_SESSION_ID` if there is no room.
     fn open(&mut self, now: Instant, by_id: bool, wanted: Vec<RequestedPartition>) -> i32 {
         if wanted.len().saturating_add(self.partition_count()) > PARTITIONS_MAX {

@@ -96,7 +96,8 @@ fn denial_event(context: &RequestContext, request: &Request, lacks: String) -> T
     }
 }
 
-/// Formats the fields of a [`TraceEvent::AccessDenied`] as Kafka's authorizer logs them.
+/// Formats a [`TraceEvent::AccessDenied`] as Kafka's authorizer logs it. `lacks` describes the
+/// missing permission.
 #[doc(hidden)]
 pub fn denial_sentence(principal: &str, host: &str, api: ApiKey, lacks: &str) -> String {
     // For other APIs `lacks` may end with a resource's name, which a client chooses.
@@ -200,7 +201,8 @@ impl<R: Struct + 'static> RuleContext<'_, R> {
         self.changes.push(Box::new(move |access, answer| holds(access, answer)));
     }
 
-    /// Removes the forbidden parts from a request, and returns an error entry for each.
+    /// Removes the request's entries, such as topics, that fail the authorisation check `judge`.
+    /// Returns an error entry for each, to go in the response.
     fn remove_denied<P: Value, A: Struct + Default>(
         &mut self,
         parts: &mut Vec<P>,
@@ -216,8 +218,9 @@ impl<R: Struct + 'static> RuleContext<'_, R> {
         refusals
     }
 
-    /// Removes from a request's list `parts` the elements, such as topics, that `judge` denies.
-    /// Their error entries are later added to the response's list that `answers` selects.
+    /// Removes the unauthorised items, such as topics, from a request's list `parts`. `judge`
+    /// checks the permission for one item. Each removed item later gets an error entry in the
+    /// response, in the list that `answers` returns.
     fn filter_authorized<P: Value, A: Struct + Default + Clone + Send + Sync + 'static>(
         &mut self,
         parts: &mut Vec<P>,
@@ -228,9 +231,9 @@ impl<R: Struct + 'static> RuleContext<'_, R> {
         self.add_error_entries(answers, refusals);
     }
 
-    /// Arranges for `refusals`, the entries of the denied items, to be appended to the list that
-    /// `answers` selects in the eventual response. They are left out if the request fails as a
-    /// whole.
+    /// Adds `refusals`, the error entries for a request's unauthorised items, to the response once
+    /// it is built. `answers` selects the response's list to append to. Nothing is added if the
+    /// whole request fails.
     fn add_error_entries<A: Clone + Send + Sync + 'static>(
         &mut self,
         answers: fn(&mut R) -> &mut Vec<A>,
@@ -246,13 +249,14 @@ impl<R: Struct + 'static> RuleContext<'_, R> {
     }
 }
 
-/// The changes that authorization makes to a response before it is sent.
+/// A callback that edits a response according to the client's permissions before it is sent, for
+/// example by adding errors for denied topics.
 #[derive(Clone)]
 pub struct Amendment(Arc<dyn Fn(&RequestContext, &mut dyn Any) -> bool + Send + Sync>);
 
 impl Amendment {
-    /// Returns a copy of the response with the changes that authorisation requires. Returns `None`
-    /// if the response must not be sent.
+    /// Returns a copy of the response adjusted for the client's permissions, for example with
+    /// errors added for denied topics. Returns `None` if the response must not be sent.
     pub fn apply<M: Any + Clone>(&self, context: &RequestContext, answer: &M) -> Option<M> {
         let mut answer = answer.clone();
         (self.0)(context, &mut answer).then_some(answer)

@@ -38,11 +38,13 @@ pub(super) trait Call: Sized {
     const LANE: Lane;
     const VERSIONS: (i16, i16);
 
-    /// Tells whether two calls can share a request, and be told apart in its response.
+    /// Tells whether this call and `other` can be batched into one inter-broker request. Their
+    /// results must be distinguishable in the response.
     fn goes_with(&self, other: &Self) -> bool;
     /// Adds this call to the batched request that will be sent to the other broker.
     fn add_to(&self, request: &mut Self::Request);
-    /// Extracts this call's result from the response, or fails the call with the request's error.
+    /// Converts another broker's response, or the error of the whole request, into this call's
+    /// result.
     fn answer(self, response: Result<&Self::Response, ErrorCode>) -> Answer;
 }
 
@@ -51,8 +53,8 @@ pub(super) trait Call: Sized {
 #[derive(Clone, Debug)]
 pub(super) struct CallQueues<C>(SmallMap<Target, Line<C>>);
 
-/// The requests of one kind to another broker: those still queued, and the batch of them that is in
-/// flight.
+/// A queue of requests of one kind to another broker. They are sent in batches, with one batch in
+/// flight at a time.
 #[derive(Clone, Debug)]
 struct Line<C> {
     queued: VecDeque<(Token, C)>,
@@ -67,7 +69,8 @@ trait AnyCallQueues {
     /// Splits another broker's response into one result for each call that was batched into the
     /// request. Returns `None` if the request was not sent from these queues.
     fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>>;
-    /// Disconnects from a fenced broker and fails all calls to it with `NetworkException`.
+    /// Disconnects from a fenced broker, and fails all pending requests to it with
+    /// `NetworkException`. Returns each failure with the token of the requester to answer.
     fn give_up(&mut self, target: &Target, network: &mut Network) -> Vec<(Token, Answer)>;
     fn is_empty(&self) -> bool;
 }
@@ -121,16 +124,14 @@ impl InterBrokerSender {
         self.all_queues().into_iter().for_each(|calls| calls.send(now, network, timeout_ms));
     }
 
-    /// Fails the calls to a fenced broker, so that their callers retry with the next leader.
-    /// Otherwise a hung broker would block them for `request.timeout.ms`, which could keep a
-    /// transaction open that long.
+    /// Fails the pending calls to `target`, a fenced broker, so that their callers retry with the
+    /// next leader. Otherwise a hung broker could keep a transaction open for `request.timeout.ms`.
     pub fn give_up(&mut self, target: &Target, network: &mut Network) -> Vec<(Token, Answer)> {
         self.all_queues().into_iter().flat_map(|calls| calls.give_up(target, network)).collect()
     }
 
-    /// Splits another broker's reply into the results of the calls that were batched into its
-    /// request, each with its caller's token. Returns `None` if this sender did not send the
-    /// request.
+    /// Handles another broker's reply to a request that batched several calls. Returns each call's
+    /// result with its caller's token, or `None` if the request was not this sender's.
     pub fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>> {
         self.all_queues().into_iter().find_map(|calls| calls.replied(reply))
     }

@@ -20,8 +20,8 @@ use crate::machine::{Cx, Effect, Machine, SyncCompletion, SyncOutcome, SyncTarge
 /// The pause after the disk has had no room for the file.
 const RETRY_MS: i64 = 600_000;
 
-/// An input of a log directory's group commit journal: requests from shards, or the result of a
-/// sync.
+/// An input of a log directory's journal, the write-ahead log that lets many appends share one disk
+/// sync. It is either requests from shards or the result of a sync.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum JournalEvent<S: LogStore> {
@@ -30,8 +30,8 @@ pub enum JournalEvent<S: LogStore> {
     UpkeepSynced(SyncOutcome),
 }
 
-/// A shard's request to the log directory's journal to make an append durable. If it has no append,
-/// it invalidates the partition's earlier journal entries instead.
+/// A shard's request to a log directory's journal, the shared file that makes many appends durable
+/// with one sync. It either adds one append, or invalidates a partition's earlier entries.
 #[derive(Clone, Debug)]
 pub struct JournalRequest<S: LogStore> {
     pub(super) partition: TopicIdPartition,
@@ -59,8 +59,9 @@ pub struct Journal<S: LogStore> {
     failure: Option<String>,
 }
 
-/// The state of the journal's background work: creating its file, and freeing space in it. The
-/// file's two halves are written in turn, and the one not in use is erased.
+/// The stage of the background work on a log directory's write-ahead journal: creating its file, or
+/// reclaiming space. The file's two halves are written in turn, and the idle half is erased for
+/// reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Maintenance {
     /// The first request from this time on creates the file.
@@ -77,8 +78,9 @@ enum Maintenance {
 }
 
 impl<S: LogStore> Journal<S> {
-    /// Creates the write-ahead journal of the log directory at `dir`, without creating its file
-    /// yet. `salt` marks the start of each frame in that file.
+    /// Sets up the write-ahead journal of the log directory `dir`, without creating its file yet.
+    /// `salt` is mixed into the file's frame headers, so that record data cannot be mistaken for a
+    /// frame.
     pub(super) fn new(config: &BrokerConfig, log_dir: LogDirId, dir: &str, salt: u64) -> Self {
         Self {
             log_dir,
@@ -95,8 +97,9 @@ impl<S: LogStore> Journal<S> {
         }
     }
 
-    /// Handles new requests or a finished sync, and starts the next group commit if requests are
-    /// queued and none is in progress.
+    /// Handles an event of the log directory's write-ahead journal: new requests to make appends
+    /// durable, or a finished fsync. Then commits the queued requests as a group, unless a commit
+    /// is in progress.
     fn try_handle(&mut self, cx: &mut Cx<'_, S>, event: JournalEvent<S>) -> Result<(), StoreError> {
         match event {
             JournalEvent::Requests(requests) => self.queue.extend(requests),
@@ -123,9 +126,9 @@ impl<S: LogStore> Journal<S> {
         self.commit(cx)
     }
 
-    /// Writes the queued appends that fit into the journal file, and starts their sync. The file's
-    /// two halves are used in turn, so the remaining appends wait until the other half can be
-    /// reused.
+    /// Starts a group commit: writes the queued appends to the log directory's write-ahead journal,
+    /// and begins a sync. The journal file's two halves are filled in turn. Appends that do not fit
+    /// wait until the other half can be reused.
     fn commit(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
         let mut writer = self.writer.as_mut().filter(|_| self.maintenance != Maintenance::Growing);
         let mut targets = Vec::new();
@@ -199,8 +202,9 @@ impl<S: LogStore> Journal<S> {
         log_dirs::remove_journal(cx.store, &self.dir)
     }
 
-    /// Creates or grows the journal's file, or erases the half that is not being written, and
-    /// requests a sync. Ends the maintenance if nothing is left to do.
+    /// Takes the next step, if any, in preparing space in the write-ahead journal, and requests a
+    /// sync. The steps are creating the file, preallocating it, and erasing the idle one of its two
+    /// alternating halves for reuse.
     fn step_maintenance(&mut self, cx: &mut Cx<'_, S>) -> Result<(), StoreError> {
         let mut targets = Vec::new();
         match (self.maintenance, &self.writer) {
@@ -246,7 +250,8 @@ impl<S: LogStore> Machine<S> for Journal<S> {
     }
 }
 
-/// Requests a sync of `targets`, whose result is sent to `waiter`.
+/// Asks for `targets` to be flushed to disk, without blocking. The result is sent to `waiter`
+/// later.
 fn sync<S: LogStore>(cx: &mut Cx<'_, S>, waiter: Waiter, targets: Vec<SyncTarget<S>>) {
     cx.effects.push(Effect::Sync { targets, then: SyncCompletion { waiter, token: 0 } });
 }

@@ -134,12 +134,14 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Tells whether the metadata has registered this incarnation, and not only an earlier one.
+    /// Tells whether the metadata holds the registration of this broker process. A registration
+    /// from before a restart does not count.
     pub fn is_registered(&self, image: &MetadataImage) -> bool {
         image.broker(self.id).is_some_and(|broker| broker.incarnation_id == self.incarnation_id)
     }
 
-    /// Tells whether this incarnation is registered and unfenced, so that it may serve clients.
+    /// Tells whether the broker has registered since its last start and is unfenced, so that it may
+    /// serve clients.
     pub fn is_let_in(&self, image: &MetadataImage) -> bool {
         self.is_registered(image) && image.broker(self.id).is_some_and(|broker| !broker.fenced)
     }
@@ -187,8 +189,9 @@ enum Phase {
 }
 
 impl Lifecycle {
-    /// Creates the state machine, which begins by registering the broker. With `is_alone` that step
-    /// is skipped, since the node's own controller has already registered it.
+    /// Creates the state machine that takes a broker from registration to shutdown. `is_alone`
+    /// means that the node's own controller has already registered the broker, so registration is
+    /// skipped.
     pub fn new(
         config: Arc<BrokerConfig>,
         shards: u16,
@@ -227,7 +230,8 @@ impl Lifecycle {
         }
     }
 
-    /// Sets the paths and ids of the online log directories.
+    /// Gives the broker's lifecycle manager the path and directory id of each online log directory,
+    /// so that it can tell which are cordoned.
     pub(super) fn with_paths(mut self, paths: Vec<(String, Uuid)>) -> Self {
         self.paths = paths;
         self.update_cordons();
@@ -243,8 +247,8 @@ impl Lifecycle {
         self.due = if self.has_cordons() { Some(Instant(0)) } else { self.due };
     }
 
-    /// Tells whether heartbeats must report cordoned directories, because the configuration or the
-    /// broker's registration has some.
+    /// Tells whether heartbeats must list the cordoned log directories, which take no new replicas.
+    /// They must if either the configuration or the broker's registration has any.
     fn has_cordons(&self) -> bool {
         let image = &self.published.image;
         let registered =
@@ -281,8 +285,9 @@ impl Lifecycle {
         }
     }
 
-    /// Tells whether heartbeats are needed: the cluster has other nodes, or there is a failed or
-    /// cordoned directory to report.
+    /// Tells whether this broker must send heartbeats to the controller. A single-node cluster
+    /// needs them only to report a log directory that has failed or is cordoned (closed to new
+    /// replicas).
     fn needs_heartbeats(&self) -> bool {
         !self.is_alone
             || self.published.image.brokers().count() > 1
@@ -300,7 +305,8 @@ impl Lifecycle {
         self.epoch().is_some() || self.phase == Phase::Registering && self.config.process_roles.broker
     }
 
-    /// Registers, or sends a heartbeat, if it is time to.
+    /// Sends the controller this broker's registration or, once it is registered, a heartbeat. Does
+    /// nothing if none is due or one is in flight.
     fn register_or_heartbeat<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         if !self.needs_heartbeats() || self.asked.is_some() || self.due.is_none_or(|due| due > now) {
@@ -504,8 +510,8 @@ impl Lifecycle {
         Some(until.min(heard.plus_ms(patience_ms)))
     }
 
-    /// Continues a shutdown once the broker role has no work left: emits `Effect::Relieved`, and
-    /// tells this node's controller to stop.
+    /// Continues a shutdown once the broker has handed over its leaderships. Announces with
+    /// `Effect::Relieved` that clients may be redirected, and tells this node's controller to stop.
     fn resign<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
         self.phase = Phase::Resigning;
         cx.effects.push(Effect::Relieved);
@@ -518,6 +524,8 @@ impl Lifecycle {
         (0..self.shards).for_each(|id| cx.effects.tell(Message::Shard(ShardId(id), ShardEvent::Stop)));
     }
 
+    /// Returns the interval between the broker's heartbeats to the controller:
+    /// `broker.heartbeat.interval.ms`, capped at `FAST_INTERVAL_MS` if fast fencing is enabled.
     fn heartbeat_interval_ms(&self) -> i64 {
         let configured = i64::from(self.config.broker_heartbeat_interval_ms);
         match self.config.ottla_broker_fast_fencing_enable {
@@ -526,9 +534,9 @@ impl Lifecycle {
         }
     }
 
-    /// Tells whether some broker's controlled shutdown is waiting for this broker to report the
-    /// newest metadata offset. Apache Kafka leaves that report to the next regular heartbeat, which
-    /// delays its shutdowns by a heartbeat interval.
+    /// Tells whether to send a heartbeat early, because a broker's controlled shutdown waits for
+    /// this broker to confirm the latest metadata offset. Apache Kafka waits for the next regular
+    /// heartbeat, which delays its shutdowns by up to a heartbeat interval.
     fn is_waited_for(&self) -> bool {
         let leaves = |broker: &BrokerRegistration| broker.in_controlled_shutdown && !broker.fenced;
         self.said_offset < self.published.offset && self.published.image.brokers().any(leaves)
@@ -562,7 +570,8 @@ impl Lifecycle {
         }
     }
 
-    /// Adopts new metadata, and brings the next heartbeat forward if the change calls for it.
+    /// Updates the broker's lifecycle with new cluster metadata. Makes a heartbeat due at once if
+    /// the controller needs one, as when the broker is fenced or the active controller has changed.
     fn apply_metadata(&mut self, now: Instant, published: Arc<Published>) {
         let id = self.config.node_id;
         let is_led_by_another = self.published.leader_id != published.leader_id;

@@ -77,7 +77,8 @@ pub enum LogDirsEvent {
     Tick,
 }
 
-/// The partitions, checkpointed offsets and directory states found on disk at startup.
+/// The result of scanning the broker's log directories at startup: the partitions found, their
+/// checkpointed offsets and each directory's state.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoints {
     shard_map: ShardMap,
@@ -94,7 +95,7 @@ pub struct Checkpoints {
     absent: MissingReplicas,
 }
 
-/// The id and shutdown state of a log directory at startup.
+/// A log directory's id, and whether the broker's last shutdown was clean, as found at startup.
 #[derive(Clone, Copy, Debug)]
 struct StartupState {
     id: Option<Uuid>,

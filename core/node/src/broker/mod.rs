@@ -52,9 +52,9 @@ pub fn shard_count(config: &crate::config::BrokerConfig) -> u16 {
     shard_count_on(usize::MAX, config)
 }
 
-/// Returns the number of shards to run: the configured count, or else a default based on `cores`
-/// and the log directories. Each shard sends its own replica fetches, so having more shards than
-/// cores would only multiply the requests.
+/// Returns how many shards the broker divides its partitions among. Unless configured, it is
+/// `cores`, capped and then rounded up to a multiple of the number of log directories. More shards
+/// would only add requests, since each sends its own replica fetches.
 #[doc(hidden)]
 pub fn shard_count_on(cores: usize, config: &crate::config::BrokerConfig) -> u16 {
     let useful = cores.clamp(1, SHARDS_DEFAULT.into()) as u16;

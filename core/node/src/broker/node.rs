@@ -72,8 +72,9 @@ pub struct Node<S: LogStore> {
 }
 
 impl<S: LogStore> Node<S> {
-    /// Opens a node from its log directories, formatting them if they are new. If they are not as
-    /// the node left them, it fails without modifying them. The error is a message for the user.
+    /// Opens a node from its log directories, formatting them if they are new. Fails without
+    /// modifying them if they were changed while the node was down, for example if one is missing.
+    /// The error is a message for the user.
     pub fn open(cx: &mut Cx<'_, S>, mut config: Arc<BrokerConfig>, seed: u64) -> Result<Self, String> {
         let CheckOutcome { metadata_log_dir, lacks_replicas, committed_end, doubts } =
             match cx.traces.planted().is(Mutation::MissingDirectoryReplaced) {
@@ -189,14 +190,14 @@ impl<S: LogStore> Node<S> {
         self.run(cx, VecDeque::from([message]))
     }
 
-    /// Delivers the messages that the node's state machines sent outside of a call to
-    /// `Node::deliver`, as they do at startup. Returns the effects for the caller to perform.
+    /// Delivers the messages still queued between the node's state machines, such as those sent at
+    /// startup, outside `Node::deliver`. Returns the effects for the caller to perform.
     pub fn settle(&mut self, cx: &mut Cx<'_, S>) -> Vec<Effect<S>> {
         self.run(cx, VecDeque::new())
     }
 
-    /// Delivers messages among the node's machines until none is left, and returns the effects for
-    /// the outside.
+    /// Delivers the messages in `queue`, and any that they trigger, to the node's state machines.
+    /// Returns the external effects, which the caller must carry out.
     fn run(&mut self, cx: &mut Cx<'_, S>, mut queue: VecDeque<Message<S>>) -> Vec<Effect<S>> {
         let mut outside = Vec::new();
         self.take_effects(cx, &mut queue, &mut outside);
@@ -325,8 +326,8 @@ impl<S: LogStore> Node<S> {
         shards.chain(connections).chain(others.into_iter().flatten()).chain(lifecycle).min()
     }
 
-    /// Returns the message that moves the node's leaderships away while it still serves clients.
-    /// [`Effect::Relieved`] signals the end of the move.
+    /// Returns the message that asks this node to hand its partition leaderships to other brokers,
+    /// while it keeps serving clients. [`Effect::Relieved`] signals that the handover is over.
     pub fn leave_message() -> Message<S> {
         Message::Lifecycle(LifecycleEvent::Leave)
     }

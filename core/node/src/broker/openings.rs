@@ -132,7 +132,8 @@ impl<S: LogStore> OpeningPartitions<S> {
         self.stages.keys().next().copied()
     }
 
-    /// Returns the partitions in `range` that wait to be opened or have failed.
+    /// Returns the partitions in `range` whose logs are still waiting to be opened, or have failed
+    /// to open.
     pub fn of_topic(
         &self,
         range: RangeInclusive<TopicIdPartition>,
@@ -141,8 +142,8 @@ impl<S: LogStore> OpeningPartitions<S> {
         waiting.chain(self.failed.range(range).copied())
     }
 
-    /// Returns the partitions that are not open, each with whether its files are untouched since
-    /// the last stop.
+    /// Lists the partitions whose logs are not open. The flag is true if opening has not begun, so
+    /// that the files are as the broker's last run left them.
     pub fn unopened(&self) -> impl Iterator<Item = (TopicIdPartition, bool)> {
         let is_untouched = |stage: &Stage<S>| matches!(stage, Stage::Waiting | Stage::Urgent);
         let waiting = self.stages.iter().map(move |(id, stage)| (*id, is_untouched(stage)));
@@ -164,8 +165,8 @@ impl<S: LogStore> OpeningPartitions<S> {
         }
     }
 
-    /// Moves a partition that a client asks for ahead of the others. Returns false if it is not
-    /// waiting to be opened.
+    /// Moves a partition ahead in the queue of logs to open, because a client has asked for it.
+    /// Returns false if it is not waiting to be opened.
     pub fn urge(&mut self, id: TopicIdPartition) -> bool {
         let Some(stage) = self.stages.get_mut(&id) else { return false };
         if matches!(stage, Stage::Waiting) {
@@ -198,8 +199,8 @@ impl<S: LogStore> OpeningPartitions<S> {
         }
     }
 
-    /// Removes partition `id` from the urgent and the ordinary queue of partitions to open. Each
-    /// queue is changed only if `id` is at its front.
+    /// Dequeues partition `id` from the partitions waiting to be opened, if it is next in line. It
+    /// may be in both the urgent and the ordinary queue, so the front of each is checked.
     fn pop(&mut self, id: TopicIdPartition) {
         self.urgent.pop_front_if(|first| *first == id);
         self.queue.pop_front_if(|first| *first == id);
@@ -248,8 +249,9 @@ impl<S: LogStore> OpeningPartitions<S> {
         }
     }
 
-    /// Takes the syncs to start for recovered partitions, at most one at a time per log directory.
-    /// `paths` are the directories' paths.
+    /// Returns the disk syncs to start now, so that recovered partitions become durable and can be
+    /// served. A log directory with a sync in progress is skipped. `paths` holds each log
+    /// directory's path.
     pub fn take_syncs(&mut self, paths: &[String]) -> Vec<(LogDirId, Vec<SyncTarget<S>>)> {
         let mut syncs = Vec::new();
         for (log_dir, recovered) in &mut self.recovered {
@@ -270,18 +272,18 @@ impl<S: LogStore> OpeningPartitions<S> {
         syncs
     }
 
-    /// Handles the end of the disk sync that [`OpeningPartitions::take_syncs`] requested for
-    /// `log_dir`. Returns the recovered partitions that can now be served, each with its durable
-    /// offset and log generation.
+    /// Returns the recovered partitions that can be served now that `log_dir` has finished the sync
+    /// from [`OpeningPartitions::take_syncs`]. Each comes with its durable offset and its log's
+    /// generation, which changes at each truncation.
     pub fn synced(&mut self, log_dir: LogDirId) -> Vec<(Box<Partition<S>>, (i64, u32))> {
         let Some(recovered) = self.recovered.get_mut(&log_dir) else { return Vec::new() };
         let syncing = std::mem::take(&mut recovered.syncing);
         syncing.into_iter().filter_map(|(id, reached)| Some((self.take_synced(id)?, reached))).collect()
     }
 
-    /// Removes and returns a recovered partition that was only waiting for its disk sync. This does
-    /// not check that the sync has finished. Returns `None` if the partition is unknown or at
-    /// another stage of opening.
+    /// Removes and returns a partition whose last step of opening, a disk sync, is done. The caller
+    /// must know that the sync has finished. Returns `None` if the partition was not waiting for a
+    /// sync.
     pub fn take_synced(&mut self, id: TopicIdPartition) -> Option<Box<Partition<S>>> {
         match self.stages.remove(&id)? {
             Stage::Syncing(partition) => Some(partition),

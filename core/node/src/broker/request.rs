@@ -31,7 +31,8 @@ pub struct Request {
     pub amendment: Option<Amendment>,
 }
 
-/// The result of parsing a frame's header.
+/// The outcome of parsing a Kafka request's header: a request to serve, a request to answer with an
+/// error, or a reason to close the connection.
 #[derive(Debug)]
 pub enum Parsed {
     /// A request of a supported version, and its undecoded body.
@@ -106,14 +107,13 @@ impl Request {
         ApiKey::name_on_wire(self.key)
     }
 
-    /// Returns the request's API, for trace events. Returns `None` for an API without its own
-    /// `ApiKey` variant, such as UnregisterController. Such a request is handled under another
-    /// API's variant, which would be misleading in a trace.
+    /// Returns the API to name in this request's trace events. Returns `None` for an API such as
+    /// UnregisterController, which borrows another API's `ApiKey` variant and would be mislabelled.
     pub(crate) fn own_api(&self) -> Option<ApiKey> {
         (self.api.key() == self.key).then_some(self.api)
     }
 
-    /// Returns the error message for an unsupported version of the request.
+    /// Returns the error message which says that this version of the request is not enabled.
     pub fn refusal(&self) -> String {
         format!("{} v{} is not enabled here", self.name(), self.version)
     }
@@ -124,7 +124,8 @@ impl Request {
         self.close_envelope(Err(error))
     }
 
-    /// Builds an Envelope response that holds the inner response frame, or an error.
+    /// Builds the Envelope response to a request that a broker has forwarded. `inner` is the
+    /// encoded response for the client, or an error.
     pub fn close_envelope<L>(&self, inner: Result<Bytes, ErrorCode>) -> Frame<L> {
         let correlation_id = self.context.envelope.unwrap_or(self.correlation_id);
         match envelope::close(correlation_id, inner) {
@@ -133,8 +134,9 @@ impl Request {
         }
     }
 
-    /// Decodes the request's body, enforcing the limits on the number of array elements and on
-    /// names. On an error, the caller should close the connection.
+    /// Decodes the request's body. Rejects a request that would be too costly to handle: one with
+    /// too many array elements, or with very long names that each have many elements. On an error,
+    /// the caller should close the connection.
     pub fn decode<M: RequestMessage>(&self, body: Bytes) -> Result<M, String> {
         M::decode(&mut Decoder::new(body).with_elements_max(ELEMENTS_MAX), self.version)
             .map_err(|error| error.to_string())
@@ -142,10 +144,10 @@ impl Request {
             .map_err(|error| format!("{} v{}: {error}", self.name(), self.version))
     }
 
-    /// Encodes a response as a frame. `slices` supplies the record data for each
-    /// [`ottla_protocol::Records::Slice`] in the response, in order. Returns an empty frame if the
-    /// request's version cannot carry the response, or the ACLs forbid it. An empty frame closes
-    /// the connection, so the node does not crash.
+    /// Encodes the response to this request as a frame. `slices` supplies the data of each
+    /// [`ottla_protocol::Records::Slice`], in order. If the ACLs forbid the response or the
+    /// request's version cannot encode it, returns an empty frame instead of panicking. Sending
+    /// that frame closes the connection.
     pub fn respond<M: ResponseMessage, L>(
         &self,
         response: &M,
@@ -181,7 +183,8 @@ impl Received for Request {
     }
 }
 
-/// Assembles a response frame, putting the log slices in place of the encoder's placeholders.
+/// Assembles a response frame from the encoded bytes in `output` and the record data in `slices`.
+/// To avoid copying records, the encoder leaves placeholders, which the log slices fill in order.
 fn frame<L>(output: Encoder, slices: impl IntoIterator<Item = L>) -> Frame<L> {
     let len = output.len();
     let mut slices = slices.into_iter();

@@ -19,8 +19,8 @@ use crate::metadata::Published;
 use crate::partition::log_dir::StorageRefusal;
 use crate::zookeeper::{ZooKeeperEvent, ZooKeeperNews};
 
-/// Returns the messages that announce a closed connection, so that its waiting requests are
-/// dropped.
+/// Builds the messages that tell the node's state machines that `connection` has closed, so that
+/// they drop its waiting requests.
 pub fn closed<S: LogStore>(shards: usize, connection: ConnectionId) -> impl Iterator<Item = Message<S>> {
     shard_ids(shards).map(move |id| Message::Shard(id, ShardEvent::ConnectionClosed(connection))).chain([
         Message::Controller(ControllerEvent::ConnectionClosed(connection)),
@@ -28,9 +28,9 @@ pub fn closed<S: LogStore>(shards: usize, connection: ConnectionId) -> impl Iter
     ])
 }
 
-/// Returns the messages that pass new metadata to the node's state machines. The log directories
-/// get it first, since they limit what the shards may take on. Shards get it before connections, so
-/// that a partition exists by the time a client hears of it.
+/// Builds the messages that deliver new cluster metadata within the node, in delivery order. The
+/// log directory manager comes first, since it limits what the shards may host. Shards precede
+/// connections, so that a partition exists before a client hears of it.
 pub fn announcements<'a, S: LogStore>(
     shards: usize,
     connections: impl Iterator<Item = &'a ConnectionId>,

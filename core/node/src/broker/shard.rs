@@ -260,8 +260,8 @@ impl<S: LogStore> Shard<S> {
         self.partitions().map(Partition::offsets).collect()
     }
 
-    /// Updates a partition's deadline, and marks it as changed for the fetches that wait on it and
-    /// for the next checkpoint.
+    /// Notes that a partition has changed, so that waiting fetches and the next checkpoint see the
+    /// change. Also reschedules the partition's timer.
     fn mark_changed(&mut self, id: TopicIdPartition) {
         self.due.set(id, self.partitions.get(&id).and_then(|partition| partition.deadline()));
         self.touched.insert(id);
@@ -393,7 +393,9 @@ impl<S: LogStore> Shard<S> {
         self.flush_coordinator_output(cx);
     }
 
-    /// Sends the coordinators' ready actions and responses, and wakes fetches on their topics.
+    /// Carries out the actions and sends the responses that this shard's coordinators have queued.
+    /// Also wakes fetches waiting on the internal partitions that the coordinators have appended
+    /// to.
     fn flush_coordinator_output(&mut self, cx: &mut Cx<'_, S>) {
         for (from, action) in self.coordinators.take_actions::<S>() {
             self.run_coordinator_action(cx, from, action);

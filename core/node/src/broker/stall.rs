@@ -42,8 +42,8 @@ impl Stall {
         Message::Lifecycle(LifecycleEvent::Stalled(self))
     }
 
-    /// Returns the event that tells a connection of this disk stall. Every connection gets it once,
-    /// after the stalled shard's queued requests were refused.
+    /// Builds the event that notifies a client connection of this disk stall. It is sent once to
+    /// each connection, after the stalled shard's queued requests have been refused.
     pub fn connection_event<S: LogStore>(self) -> ConnectionEvent<S> {
         ConnectionEvent::Stalled { lasted_ms: self.lasted_ms }
     }
@@ -58,8 +58,8 @@ impl Stall {
     }
 }
 
-/// Tells whether an event is a request that [`Stall::refuse`] answers while its shard's disk is
-/// stalled. All other events wait for their shard.
+/// Tells whether `event` is a request that can be rejected at once while its shard is blocked on a
+/// stalled disk. Other events stay queued until the shard recovers.
 pub fn is_refusable(event: &ShardEvent) -> bool {
     use ShareRequest::{Acknowledge, Acquire, Coordinate};
     match event {

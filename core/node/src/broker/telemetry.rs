@@ -118,8 +118,8 @@ impl Telemetry {
         judged
     }
 
-    /// Returns a client instance's state, which starts afresh if the client is new or any
-    /// subscription has changed.
+    /// Finds or creates the telemetry state of the client instance `id` (KIP-714). The state is
+    /// reset if any client metrics subscription has changed.
     fn instance(
         &mut self,
         id: Uuid,
@@ -147,15 +147,16 @@ impl Telemetry {
 }
 
 impl Instance {
-    /// Returns whether the push interval has passed since the last subscription request or push, or
-    /// there was neither.
+    /// Tells whether the client's telemetry push interval has passed since it last asked for
+    /// subscriptions or pushed metrics. Also true if it has done neither yet.
     fn is_due(&self, now: Instant) -> bool {
         let last = self.asked_at.max(self.pushed_at);
         last.is_none_or(|last| now.ms_since(last) >= i64::from(self.subscription.interval_ms))
     }
 
-    /// Validates a client's PushTelemetry request. Also records the time of the push, unless it
-    /// came before the push interval had passed or the client was already terminating.
+    /// Validates a client's PushTelemetry request, and returns the error code if it is rejected.
+    /// Even a rejected push restarts the push interval, unless it came too early or the client was
+    /// already terminating.
     fn validate_push(&mut self, now: Instant, push: Push, bytes_max: usize) -> Result<(), ErrorCode> {
         if self.is_terminating {
             return Err(ErrorCode::InvalidRequest);
@@ -179,7 +180,8 @@ impl Instance {
     }
 }
 
-/// Merges all subscriptions that match a client into one.
+/// Merges all client metrics subscriptions (KIP-714) that match a client into one. `id` is the
+/// client instance's id, and `name` and `version` describe its software.
 fn subscription(
     id: Uuid,
     (name, version): &(Str, Str),

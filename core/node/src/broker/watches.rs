@@ -29,8 +29,8 @@ pub struct Watcher {
 }
 
 impl Watches {
-    /// Registers a connection's fetch as waiting on a partition, replacing any earlier entry.
-    /// `reported` is how much the fetch was last told that it can read.
+    /// Registers a Fetch as waiting for new records in a partition, replacing its connection's
+    /// earlier entry. `reported` is the available data that the Fetch already knows of.
     pub fn set(&mut self, token: Token, reader: &Reader, part: WatchPart, reported: Readable) {
         let new = || Watcher { token, reader: reader.clone(), parts: BTreeMap::new() };
         let watcher = self.by_connection.entry(token.connection).or_insert_with(new);
@@ -41,7 +41,7 @@ impl Watches {
         }
     }
 
-    /// Stops a connection from watching a partition.
+    /// Unregisters a connection's Fetch from waiting for new records in partition `id`.
     pub fn remove(&mut self, connection: ConnectionId, id: TopicIdPartition) {
         if self.by_connection.get_mut(&connection).and_then(|watcher| watcher.parts.remove(&id)).is_some() {
             self.by_partition.remove(&(id, connection));
@@ -80,8 +80,8 @@ impl Watches {
         self.changed.pop()
     }
 
-    /// Returns the fetches that wait on a partition. Each comes with the amount of readable data
-    /// that was last reported to it.
+    /// Lists the Fetch requests that are waiting for new data in a partition. Each comes with how
+    /// much data it was last told is readable.
     pub fn of(&self, id: TopicIdPartition) -> Vec<(Token, Reader, WatchPart, Readable)> {
         let watch = |(_, connection): &(TopicIdPartition, ConnectionId)| {
             let watcher = self.by_connection.get(connection)?;

@@ -21,9 +21,9 @@ pub struct Authorizer {
 }
 
 impl Authorizer {
-    /// Reads the authoriser's settings, or returns `None` if `authorizer.class.name` is unset. Only
-    /// static settings count, so no dynamic one makes a super user. The error has the key at fault
-    /// and a message.
+    /// Reads the authoriser's settings, or returns `None` if `authorizer.class.name` is unset.
+    /// Dynamic settings are ignored, so that nobody can become a super user at run time. An error
+    /// holds the faulty key and a message.
     pub(crate) fn from_settings(settings: &Settings) -> Result<Option<Self>, (&'static str, String)> {
         const CLASS: &str = "authorizer.class.name";
         let text = |key: &str| settings.fixed.get(key).map_or("", |setting| setting.value.trim());

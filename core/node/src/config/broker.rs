@@ -254,14 +254,15 @@ impl BrokerConfig {
         self.ottla_log_sync == "batch" || self.has_journal()
     }
 
-    /// Tells whether appends are made durable through a journal (`ottla.log.sync=journal`).
+    /// Tells whether appends are made durable by syncing one write-ahead file per log directory,
+    /// instead of each segment (`ottla.log.sync=journal`).
     pub(crate) fn has_journal(&self) -> bool {
         self.ottla_log_sync == "journal"
     }
 
-    /// Builds and validates the startup configuration from `settings`, of which later ones override
-    /// earlier ones. `single_node` adds the defaults of a lone node, for a start without a file.
-    /// Returns all errors, not only the first.
+    /// Builds and validates a broker's startup configuration. If `settings` repeats a key, the last
+    /// value wins. `single_node` adds the defaults for a one-node cluster, used when no properties
+    /// file is given. Returns all errors, not only the first.
     pub fn resolve(
         settings: impl IntoIterator<Item = (String, Setting)>,
         single_node: bool,
@@ -318,10 +319,9 @@ impl BrokerConfig {
         }
     }
 
-    /// Returns this configuration with the dynamic settings applied: the cluster-wide ones, then
-    /// this broker's. Inconsistent values are left out, as in Kafka. Topic defaults that were
-    /// assigned directly in code, as simulations do, are kept if the settings change no topic
-    /// default.
+    /// Returns this configuration with the dynamic settings applied, `broker` overriding `cluster`.
+    /// Inconsistent values are left out, as in Kafka. Topic defaults that a simulation has set
+    /// directly survive, unless the settings change a topic default.
     #[must_use]
     pub fn with_dynamic(&self, cluster: BTreeMap<String, String>, broker: BTreeMap<String, String>) -> Self {
         let mut settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };
@@ -341,8 +341,9 @@ impl BrokerConfig {
         config
     }
 
-    /// Returns this configuration with its per-broker (`per_broker`) or cluster-wide dynamic
-    /// settings replaced by `configs`. Unlike `with_dynamic`, it fails if they are inconsistent.
+    /// Returns this configuration with one level of its dynamic settings replaced by `configs`:
+    /// this broker's if `per_broker`, otherwise the cluster-wide defaults. Unlike `with_dynamic`,
+    /// it fails if the result is inconsistent.
     pub(super) fn try_with_dynamic(
         &self,
         configs: &BTreeMap<String, String>,
@@ -354,9 +355,9 @@ impl BrokerConfig {
         Self::build_dynamic(&settings)
     }
 
-    /// Builds a configuration from static and dynamic settings. If that fails, it retries without
-    /// the dynamic listener and connection limit settings, which are checked separately. A conflict
-    /// among those therefore does not block the other settings.
+    /// Builds the broker's configuration with its dynamic settings applied. On failure, it retries
+    /// without the dynamic settings for listeners and connection limits. Those are validated
+    /// separately, and a conflict among them must not block unrelated changes.
     pub(crate) fn build_dynamic(settings: &Settings) -> Result<Self, ConfigError> {
         Self::build(settings).or_else(|_| {
             let mut others = settings.clone();
@@ -410,9 +411,9 @@ impl BrokerConfig {
         self.security_protocols.get(listener).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
-    /// Tells whether this node keeps a replica of the znodes. It does if it serves ZooKeeper's
-    /// protocol, has `ottla.zookeeper.replica.enable` set, or belongs to a cluster that was set up
-    /// from ZooKeeper's files.
+    /// Tells whether this node keeps a replica of the ZooKeeper data tree. It does if it has a
+    /// ZooKeeper listener, has `ottla.zookeeper.replica.enable` set, or belongs to a cluster that
+    /// was set up from ZooKeeper's files.
     pub fn serves_zookeeper(&self) -> bool {
         !self.ottla_zookeeper_listeners.is_empty()
             || self.ottla_zookeeper_replica_enable
@@ -420,8 +421,8 @@ impl BrokerConfig {
             || self.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER)
     }
 
-    /// Returns the listener at ZooKeeper's port, if the node was started with a
-    /// `zookeeper.properties`.
+    /// Returns the listener on ZooKeeper's port. It exists if this node stands in for a ZooKeeper
+    /// server, having been started with a `zookeeper.properties`.
     pub fn zookeepers_place(&self) -> Option<&Listener> {
         self.listeners.iter().find(|listener| listener.name == ZOOKEEPER_LISTENER)
     }

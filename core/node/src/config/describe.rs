@@ -26,7 +26,8 @@ pub enum ConfigSource {
     GroupConfig = 8,
 }
 
-/// A setting or default that could supply a key's value. Lists of them are in order of precedence.
+/// A synonym in a DescribeConfigs response: one setting or default that could supply a key's value,
+/// with its source. Synonyms are listed in order of precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedSynonym {
     pub name: String,
@@ -146,7 +147,8 @@ pub fn describe_group<'a>(
     names_of(Scope::Group, &overrides).into_iter().map(describe).collect()
 }
 
-/// Describes every key of a client metrics subscription with `overrides`, ordered by name.
+/// Lists all settings of a client metrics subscription for DescribeConfigs, ordered by name.
+/// `overrides` holds the values set explicitly; other keys show their defaults.
 pub fn describe_client_metrics<'a>(
     overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Vec<DescribedConfig> {
@@ -228,9 +230,9 @@ fn config_entry(
     }
 }
 
-/// Lists the settings and defaults of a broker key and its synonyms, in order of precedence. As in
-/// Kafka, the list starts at the first entry for `name` itself. So it is empty if only the key's
-/// synonyms have a setting or default.
+/// Builds the DescribeConfigs synonyms of the broker key `name`: every value set or defaulted for
+/// it or an equivalent key, highest precedence first. As in Kafka, entries before the first one for
+/// `name` itself are dropped. If `name` has no value at all, the list is empty.
 fn synonyms_of(settings: &Settings, name: &str, key: Option<&'static ConfigKey>) -> Vec<DescribedSynonym> {
     let family = key.map_or(vec![name], |_| broker_synonyms(name));
     let fixed: BTreeMap<&str, &str> =

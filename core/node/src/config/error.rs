@@ -18,6 +18,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
+    /// Creates the error for an invalid `value` of the configuration key `name`.
     pub(super) fn invalid(name: &str, value: impl Into<String>, reason: impl Into<String>) -> Self {
         ConfigError::InvalidValue { name: name.into(), value: value.into(), reason: reason.into() }
     }

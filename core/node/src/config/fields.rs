@@ -6,8 +6,8 @@ use super::value::Value;
 
 /// A Rust type into which a parsed configuration value can be converted.
 pub(crate) trait FromValue: Sized {
-    /// Converts a parsed configuration value to this type. Returns `None` if it has another type,
-    /// which means that the struct's field and the key's declaration disagree.
+    /// Converts a parsed configuration value to this Rust type. Returns `None` on a type mismatch,
+    /// which is a bug in the setting's declaration rather than a user's mistake.
     fn from_value(value: Value) -> Option<Self>;
 }
 

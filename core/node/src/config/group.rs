@@ -9,7 +9,8 @@ const CONSUMER_ASSIGNORS: &[(&str, &str)] =
 const SHARE_ASSIGNORS: &[(&str, &str)] = &[("simple", "assignor.SimpleAssignor")];
 const STREAMS_ASSIGNORS: &[(&str, &str)] = &[("sticky", "streams.assignor.StickyTaskAssignor")];
 
-/// Resolves an assignor's short name or Java class name to its short name; `None` if it is unknown.
+/// Returns the short name of the assignor `given` by short name or Java class name, or `None` if it
+/// is unknown. `known` pairs each short name with its class.
 fn assignor(known: &[(&'static str, &str)], given: &str) -> Option<&'static str> {
     let class = given.strip_prefix("org.apache.kafka.coordinator.group.");
     known
@@ -65,7 +66,7 @@ impl BrokerConfig {
         Ok(())
     }
 
-    /// Returns the effective value of the group coordinator setting `key` as a list of strings.
+    /// Returns the effective value of `key`, a group coordinator setting whose value is a list.
     fn group_list(&self, key: &str) -> Vec<String> {
         Vec::from_value(self.settings.effective(key)).unwrap_or_default()
     }

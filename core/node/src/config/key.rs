@@ -47,7 +47,7 @@ impl ConfigType {
     }
 }
 
-/// The default value of a key.
+/// The default value of a broker or topic configuration key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preset {
     /// A key without which Kafka refuses to start. Ottla falls back on the single node's settings.

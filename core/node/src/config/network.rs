@@ -23,8 +23,8 @@ pub struct NetworkSettings {
 }
 
 impl NetworkSettings {
-    /// Returns the startup configuration `at_start` with the dynamically set connection limits
-    /// applied.
+    /// Returns a copy of the startup configuration `at_start`, overridden by the dynamically set
+    /// connection limits.
     pub fn limits(&self, at_start: &BrokerConfig) -> Result<BrokerConfig, ConfigError> {
         self.apply_to(at_start, is_connection_limit)
     }
@@ -52,9 +52,9 @@ impl NetworkSettings {
         Ok(wanted)
     }
 
-    /// Returns the listeners from the node's configuration file, for use when an edit of that file
-    /// conflicts with these dynamic settings. A listener that was removed dynamically is left out,
-    /// unless the file advertises it.
+    /// Returns the listeners to open when the dynamic listener settings no longer fit the node's
+    /// edited configuration file, `at_start`. The file's listeners are used, except any that was
+    /// removed dynamically and that the file does not advertise.
     pub fn fallback_listeners(&self, at_start: &BrokerConfig) -> Vec<Listener> {
         let mut listeners = at_start.listeners.clone();
         let Some(stored) = self.broker.get("listeners") else { return listeners };
@@ -68,7 +68,9 @@ impl NetworkSettings {
         listeners
     }
 
-    /// Checks that a running node can go from these settings to `next`.
+    /// Validates a dynamic change of the listeners or connection limits from these settings to
+    /// `next`. An open listener must keep its security protocol. `at_start` is the node's
+    /// configuration at startup.
     pub(crate) fn check_change(&self, next: &Self, at_start: &BrokerConfig) -> Result<(), ConfigError> {
         // A conflict that an edited file has caused does not block changes of the other keys.
         if self.filter_keys(is_connection_limit) != next.filter_keys(is_connection_limit) {
@@ -140,10 +142,9 @@ fn find_listener<'a>(listeners: &'a [Listener], name: &str) -> Option<&'a Listen
     listeners.iter().find(|listener| listener.name == name)
 }
 
-/// Checks that the new listeners `wanted` still serve the address `advertised`. The listener's
-/// bound host or port may change only if that keeps it reachable, or if it already differed from
-/// the advertised one in `at_start`. Such a difference is taken to mean a proxy, which can be
-/// reconfigured too.
+/// Rejects a dynamic change of `listeners`, from `at_start` to `wanted`, that would make the
+/// `advertised` address unreachable. A bound host or port that already differed from the advertised
+/// address may change. Such a difference implies a proxy, which can be reconfigured too.
 fn check_still_reachable(
     advertised: &Listener,
     at_start: &[Listener],

@@ -17,8 +17,8 @@ pub(crate) struct MetadataTopic {
 }
 
 impl BrokerConfig {
-    /// Returns whether `key` is a setting for a tiered storage plugin: it has the configured prefix
-    /// of the remote storage manager or of the remote log metadata manager. Always returns false if
+    /// Returns whether `key` is a tiered storage plugin's setting, judged by the configured
+    /// prefixes of the remote storage manager and the remote log metadata manager. Returns false if
     /// tiered storage is disabled.
     pub(super) fn is_of_remote_plugin(&self, key: &str) -> bool {
         let prefixes =
@@ -82,8 +82,9 @@ impl TopicConfig {
         }
     }
 
-    /// Returns the thresholds, of age and of size, by which the upload of closed segments to remote
-    /// storage is delayed. A negative setting stands for the local retention limit.
+    /// Returns how far uploads to remote storage trail the log, as limits of age and size. A closed
+    /// segment is uploaded once retention with those limits would expire it. A negative setting
+    /// stands for the local retention limit.
     pub(crate) fn copy_lag(&self) -> Retention {
         let (local, or) = (self.local_retention(), |lag, local| if lag < 0 { local } else { lag });
         let bytes =

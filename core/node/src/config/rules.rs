@@ -54,7 +54,8 @@ fn check_roles(config: &BrokerConfig, settings: &Settings) -> Result<(), RuleVio
 }
 
 /// Checks that a broker has a listener for clients, and that a controller-only node has only
-/// controller listeners. In a browser, all must be `PLAINTEXT`.
+/// controller listeners. The WebAssembly build for browsers lacks TLS and SASL, so there all
+/// listeners must be `PLAINTEXT`.
 fn check_listeners(config: &BrokerConfig) -> Result<(), RuleViolation> {
     let plaintext = |l: &Listener| l.security_protocol == SecurityProtocol::Plaintext;
     // Only the native server provides TLS and SASL's users.
@@ -85,7 +86,8 @@ fn check_listeners(config: &BrokerConfig) -> Result<(), RuleViolation> {
     Ok(())
 }
 
-/// Checks the advertised listeners, the inter-broker listener and the replica selector.
+/// Checks the settings that direct clients and brokers to a broker: `advertised.listeners`,
+/// `inter.broker.listener.name` and `replica.selector.class`.
 fn check_advertised(config: &BrokerConfig) -> Result<(), RuleViolation> {
     const KEY: &str = "advertised.listeners";
     for advertised in config.advertised_listeners.iter().chain(&config.advertised_controller_listeners) {
@@ -115,7 +117,8 @@ fn check_advertised(config: &BrokerConfig) -> Result<(), RuleViolation> {
     Ok(())
 }
 
-/// Checks the rules for numeric settings that go beyond each key's own bounds.
+/// Checks numeric broker settings for errors that a range check cannot catch, such as a minimum
+/// session timeout above the maximum.
 fn check_numbers(config: &BrokerConfig, settings: &Settings) -> Result<(), RuleViolation> {
     for key in ["log.retention.ms", "log.retention.minutes", "log.retention.hours"] {
         if settings.effective(key) == Value::Number(0) {

@@ -74,15 +74,15 @@ impl Settings {
         dynamic.or_else(|| self.fixed.get(name).map(|s| s.value.as_str()))
     }
 
-    /// Tells whether the key `name` is set neither in the configuration file nor on the command
-    /// line. A value from the built-in defaults for a single-node cluster does not count as set.
+    /// Tells whether the user left the key `name` unset in both the configuration file and the
+    /// command line. A key filled in by Ottla's single-node defaults still counts as unset.
     pub fn is_default(&self, name: &str) -> bool {
         self.fixed.get(name).is_none_or(|setting| setting.origin == Origin::SingleNode)
     }
 
-    /// Returns a broker key's effective value: the strongest setting that parses, or the default. A
-    /// dynamic setting also overrides its synonyms in weaker sources: `log.retention.ms` set at run
-    /// time undoes the file's `log.retention.hours`.
+    /// Returns a broker setting's effective value: the first valid one of per-broker, cluster-wide,
+    /// static and default. A dynamic setting also hides its synonyms at later levels. For example,
+    /// `log.retention.ms` set at run time hides the file's `log.retention.hours`.
     pub fn effective(&self, name: &str) -> Value {
         let Some(key) = table::key(Scope::Broker, name) else { return Value::Null };
         for layer in [&self.broker, &self.cluster] {
@@ -97,7 +97,8 @@ impl Settings {
     }
 
     /// Returns the value that the broker currently uses for the setting `name`. A read-only setting
-    /// keeps its startup value, even if one of its synonyms is changed dynamically.
+    /// keeps its startup value, even if a synonym (another key for the same setting) is changed
+    /// dynamically.
     pub(super) fn in_force(&self, name: &str) -> Value {
         match table::key(Scope::Broker, name) {
             Some(key) if key.update_mode == UpdateMode::ReadOnly => self.static_value(key),
@@ -111,8 +112,8 @@ impl Settings {
         fixed.unwrap_or_else(|| key.default_value())
     }
 
-    /// Returns the dynamic settings of keys that are not read-only: cluster-wide ones first, then
-    /// this broker's.
+    /// Iterates over the dynamic broker configuration: first the cluster-wide defaults, then this
+    /// broker's overrides. Keys that cannot be changed at run time are skipped.
     pub(crate) fn dynamic_settings(&self) -> impl Iterator<Item = (&String, &String)> {
         let all = self.cluster.iter().chain(&self.broker);
         all.filter(|(name, _)| find(name).is_some_and(|(key, _)| key.update_mode != UpdateMode::ReadOnly))
@@ -190,8 +191,8 @@ impl Settings {
         is_alone.then_some(Notice::Alone { origin })
     }
 
-    /// Returns a warning if the quorum has several controllers and they are configured to
-    /// authenticate to each other with SCRAM.
+    /// Returns a warning if several controllers authenticate to each other with SCRAM. They could
+    /// not elect a leader, since SCRAM's users are in the log that they have yet to agree on.
     pub(super) fn scram_between_controllers(&self, config: &super::BrokerConfig) -> Option<Notice> {
         let listener = config.controller_listener_names.first()?;
         let of_listener = |key: &str| {
@@ -292,14 +293,15 @@ fn check_one(key: &ConfigKey, name: &str, text: &str) -> Result<(), ConfigError>
     Ok(())
 }
 
-/// Tells whether a name, with or without a listener's prefix, is a key of TLS or SASL.
+/// Tells whether `name` is a TLS or SASL configuration key, with or without a `listener.name.NAME.`
+/// prefix.
 pub(crate) fn is_of_security(name: &str) -> bool {
     // A listener may be called SSL.
     let key = find(name).map_or(name, |(key, _)| key.name);
     ["ssl.", "sasl.", "reauth."].iter().any(|part| key.contains(part))
 }
 
-/// Tells whether a key configures TLS or SASL, and so has no effect on plaintext listeners.
+/// Tells whether a setting configures TLS or SASL, and so has no effect on plaintext listeners.
 pub(super) fn is_of_secure_listeners(key: &ConfigKey) -> bool {
     key.name.starts_with("ssl.") || key.name.starts_with("sasl.") || key.name == "connections.max.reauth.ms"
 }
@@ -338,6 +340,7 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
+/// Tells whether a setting's trimmed value is enclosed in matching single or double quotes.
 fn is_quoted(value: &str) -> bool {
     matches!(value.trim().as_bytes(), [b'"', .., b'"'] | [b'\'', .., b'\''])
 }

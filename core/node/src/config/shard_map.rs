@@ -43,8 +43,9 @@ impl ShardMap {
         self.elsewhere.get(&id).or(self.stripe.get(index)).copied()
     }
 
-    /// Returns which of the broker's `shards` shards owns the partition. If the partition maps to a
-    /// log directory, it is one of that directory's shards.
+    /// Returns the shard that owns the partition `id`, where `shards` is the broker's shard count.
+    /// If shards are tied to log directories, it picks among those serving the partition's
+    /// directory.
     pub(crate) fn shard_of(&self, id: TopicIdPartition, shards: u16) -> ShardId {
         let Some(directory) = self.directory_of(id) else { return id.shard(shards) };
         let first = directory.0 % shards;

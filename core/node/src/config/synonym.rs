@@ -1,6 +1,7 @@
 //! Which broker keys give a topic or a group its defaults, in order of precedence.
 
-/// The conversion applied to a broker key's value when it serves as the default of a topic key.
+/// The unit conversion from a broker setting to the topic setting whose default it supplies, such
+/// as from `log.retention.hours` to `retention.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conversion {
     Same,
@@ -81,7 +82,8 @@ pub fn is_topic_synonym(name: &str) -> bool {
     TOPIC.iter().any(|(_, synonyms)| synonyms.iter().any(|(broker_key, _)| *broker_key == name))
 }
 
-/// Returns the broker key that gives a group key its default, if any.
+/// Returns the broker setting that supplies the default for the group setting `name`, if any. This
+/// is usually `name` with the prefix `group.`.
 pub fn group_synonym(name: &str) -> Option<&'static str> {
     const OF_THE_GROUP_ALONE: [&str; 3] =
         ["share.auto.offset.reset", "share.isolation.level", "share.renew.acknowledge.enable"];

@@ -122,7 +122,8 @@ pub(super) fn topic_default(settings: &Settings, name: &str) -> Value {
     table::key(Scope::Topic, name).map_or(Value::Null, |key| key.default_value())
 }
 
-/// Normalises a negative `retention.ms` from the broker's keys to -1, which means "for ever".
+/// Replaces any negative `retention.ms` that a topic inherits from the broker with -1, which means
+/// no limit. Values of other settings are returned unchanged.
 fn normalize_retention(name: &str, value: Value) -> Value {
     match value {
         Value::Number(ms) if name == "retention.ms" && ms < 0 => Value::Number(-1),
@@ -137,7 +138,8 @@ fn internal_segment_bytes(overrides: &[(&str, &str)]) -> Option<i32> {
     text.trim().parse().ok().filter(|bytes| *bytes > 0)
 }
 
-/// A topic's `cleanup.policy`. With neither flag, records are kept for ever.
+/// A topic's `cleanup.policy`: `delete`, `compact`, both or neither. With neither, records are kept
+/// for ever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanupPolicy {
     pub compact: bool,

@@ -15,7 +15,8 @@ use super::value::Value;
 /// Settings of one resource: name and value.
 type Configs = BTreeMap<String, String>;
 
-/// Validates one topic setting by itself.
+/// Checks that `name` is a known topic setting and `value` is valid for it. Conflicts with other
+/// settings are not checked.
 pub fn validate_topic_config(name: &str, value: &str) -> Result<(), ConfigError> {
     let key = table::key(Scope::Topic, name)
         .ok_or_else(|| ConfigError::UnknownKey { scope: Scope::Topic, name: name.to_owned() })?;
@@ -117,8 +118,8 @@ const BOUNDED_GROUP_KEYS: &[&str] = &[
     "streams.num.warmup.replicas",
 ];
 
-/// Returns the value of a numeric group setting, or the broker's default for it; 0 for any other
-/// key.
+/// Returns the value of the group setting `name` in `configs`, or else the broker's default.
+/// Returns 0 if `name` is not a numeric group setting.
 fn group_number(broker: &BrokerConfig, configs: &Configs, name: &str) -> i64 {
     let Some(key) = table::key(Scope::Group, name) else { return 0 };
     let set = configs.get(name).and_then(|text| key.parse(text).ok());
@@ -147,8 +148,8 @@ pub fn validate_client_metrics_configs(name: &str, configs: &Configs) -> Result<
         .map_err(|part| ConfigError::Rule(format!("Illegal client matching pattern: {part}")))
 }
 
-/// Validates all dynamic settings that one broker (`per_broker`) or the cluster-wide default would
-/// have. Unknown keys pass, as plugins' keys do in Kafka.
+/// Validates a complete set of dynamic broker settings: one broker's if `per_broker`, or else the
+/// cluster-wide defaults. Unknown keys are accepted, as in Kafka, where they may belong to plugins.
 pub fn validate_broker_configs(
     broker: &BrokerConfig,
     configs: &Configs,

@@ -36,7 +36,8 @@ impl Value {
 }
 
 impl ConfigKey {
-    /// Parses and checks one value.
+    /// Parses `text` as a value of this configuration key, and checks it against the key's
+    /// constraints.
     pub fn parse(&self, text: &str) -> Result<Value, ConfigError> {
         let value = self.parse_type(text)?;
         self.check(&value)?;
@@ -81,6 +82,7 @@ impl ConfigKey {
         }
     }
 
+    /// Builds the error for a value `text` that does not parse as this key's numeric type.
     fn not_a_number(&self, text: &str) -> ConfigError {
         ConfigError::invalid(self.name, text, format!("Not a number of type {}", self.config_type.name()))
     }
@@ -177,7 +179,7 @@ impl ConfigKey {
         }
     }
 
-    /// Checks that an entry has the form `{id}@{host}:{port}`.
+    /// Checks that an entry in a list of quorum voters has the form `{id}@{host}:{port}`.
     fn check_voter(&self, entry: &str) -> Result<(), ConfigError> {
         let form = format!(
             "configuration {}. Each entry should be in the form `{{id}}@{{host}}:{{port}}`.",

@@ -73,8 +73,8 @@ const RENAMED_TLS_KEYS: [(&str, &str); 2] =
     [("ssl.ciphersuites", "ssl.cipher.suites"), ("ssl.enabledProtocols", "ssl.enabled.protocols")];
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
-/// Tells whether `listener` names one of the listeners that a node opens on ZooKeeper's port when
-/// it replaces a ZooKeeper server.
+/// Tells whether the listener with this name uses ZooKeeper's client port. A node opens such
+/// listeners when it replaces a ZooKeeper server.
 pub(crate) fn is_at_port(listener: &str) -> bool {
     listener == ZOOKEEPER_LISTENER || listener == TOOLS_LISTENER
 }
@@ -90,8 +90,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Parses `zookeeper.connect` from settings that [`broker_settings`] has not translated yet.
-    /// Returns `None` if that key is unset, or if `process.roles` is set.
+    /// Reads the ZooKeeper servers and chroot from `zookeeper.connect`. Pass the original settings,
+    /// before [`broker_settings`] converts them to KRaft's. Returns `None` if that key is unset, or
+    /// if `process.roles` selects KRaft.
     pub fn of(settings: &[(String, Setting)]) -> Option<Self> {
         let text = |key: &str| {
             let found = settings.iter().rev().find(|(other, _)| other == key);
@@ -169,8 +170,9 @@ pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) ->
     given
 }
 
-/// Translates a broker's `zookeeper.ssl.*` keys into TLS settings for reaching the controller that
-/// replaces ZooKeeper, if `zookeeper.ssl.client.enable` is true.
+/// Rewrites a broker's legacy `zookeeper.ssl.*` settings to secure its connection to the
+/// controller, which takes ZooKeeper's place. Does nothing unless `zookeeper.ssl.client.enable` is
+/// true.
 fn speak_tls_to_zookeeper(given: &mut OrderedSettings) {
     let enables = |key: &String, setting: &Setting| {
         key == "zookeeper.ssl.client.enable" && setting.value.trim().eq_ignore_ascii_case("true")

@@ -51,8 +51,8 @@ impl<'a> FilterIndex<'a> {
         index
     }
 
-    /// Returns the indexes of the filters that match `acl`, at most [`MENTIONS_MAX`] of them. The
-    /// result is empty only if no filter matches.
+    /// Returns the indexes of the request's ACL filters that match `acl`. The list is cut off at
+    /// [`MENTIONS_MAX`], which limits how often a response repeats one ACL.
     pub fn matching(&self, acl: &'a Acl) -> Vec<usize> {
         let own = [
             Field::Code(acl.resource_type),

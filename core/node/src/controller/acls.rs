@@ -123,8 +123,8 @@ fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::InvalidRequest, sentence))
 }
 
-/// Handles DeleteAcls: returns the records that remove every ACL which a filter matches, and the
-/// response. If more than two filters match an ACL, only two of them list it in the response.
+/// Handles DeleteAcls, returning the records that remove the matching ACLs, and the response. To
+/// bound its size, the response lists a deleted ACL under at most two of the filters that match it.
 pub fn delete_acls(
     image: &MetadataImage,
     request: &DeleteAclsRequest,

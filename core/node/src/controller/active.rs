@@ -42,8 +42,8 @@ impl<S: LogStore> MetadataReplica<S> {
         if leader_id == Some(self.config.node_id) { self.activate(cx, epoch) } else { Ok(Vec::new()) }
     }
 
-    /// Makes this node the active controller for `epoch`. All committed records must have been
-    /// replayed. After them, the log may hold only this epoch's leader change record.
+    /// Makes this node the active controller for `epoch`. The caller must have replayed all
+    /// committed records, and the only uncommitted record allowed is this epoch's leader change.
     fn activate(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>, epoch: i32) -> EffectsResult<S> {
         let (version, records) = first_records(cx, &self.config, self.log.committed())?;
         let decisions = Decisions::new(self.config.clone(), cx.traces.planted());
@@ -67,9 +67,9 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(effects)
     }
 
-    /// Makes this node, the quorum's only voter, the active controller: treats the whole log as
-    /// committed, and registers the controller. Also registers the node's own broker, unless the
-    /// cluster has other brokers. Their replicas could have newer records than this node's.
+    /// Makes this node the active controller of a quorum in which it is the only voter, so that its
+    /// whole log counts as committed. It registers the controller at once. The node's broker is
+    /// registered too only if there are no other brokers, whose replicas could have newer records.
     pub(super) fn activate_standalone(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
@@ -115,7 +115,8 @@ impl<S: LogStore> MetadataReplica<S> {
         Ok(written.even_if_full()?)
     }
 
-    /// Runs the timers of the controller's state machine, and appends the resulting records.
+    /// Runs the active controller's timed work that is due, and appends the resulting records to
+    /// the metadata log.
     pub(super) fn tick_decisions(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) -> EffectsResult<S> {
         let written = self.append(cx, self.metadata_version(), |runtime, now, log| runtime.tick(now, log));
         Ok(written.even_if_full()?)
@@ -154,9 +155,9 @@ impl<S: LogStore> MetadataReplica<S> {
         self.log.tip().tip().features.metadata_version()
     }
 
-    /// Runs `decide` on the controller's state machine, after giving it the current quorum state.
-    /// Appends the resulting records to the metadata log, followed by any `kraft.version` upgrade
-    /// that was requested.
+    /// Runs the controller operation `decide`, and appends the records that it produces to the
+    /// metadata log. The operation sees the quorum's current state. If it asks for a
+    /// `kraft.version` upgrade, the upgrade is appended last.
     fn append(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,

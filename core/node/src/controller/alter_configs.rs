@@ -76,7 +76,8 @@ pub fn alter_configs(
 
 type Outcomes = Vec<(i8, Str, Result<(), ApiError>)>;
 
-/// Alters the resources, and returns the records and each resource's outcome. With `replace`, keys
+/// Builds the metadata records for configuration changes, and returns them with each resource's
+/// outcome. Each of `resources` is a resource type, a name and the changes. With `replace`, keys
 /// that are not given are removed.
 fn alter(
     image: &MetadataImage,
@@ -118,9 +119,9 @@ fn clear_elr(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataR
     changed.map(|config| ClearElrRecord { topic_name: topic(config) }.into()).collect()
 }
 
-/// Validates the configuration changes `asked` of one resource, and returns the records that make
-/// them. With `replace`, keys that are not given are removed. `patterns` counts the request's
-/// client metrics `match` patterns, which are limited.
+/// Validates the configuration changes for one resource, and returns the metadata records that
+/// apply them. With `replace`, keys absent from `asked` are removed. `patterns` is a running count
+/// that enforces the per-request limit on client metrics `match` patterns.
 fn alter_resource(
     image: &MetadataImage,
     broker: &BrokerConfig,
@@ -196,9 +197,10 @@ fn alter_resource(
     Ok(changes.into_iter().map(record).collect())
 }
 
-/// Validates the changes to listeners and connection limits among `changes`, and returns an extra
-/// change for each. The extra change copies the value to a hidden confirmation key. Such a setting
-/// takes effect only while its value equals that copy.
+/// Validates the changes to listeners and connection limits, and returns for each an extra change
+/// that copies its value to a hidden key. Such a setting takes effect only while it equals its
+/// copy. This keeps the values that Ottla 0.1.0 stored but never applied from locking clients out
+/// after an upgrade.
 fn confirmations<'a>(
     changes: impl Iterator<Item = &'a (String, Option<String>)>,
 ) -> Result<Vec<(String, Option<String>)>, ApiError> {
@@ -216,8 +218,8 @@ fn confirmations<'a>(
     Ok(confirmations)
 }
 
-/// Checks a change of listeners or connection limits against the static configuration of the node
-/// that received the request. All other validation is left to the controller. With `replace`,
+/// Checks that a dynamic change of listeners or connection limits suits `node`, the receiving
+/// broker's static configuration. The controller validates everything else. With `replace`,
 /// settings that `asked` omits count as removed.
 pub(crate) fn check_network(
     image: &MetadataImage,
@@ -288,7 +290,8 @@ pub fn parse(asked: &[AlterableConfig]) -> Result<Vec<Alteration>, ApiError> {
     asked.iter().map(alteration).collect()
 }
 
-/// Adds a deletion for each current key that the alterations do not name, as AlterConfigs requires.
+/// Extends `alterations` to delete every setting in `current` that they do not mention, since
+/// AlterConfigs replaces a resource's whole configuration.
 fn with_removals(mut alterations: Vec<Alteration>, current: &BTreeMap<String, String>) -> Vec<Alteration> {
     let given: BTreeSet<String> = alterations.iter().map(|one| one.name.clone()).into_set();
     let gone = current.keys().filter(|key| !given.contains(*key));
@@ -381,7 +384,8 @@ fn validate(
     }
 }
 
-/// Returns the scope of the configuration keys that apply to this type of resource.
+/// Returns which set of configuration keys applies to a resource type: topic, broker, client
+/// metrics or group. A broker logger counts as a broker.
 fn scope(resource_type: ConfigResourceType) -> Scope {
     match resource_type {
         ConfigResourceType::Topic => Scope::Topic,

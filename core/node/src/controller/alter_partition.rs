@@ -11,8 +11,9 @@ use super::partition_change::{Election, PartitionChange, RECOVERED, RECOVERING};
 use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{MetadataImage, PartitionRegistration, TopicImage};
 
-/// Decides on the ISR changes that a leader proposes. A change that completes a reassignment may
-/// move the leadership: it is written, and the response says `NEW_LEADER_ELECTED`.
+/// Accepts or rejects the ISR changes that a leader proposes, and returns the metadata records and
+/// the response. If a change completes a reassignment and so moves the leadership, it takes effect
+/// but is answered with `NEW_LEADER_ELECTED`.
 pub fn alter_partition(
     cluster: Cluster<'_>,
     request: &AlterPartitionRequest,

@@ -103,9 +103,9 @@ fn check(user: &str, mechanism: i8) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Extracts a ready-made SCRAM stored key and server key from the request's salted password field,
-/// or returns `None` for an ordinary request. Requests made on behalf of ZooKeeper clients carry
-/// the keys this way. They are marked by a negative iteration count, which Apache Kafka refuses.
+/// Returns the SCRAM stored key and server key, if the request carries them in place of a salted
+/// password. Ottla sends such requests on behalf of ZooKeeper clients. A negative iteration count
+/// marks them, and cannot occur in a request that Apache Kafka accepts.
 fn embedded_keys(asked: &ScramCredentialUpsertion) -> Option<(Bytes, Bytes)> {
     let length = if asked.mechanism == SCRAM_SHA_256 { 32 } else { 64 };
     let (stored, server) = asked.salted_password.split_at_checked(length)?;

@@ -24,13 +24,14 @@ pub(super) trait Forward {
     );
 }
 
-/// A request of any API that a connection has received, with the means to decode its body and
-/// encode its response.
+/// An incoming Kafka request of any API, which can decode its body and encode its response as a
+/// frame.
 pub(crate) trait Received {
+    /// Returns the details of who sent this request, such as the principal, client id and listener.
     fn context(&self) -> &RequestContext;
     /// Decodes the request body.
     fn read<R: Request>(&self, body: Bytes) -> Result<R, String>;
-    /// Encodes the response as a frame.
+    /// Encodes `response` as the wire frame that answers this received request.
     fn frame<R: Response, L>(&self, response: &R) -> Frame<L>;
 }
 

@@ -80,8 +80,9 @@ impl Balancer {
     }
 }
 
-/// Runs the balancer's planner once with the brokers `lost` treated as gone for good, and returns
-/// the records that it would write. It exists for measurements.
+/// Returns the metadata records that one run of the balancer's planner would write, without
+/// applying them. The brokers in `lost` count as gone for good. It exists so that the planner can
+/// be measured on its own.
 #[doc(hidden)]
 pub fn next_moves(image: &MetadataImage, config: &BrokerConfig, lost: Vec<i32>) -> Vec<MetadataRecord> {
     let cluster = Cluster { image, config, planted: Planted::default() };

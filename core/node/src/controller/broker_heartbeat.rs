@@ -11,7 +11,8 @@ use super::leadership;
 use crate::metadata::goals::Goals;
 use crate::metadata::{BrokerRegistration, MetadataImage};
 
-/// A broker's state, as the controller sees it.
+/// A broker's lifecycle state as the controller sees it: fenced, unfenced, in controlled shutdown,
+/// or cleared to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Fenced,

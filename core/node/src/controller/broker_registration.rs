@@ -83,7 +83,7 @@ fn end_point(listener: &Listener) -> register_broker_record::BrokerEndpoint {
     }
 }
 
-/// Validates a registration's cluster id, broker id, log directories and features.
+/// Validates a BrokerRegistration request's cluster id, broker id, log directories and features.
 fn check(
     cluster: Cluster<'_>,
     heartbeats: &Heartbeats,

@@ -73,8 +73,8 @@ pub struct Candidates<'a> {
 }
 
 impl<'a> Candidates<'a> {
-    /// Creates the set of brokers that may be elected leader according to `image`, with no broker
-    /// added or excluded.
+    /// Creates the set of brokers that may be elected partition leader, according to the metadata
+    /// `image`.
     pub fn new(image: &'a MetadataImage) -> Self {
         Self { image, without: None, with: None }
     }
@@ -84,8 +84,8 @@ impl<'a> Candidates<'a> {
         Self { without: Some(broker), ..self }
     }
 
-    /// Makes `broker` a candidate for leadership although it is still fenced, because it is about
-    /// to be unfenced.
+    /// Makes `broker` a candidate for partition leadership although it is still fenced, because it
+    /// is about to be unfenced.
     pub fn with(self, broker: i32) -> Self {
         Self { with: Some(broker), ..self }
     }

@@ -101,7 +101,8 @@ fn partition_count(config: &BrokerConfig, topic: &CreatableTopic) -> i64 {
     }
 }
 
-/// Validates and places one topic. `in_force` is `config` with the dynamic settings applied.
+/// Validates a new topic and assigns its replicas. Returns the metadata records that create it, and
+/// its entry in the response. `in_force` is `config` with the dynamic settings applied.
 fn create_topic(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -173,7 +174,8 @@ fn creation_configs(config: &BrokerConfig, topic: &CreatableTopic) -> Result<BTr
     Ok(texts.into_iter().map(|(key, value)| (key.into(), value.into())).into_map())
 }
 
-/// Describes every key of the topic with its value and the value's source (KIP-525).
+/// Lists each setting of a new topic with its value and source, for the CreateTopics response
+/// (KIP-525). `own` holds the topic's overrides of the broker configuration `in_force`.
 fn describe(in_force: &BrokerConfig, own: &BTreeMap<Str, Str>) -> Vec<CreatableTopicConfigs> {
     let described = config::describe_topic(in_force, own.iter().map(|(key, value)| (&**key, &**value)));
     described

@@ -62,7 +62,8 @@ pub struct Decisions {
 }
 
 impl Decisions {
-    /// Creates the state of a node that has just become the active controller.
+    /// Creates the decision-making state of a newly active controller. `planted` is the bug, if
+    /// any, that a simulation deliberately switches on.
     pub fn new(config: Arc<BrokerConfig>, planted: Planted) -> Self {
         Self {
             heartbeats: Heartbeats::new(i64::from(config.broker_session_timeout_ms)),
@@ -86,12 +87,14 @@ impl Decisions {
         self.quorum = quorum;
     }
 
-    /// Sets the user and client id of the next request, which select its mutation quota.
+    /// Records which user and client id sent the next request, so that it is charged to their
+    /// controller mutation quota.
     pub fn set_asker(&mut self, asker: Asker) {
         self.asker = asker;
     }
 
-    /// Takes the `kraft.version` upgrade that the last decision asked for, if any.
+    /// Takes the level to which the quorum must raise `kraft.version`, if the request that the
+    /// controller last handled asked for an upgrade.
     pub fn take_kraft_upgrade(&mut self) -> Option<i16> {
         self.kraft_upgrade.take()
     }
@@ -102,8 +105,8 @@ impl Decisions {
         self.heartbeats.lose(broker, epoch);
     }
 
-    /// Ends the session of a broker that seems to be gone, unless that would cause an unclean
-    /// election. In that case the session has to time out.
+    /// Ends the session of a broker that seems to have failed, ahead of its timeout. Does nothing
+    /// if that would cause an unclean leader election.
     pub fn suspect(&mut self, image: &MetadataImage, broker: i32, epoch: i64) {
         let cluster = Cluster { image, config: &self.config, planted: self.planted };
         if !leadership::is_irreplaceable(cluster, broker) {
@@ -112,25 +115,25 @@ impl Decisions {
     }
 
     /// Returns when the next round of preferred leader elections is due, or `None` if they are
-    /// disabled. `elected` is the number of elections in the last round. If that reached
-    /// `ELECTIONS_MAX`, the next round is due at once.
+    /// disabled. `elected` counts the last round's elections. A round that hit the limit
+    /// `ELECTIONS_MAX` may have left work, so the next is due at once.
     fn rebalance_after(&self, now: Instant, elected: usize) -> Option<Instant> {
         let interval_ms = self.config.leader_imbalance_check_interval_seconds.saturating_mul(1_000);
         let due = now.plus_ms(if elected < ELECTIONS_MAX { interval_ms } else { 0 });
         self.config.auto_leader_rebalance_enable.then_some(due)
     }
 
-    /// Returns when to run unclean leader elections again, after a round that has elected `elected`
-    /// leaders. That is at once if the round reached `ELECTIONS_MAX`, and otherwise after the
-    /// configured interval.
+    /// Returns when to run the next round of unclean leader elections, normally after the
+    /// configured interval. If the last round's count, `elected`, reached the limit
+    /// `ELECTIONS_MAX`, more partitions may be waiting, so it returns `now`.
     fn unclean_elections_after(&self, now: Instant, elected: usize) -> Option<Instant> {
         let interval_ms = self.config.unclean_leader_election_interval_ms;
         Some(now.plus_ms(if elected < ELECTIONS_MAX { interval_ms } else { 0 }))
     }
 
-    /// Returns the time of the next check for expired delegation tokens, after a check that deleted
-    /// `removed` tokens. That is `now` if `removed` reached the limit per check, `EXPIRATIONS_MAX`,
-    /// and otherwise one configured interval later.
+    /// Returns when to check again for expired delegation tokens, normally after the configured
+    /// interval. If the last check `removed` its maximum of `EXPIRATIONS_MAX`, more may remain, so
+    /// the next is due at once.
     fn token_expirations_after(&self, now: Instant, removed: usize) -> Option<Instant> {
         let interval_ms = self.config.delegation_token_expiry_check_interval_ms;
         Some(now.plus_ms(if removed < EXPIRATIONS_MAX { interval_ms } else { 0 }))

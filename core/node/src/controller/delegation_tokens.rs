@@ -181,7 +181,8 @@ pub fn split_principal(principal: &str) -> (&str, &str) {
     principal.split_once(':').unwrap_or(("", principal))
 }
 
-/// Returns `asked` capped at `most`, or `most` if `asked` is not positive.
+/// Limits the requested duration of a delegation token, `asked`, to `most`. Zero or a negative
+/// value requests the maximum.
 fn at_most(most: i64, asked: i64) -> i64 {
     if asked > 0 { asked.min(most) } else { most }
 }

@@ -19,8 +19,9 @@ pub const ELECTIONS_MAX: usize = 1_000;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// Decides which partitions get another leader. A request without a list means all partitions, and
-/// its response omits those that need no election.
+/// Handles ElectLeaders, and returns the metadata records to write and the response. A request
+/// without a partition list means all partitions; its response omits the partitions that need no
+/// election.
 pub fn elect_leaders(
     cluster: Cluster<'_>,
     request: &ElectLeadersRequest,
@@ -58,7 +59,8 @@ pub fn elect_leaders(
     (records, ElectLeadersResponse { throttle_time_ms: 0, error_code, replica_election_results: results })
 }
 
-/// Returns the record of one partition's election, or the error that prevents it.
+/// Runs a preferred or unclean leader election for one partition of the topic `name`. Returns the
+/// metadata record that changes the leader.
 fn elect(
     cluster: Cluster<'_>,
     name: &str,

@@ -13,14 +13,16 @@ use crate::metadata::cluster::BrokerRegistration;
 use crate::quorum::OpenError;
 
 impl<S: LogStore> MetadataReplica<S> {
-    /// Returns the earliest time at which a broker session or delegation token expires, or an
-    /// automatic election is due. Returns `None` on a follower. A one-node cluster has no such
-    /// deadline either, since its broker exits together with its controller.
+    /// Returns when the active controller's next timer is due: the expiry of a broker session or
+    /// delegation token, or an automatic election. Returns `None` on a follower. Also returns
+    /// `None` in a one-node cluster, whose broker cannot exit without its controller.
     pub(super) fn brokers_deadline(&self) -> Option<Instant> {
         self.log.runtime().filter(|_| !self.is_alone || self.published.brokers().count() > 1)?.deadline()
     }
 
-    /// Fences brokers whose heartbeats have stopped, and probes those whose connection has closed.
+    /// Detects dead brokers early, if this is the active controller and fast fencing is enabled.
+    /// Brokers whose heartbeats have stopped are fenced, and brokers whose connection has closed
+    /// are probed.
     pub(super) fn look_at_suspects(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
@@ -79,8 +81,8 @@ impl<S: LogStore> MetadataReplica<S> {
         self.look_after_brokers(cx, cause)
     }
 
-    /// Runs the controller's next due task: the expiry of a broker's session, automatic leader
-    /// elections or the expiry of delegation tokens. If that fences a broker, `cause` is logged as
+    /// Runs the controller's next timed task, if one is due: broker session expiry, automatic
+    /// leader election or delegation token expiry. If a broker gets fenced, `cause` is logged as
     /// the reason.
     pub(super) fn look_after_brokers(
         &mut self,

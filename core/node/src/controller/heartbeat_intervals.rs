@@ -37,13 +37,15 @@ struct HeartbeatStats {
 }
 
 impl HeartbeatIntervals {
-    /// Creates empty statistics. `session_timeout_ms` caps how long a broker may go without a
-    /// heartbeat before it is suspected.
+    /// Creates a tracker of the intervals between brokers' heartbeats, for detecting failures
+    /// early. A silent broker is suspected of having failed after `session_timeout_ms` at the
+    /// latest.
     pub fn new(session_timeout_ms: i64) -> Self {
         Self { limit_max_us: session_timeout_ms.saturating_mul(1_000), brokers: SmallMap::new() }
     }
 
-    /// Records a broker's heartbeat.
+    /// Updates the statistics of the time between a broker's heartbeats with a heartbeat received
+    /// at `now`. A new broker `epoch` resets them.
     pub fn heard(&mut self, now: Instant, broker: i32, epoch: i64) {
         let Some(stats) = self.brokers.get_mut(&broker).filter(|stats| stats.epoch == epoch) else {
             let first = HeartbeatStats { epoch, last: now, mean_us: 0, deviation_us: 0, intervals: 0 };
@@ -83,13 +85,15 @@ impl HeartbeatIntervals {
         self.brokers.values().filter_map(|stats| self.suspicion_deadline(stats)).min()
     }
 
-    /// Forgets all brokers, when this node is not the active controller.
+    /// Discards what is known of each broker's heartbeat intervals. Call it when this node is not
+    /// the active controller.
     pub fn forget(&mut self) {
         self.brokers.clear();
     }
 
-    /// Returns the time from which a broker's missing heartbeat is suspicious; `None` until enough
-    /// intervals are measured.
+    /// Returns the time at which a broker is suspected of having failed unless another heartbeat
+    /// arrives. It is estimated from the broker's past heartbeat intervals, and is `None` until
+    /// enough are measured.
     fn suspicion_deadline(&self, stats: &HeartbeatStats) -> Option<Instant> {
         let usual_us = stats.mean_us.saturating_mul(MISSING);
         let limit_us = usual_us.saturating_add(stats.deviation_us.saturating_mul(DEVIATIONS));

@@ -65,9 +65,9 @@ impl Heartbeats {
         self.brokers.insert(broker, heartbeat);
     }
 
-    /// Starts tracking the broker's heartbeats under `epoch`, its broker epoch in the metadata,
-    /// unless they already are. This replaces any other tracked epoch, such as that of a later
-    /// registration whose write failed.
+    /// Makes sure that the broker's heartbeats are tracked under `epoch`, its broker epoch in the
+    /// metadata. Any other tracked epoch is replaced, such as one left by a registration that
+    /// failed to be written.
     pub fn know(&mut self, broker: i32, epoch: i64) {
         if self.brokers.get(&broker).is_none_or(|known| known.epoch != epoch) {
             self.register(broker, epoch, epoch);
@@ -98,8 +98,8 @@ impl Heartbeats {
         }
     }
 
-    /// Forgets a broker's metadata offset until its next heartbeat, as its registration has
-    /// changed.
+    /// Handles a change of the broker's registration by forgetting how far the broker has read the
+    /// metadata log. Its next heartbeat reports that offset again.
     pub fn registration_changed(&mut self, broker: i32) {
         if let Some(heartbeat) = self.brokers.get_mut(&broker) {
             heartbeat.metadata_offset = -1;
@@ -113,7 +113,8 @@ impl Heartbeats {
         }
     }
 
-    /// Returns the offset of a broker's registration; `i64::MAX` for an unknown broker.
+    /// Returns the metadata log offset at which the broker registered; `i64::MAX` for an unknown
+    /// broker.
     pub fn registered_at(&self, broker: i32) -> i64 {
         self.brokers.get(&broker).map_or(i64::MAX, |known| known.registered_at)
     }
@@ -133,8 +134,8 @@ impl Heartbeats {
         }
     }
 
-    /// Returns the lowest metadata offset of the brokers that are neither fenced nor in controlled
-    /// shutdown.
+    /// Returns the metadata log offset that every active broker has reached, or `i64::MAX` if there
+    /// is none. A broker is active unless it is fenced or in controlled shutdown.
     pub fn lowest_active_offset(&self, image: &MetadataImage) -> i64 {
         let is_fenced = |broker: i32| image.broker(broker).is_none_or(|registration| registration.fenced);
         let active =
@@ -142,8 +143,8 @@ impl Heartbeats {
         active.map(|(_, one)| one.metadata_offset).min().unwrap_or(i64::MAX)
     }
 
-    /// Makes the session of this incarnation of a broker expire now, because it is known to be
-    /// gone.
+    /// Expires a broker's session at once, because its process is known to be gone. Does nothing
+    /// unless `epoch` is the broker's current epoch.
     pub fn lose(&mut self, broker: i32, epoch: i64) {
         let known = self.brokers.get_mut(&broker).filter(|known| known.epoch == epoch);
         if let Some(heartbeat) = known.filter(|known| known.contact.is_some()) {

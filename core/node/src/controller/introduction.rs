@@ -44,14 +44,15 @@ impl OwnRegistration {
         self.retry_at.is_none_or(|at| at <= now)
     }
 
-    /// Records that a registration was sent, to be retried after `timeout_ms`.
+    /// Records that this controller has sent its registration request, and schedules a retry after
+    /// `timeout_ms`.
     pub fn sent(&mut self, now: Instant, timeout_ms: i64) {
         self.retry_at = Some(now.plus_ms(timeout_ms));
     }
 
-    /// Schedules this controller's next attempt to register, after the active controller has
-    /// responded. If it was accepted, the delay leaves time for the registration to appear in the
-    /// metadata.
+    /// Schedules this controller's next attempt to register, after a response from the active
+    /// controller. Even an accepted registration is retried if it does not appear in the metadata
+    /// in time.
     pub fn answered(&mut self, now: Instant, is_accepted: bool) {
         self.retry_at = Some(now.plus_ms(if is_accepted { ARRIVES_WITHIN_MS } else { RETRY_MS }));
     }

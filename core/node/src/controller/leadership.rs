@@ -64,8 +64,8 @@ pub fn reelect(
     records
 }
 
-/// Tells whether fencing a broker would hand one of its partitions to an out-of-sync replica
-/// (`unclean.leader.election.enable`).
+/// Tells whether fencing `broker` would cause an unclean election: it leads a partition that has no
+/// in-sync successor, in a topic with `unclean.leader.election.enable`.
 pub fn is_irreplaceable(cluster: Cluster<'_>, broker: i32) -> bool {
     let candidates = Candidates::new(cluster.image).without(broker);
     let is_succeeded = |partition: &PartitionRegistration| {
@@ -85,7 +85,8 @@ pub fn fence(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataR
     records
 }
 
-/// Unfences a broker and elects it for leaderless partitions, except in its `offline` directories.
+/// Builds the records that unfence a broker and make it the leader of leaderless partitions where
+/// it is eligible. Its replicas in the `offline` log directories are not elected.
 pub fn unfence(cluster: Cluster<'_>, broker: &BrokerRegistration, offline: &[Uuid]) -> Vec<MetadataRecord> {
     let change = BrokerRegistrationChangeRecord { fenced: UNFENCE, ..empty_change_record(broker) };
     let mut records = vec![change.into()];
@@ -108,8 +109,9 @@ pub fn begin_controlled_shutdown(cluster: Cluster<'_>, broker: &BrokerRegistrati
     change.into_iter().map(MetadataRecord::from).chain(leave_isrs(cluster, broker.id)).collect()
 }
 
-/// Returns the records that retire a broker's previous incarnation when a new one registers.
-/// `is_clean` means that the previous one is known to have synced everything.
+/// Returns the partition changes that take a restarted broker's previous incarnation out of the
+/// ISRs. `is_clean` means that it is known to have synced everything. Otherwise the broker also
+/// stops being an eligible leader replica.
 pub fn replace(cluster: Cluster<'_>, broker: i32, is_clean: bool) -> Vec<MetadataRecord> {
     if is_clean || !cluster.image.features.has_eligible_leader_replicas() {
         return leave_isrs(cluster, broker);
@@ -128,7 +130,9 @@ pub fn unregister(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<Meta
     records
 }
 
-/// Takes directories of a broker offline (KIP-858). `offline` may repeat ones already reported.
+/// Returns the metadata records that take a broker's failed log directories offline, and update the
+/// leaders and ISRs of the partitions in them (KIP-858). Directories that are already offline are
+/// ignored.
 pub fn directories_offline(
     cluster: Cluster<'_>,
     broker: &BrokerRegistration,
@@ -149,7 +153,8 @@ pub fn directories_offline(
     records
 }
 
-/// Returns the record of a broker's cordoned directories (KIP-1066); `None` if they are unchanged.
+/// Builds the metadata record that sets a broker's cordoned log directories, which take no new
+/// replicas (KIP-1066). Returns `None` if they are unchanged.
 pub fn directories_cordoned(broker: &BrokerRegistration, cordoned: &[Uuid]) -> Option<MetadataRecord> {
     let as_set = |list: &[Uuid]| -> BTreeSet<Uuid> { list.iter().copied().collect() };
     let is_known =

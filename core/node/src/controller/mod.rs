@@ -149,8 +149,8 @@ pub struct MetadataReplica<S: LogStore> {
     snapshot: SnapshotPlan,
 }
 
-/// A message from the node's metadata replica to its other state machines: a response to a request,
-/// or the notice that it has stopped.
+/// A message from the node's controller to its other state machines: the response to a request, or
+/// notice that the controller has stopped.
 #[derive(Clone, Debug)]
 pub enum ControllerNews {
     Answer(Token, ControllerResponse),
@@ -158,7 +158,8 @@ pub enum ControllerNews {
     Stopped,
 }
 
-/// A message type into which the metadata replica's outgoing [`ControllerNews`] can be converted.
+/// A shorthand bound for message types that can carry `ControllerNews`: the responses and stop
+/// notices that the controller sends to the node's other state machines.
 pub trait ControllerMessage: From<ControllerNews> {}
 
 impl<M: From<ControllerNews>> ControllerMessage for M {}
@@ -263,8 +264,8 @@ impl<S: LogStore> MetadataReplica<S> {
         &self.published
     }
 
-    /// Tells whether the node started as the only voter and the only broker, and so registered its
-    /// broker itself.
+    /// Tells whether this node started as a single-node cluster, being its only voter and only
+    /// broker. Such a node writes its own broker registration directly.
     pub fn is_alone(&self) -> bool {
         self.is_alone
     }
@@ -274,8 +275,8 @@ impl<S: LogStore> MetadataReplica<S> {
         &self.directories
     }
 
-    /// Records that the metadata log was committed up to `end_offset` before this start. The
-    /// replica fails rather than truncate below that offset.
+    /// Records that the metadata log was already committed up to `end_offset` when this node
+    /// started. The replica fails rather than truncate below that offset.
     pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
         self.log.set_committed_before(end_offset);
     }
@@ -389,9 +390,9 @@ impl<S: LogStore> MetadataReplica<S> {
         }
     }
 
-    /// Passes a Raft request to the quorum state machine, unless it must be refused. One refused
-    /// case is a voter that `ottla recover` has declared lost. The other is a new address sent by a
-    /// duplicate of a voter that is still running.
+    /// Passes a Raft request to the quorum state machine, or refuses it. A voter that `ottla
+    /// recover` has declared lost is refused. So is an address change from a second node that
+    /// claims the identity of a running voter.
     fn submit_quorum_request(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,

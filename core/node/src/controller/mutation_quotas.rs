@@ -75,8 +75,9 @@ impl MutationQuotas {
         MutationQuota { bucket, is_strict: asker.is_strict, throttle_ms: 0 }
     }
 
-    /// Returns the client's token bucket, refilled up to `now`. Drops the full buckets first if
-    /// there are too many.
+    /// Returns the token bucket for the controller mutation quota of the client `tags`, refilled up
+    /// to `now`. To bound memory, it may first evict full buckets, which are no different from new
+    /// buckets.
     fn bucket(&mut self, now: Instant, tags: QuotaTags, rate: f64) -> &mut Bucket {
         if self.buckets.len() >= self.buckets_max {
             self.buckets.retain(|_, bucket| {
@@ -121,7 +122,7 @@ impl MutationQuota<'_> {
         Ok(())
     }
 
-    /// Returns how long the client has to wait, ms.
+    /// Returns how long the client is throttled for exceeding its controller mutation quota, in ms.
     pub fn throttle_time_ms(&self) -> i32 {
         i32::try_from(self.throttle_ms).unwrap_or(i32::MAX)
     }

@@ -43,8 +43,8 @@ pub(super) struct CollisionIndex<'a> {
 }
 
 impl<'a> CollisionIndex<'a> {
-    /// Creates an index for finding the topics in `image` whose names collide with a new one in
-    /// metric names. It is built on first use.
+    /// Creates a lazily built index of the topics in `image`, for detecting name collisions. Names
+    /// such as `a.b` and `a_b` collide, because they give the same metric name.
     pub fn new(image: &'a MetadataImage) -> Self {
         Self { image, by_metric_name: OnceCell::new() }
     }

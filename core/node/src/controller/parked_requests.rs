@@ -26,13 +26,14 @@ pub struct ParkedRequests {
 }
 
 impl ParkedRequests {
-    /// Keeps a forwarded request until it is answered.
+    /// Holds on to a request forwarded to the controller until it is answered. `token` identifies
+    /// the request, and `ask` builds it unless it is already held.
     pub fn keep(&mut self, now: Instant, token: Token, ask: impl FnOnce() -> Ask) {
         self.asked.or_insert_with(token, || (ask(), now.plus_ms(HELD_MS), None));
     }
 
-    /// Stops keeping a forwarded request for retries, because it has been answered or this node has
-    /// become the active controller.
+    /// Drops a client's request that was kept for resending to the next active controller. Called
+    /// once the request is answered, or this node itself becomes the active controller.
     pub fn forget(&mut self, token: Token) {
         self.asked.remove(&token);
     }

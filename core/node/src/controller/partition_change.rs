@@ -189,7 +189,9 @@ impl<'a> PartitionChange<'a> {
             .collect()
     }
 
-    /// Returns the new leader or `NO_LEADER`, and whether the election is unclean.
+    /// Chooses the partition's leader, or `NO_LEADER`, and tells whether that election is unclean.
+    /// `elr` lists the eligible leader replicas, and `has_elr` says whether that feature is
+    /// enabled.
     fn elect(&self, elr: &[i32], has_elr: bool) -> (i32, bool) {
         let is_valid = |replica: &i32| {
             let is_in_sync = self.isr.contains(replica) || self.isr.is_empty() && elr.contains(replica);
@@ -220,8 +222,8 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Returns the partition's new `last_known_elr` when its leader changes to `leader`, or `None`
-    /// if the list is unchanged. A partition that becomes leaderless stores its last leader there.
-    /// Electing a new leader clears the list.
+    /// if the list is unchanged. Despite its name, the list holds the last leader of a leaderless
+    /// partition. Electing a new leader clears it.
     fn last_known_leader(&self, leader: i32) -> Option<Vec<i32>> {
         let before = self.before;
         match leader {
@@ -231,7 +233,8 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// Returns the log directory of each target replica, choosing one where a replica has none.
+    /// Returns the log directory id of each replica that the partition will have after this change.
+    /// Chooses a directory for any replica that has none yet.
     fn directories(&self, partition_id: i32) -> Vec<Uuid> {
         let directory = |replica: &i32| {
             let moved =

@@ -68,7 +68,7 @@ pub enum Answered {
     Look { broker: i32, look: Look },
 }
 
-/// The result of probing a broker with an ApiVersions request.
+/// The result of checking whether a broker is alive by sending it an ApiVersions request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
     Answered,
@@ -125,9 +125,9 @@ impl Peers {
         }
     }
 
-    /// Forwards a request to the active controller. A client's request goes in an envelope
-    /// (KIP-590) and keeps its version, since another version may give the same fields another
-    /// meaning.
+    /// Forwards a request to the active controller. If a client sent it, `client` holds its API
+    /// version and context, and it is wrapped in an Envelope (KIP-590). The version is kept, since
+    /// fields may mean something else in another version.
     pub fn forward(
         &mut self,
         now: Instant,
@@ -159,9 +159,9 @@ impl Peers {
         self.asked.insert(id, InFlightRequest::ByQuorum(correlation, api));
     }
 
-    /// Forwards a client's request about the quorum to the active controller, on a connection
-    /// separate from Raft's fetches. A voter change waits for its commit, and on a shared
-    /// connection it could block the fetch that the commit needs.
+    /// Forwards a client's KRaft quorum request, such as AddRaftVoter, to the active controller. It
+    /// avoids the connection that Raft's fetches use. A voter change is answered only once
+    /// committed, so there it could block the very fetch that would commit it.
     pub fn forward_to_quorum(
         &mut self,
         now: Instant,
@@ -176,8 +176,8 @@ impl Peers {
         self.asked.insert(id, InFlightRequest::ForwardedToQuorum(token, api, Box::new(refusal)));
     }
 
-    /// Sends a Raft request to another replica of the metadata log, and returns the id that its
-    /// reply will carry. `lane` is the kind of traffic, each of which has its own connection.
+    /// Sends a Raft request to the peer `to`, and returns the id that its reply will carry. Each
+    /// kind of traffic has its own connection to a peer, and `lane` selects which to use.
     fn send_to_quorum(
         &mut self,
         now: Instant,
@@ -205,7 +205,7 @@ impl Peers {
         self.asked.insert(id, InFlightRequest::Registration);
     }
 
-    /// Probes a broker with an ApiVersions request.
+    /// Sends a broker an ApiVersions request to find out whether it is still running.
     pub fn look(&mut self, now: Instant, broker: i32, target: &Target) {
         let link = (target, Lane::Data);
         let id = self.network.send_on(now, link, (0, 4), network::introduction(), LOOK_TIMEOUT_MS, true);
@@ -235,8 +235,8 @@ impl Peers {
         }
     }
 
-    /// Tells whether any requests could not be forwarded. Their error responses then wait to be
-    /// collected with [`Peers::take_answers`].
+    /// Tells whether [`Peers::take_answers`] has error responses waiting, for requests that could
+    /// not be forwarded to another node.
     pub fn has_refused(&self) -> bool {
         !self.unsent.is_empty()
     }
@@ -322,7 +322,8 @@ impl EnvelopedApi {
     }
 }
 
-/// Reports a fault if a peer has another cluster id. Such nodes would otherwise wait silently.
+/// Reports a fault if `event` is a controller's response with `INCONSISTENT_CLUSTER_ID`. Otherwise
+/// this node would keep waiting to join the quorum, with no hint why.
 pub(super) fn tell_of_another_cluster(traces: &mut Traces, config: &BrokerConfig, event: &QuorumEvent) {
     let error_code = match event {
         QuorumEvent::Response { outcome: Ok(Response::Fetch(answer)), .. } => answer.error_code,

@@ -156,8 +156,9 @@ fn new_partition(image: &MetadataImage, index: i32, replicas: Vec<i32>) -> Optio
     Some(PartitionRegistration { directories, replicas, isr, leader, ..PartitionRegistration::default() })
 }
 
-/// Chooses a new replica's directory. A topic's partitions are striped over the broker's
-/// directories that are not cordoned.
+/// Chooses the log directory on `broker` for a new replica of partition `index`. A topic's
+/// partitions go round-robin over the directories, skipping those that are cordoned (closed to new
+/// replicas).
 pub fn directory(image: &MetadataImage, broker: i32, index: i32) -> Uuid {
     let Some(broker) = image.broker(broker) else { return DIRECTORY_UNASSIGNED };
     if broker.directories.is_empty() {

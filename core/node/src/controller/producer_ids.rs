@@ -11,7 +11,8 @@ use crate::coordinator::Token;
 /// The token of this node's own requests for a block of ids.
 pub const TOKEN: Token = Token { connection: ConnectionId::BROKER, request: u64::MAX };
 
-/// A block of producer ids, and the requests that wait for the next block.
+/// The block of producer ids that the active controller has allocated to this broker, and the
+/// requests that wait for the next block.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerIds {
     block: std::ops::Range<i64>,
@@ -29,15 +30,17 @@ impl ProducerIds {
         id
     }
 
-    /// Returns an AllocateProducerIds request for a new block of ids, if exactly one client request
-    /// is waiting for an id. Thus only the first waiting request triggers an allocation.
+    /// Returns the AllocateProducerIds request to send when the first client starts waiting for a
+    /// producer id. Returns `None` for later waiters, since a new block of ids has already been
+    /// requested.
     pub fn wanted(&self, broker_id: i32, broker_epoch: i64) -> Option<ControllerRequest> {
         let request = AllocateProducerIdsRequest { broker_id, broker_epoch };
         (self.waiting.len() == 1).then_some(ControllerRequest::AllocateProducerIds(request))
     }
 
-    /// Handles the controller's response to AllocateProducerIds, and gives each waiting request an
-    /// id from the new block. A request left without an id gets a retriable error.
+    /// Handles the controller's response to AllocateProducerIds, and returns the replies to the
+    /// requests waiting for a producer id. Each gets an id from the new block, or a retriable error
+    /// if none is left.
     pub fn answered(&mut self, response: &ControllerResponse) -> Vec<(Token, ControllerResponse)> {
         if let ControllerResponse::AllocateProducerIds(AllocateProducerIdsResponse {
             error_code: 0,

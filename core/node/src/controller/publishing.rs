@@ -50,8 +50,8 @@ impl<S: LogStore> MetadataReplica<S> {
         self.publish_image(cx, image, delta, high_watermark);
     }
 
-    /// Publishes the unchanged image again, with the current leader, lost brokers and balancer
-    /// report.
+    /// Publishes the unchanged metadata image again, to update the status that accompanies it: the
+    /// quorum's leader, the lost brokers and the balancer's report.
     pub(super) fn publish_again(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) {
         let (image, end_offset) = (self.published.clone(), self.quorum().high_watermark());
         let end_offset = end_offset.unwrap_or(0).max(self.opened_up_to);

@@ -28,7 +28,8 @@ struct Rack {
     fenced: Stripe,
 }
 
-/// A rack's fenced or unfenced brokers, which are given new replicas in round-robin order.
+/// A list of brokers in one rack that receive new replicas in round-robin order. Each rack has one
+/// list for its unfenced brokers and another for its fenced brokers.
 #[derive(Debug, Default)]
 struct Stripe {
     brokers: Vec<i32>,
@@ -59,7 +60,7 @@ impl Racks {
         Self { racks, brokers: unfenced + fenced, unfenced, first, placed: 0 }
     }
 
-    /// Returns the number of brokers, fenced or not.
+    /// Returns the number of brokers in all racks, including fenced brokers.
     pub fn brokers(&self) -> usize {
         self.brokers
     }
@@ -69,8 +70,8 @@ impl Racks {
         self.unfenced
     }
 
-    /// Returns the next partition's replicas, the leader first: none if all brokers are fenced, and
-    /// never more than there are brokers.
+    /// Chooses `replicas` brokers for the next partition, spread across racks, with the leader
+    /// first. Returns fewer if there are not enough brokers, and none if all brokers are fenced.
     pub fn place(&mut self, rng: &mut Rng, replicas: usize) -> Vec<i32> {
         if self.placed == self.unfenced && self.unfenced > 1 {
             self.shuffle(rng);
@@ -129,8 +130,8 @@ impl Racks {
 }
 
 impl Stripe {
-    /// Returns the next broker, in rotation, to hold a replica of the partition being placed.
-    /// Returns `None` once each has been offered for that partition.
+    /// Picks the next broker of this rack, round-robin, for a replica of the partition being
+    /// placed. Returns `None` once every broker in the rotation has been picked for that partition.
     fn take(&mut self) -> Option<i32> {
         let len = self.brokers.len();
         if self.taken >= len {
@@ -141,8 +142,8 @@ impl Stripe {
         self.brokers.get(at).copied()
     }
 
-    /// Prepares to place the next partition's replicas: the round-robin over these brokers starts
-    /// one broker later.
+    /// Restarts the round-robin over one rack's brokers for the next partition's replicas. Each
+    /// partition starts one broker further on, to spread the load.
     fn advance(&mut self) {
         self.taken = 0;
         self.start = (self.start + 1).checked_rem(self.brokers.len()).unwrap_or(0);

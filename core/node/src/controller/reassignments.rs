@@ -52,8 +52,8 @@ pub fn alter_partition_reassignments(
     (records, response)
 }
 
-/// Builds the record that starts or cancels one partition's reassignment; `None` if nothing
-/// changes.
+/// Builds the record that starts or cancels one partition's reassignment, or `None` if nothing
+/// changes. `allow_change` permits a different replication factor.
 fn reassign(
     cluster: Cluster<'_>,
     name: &Str,
@@ -99,8 +99,9 @@ fn reassign(
     Ok(change.build(topic.id, index).map(MetadataRecord::from))
 }
 
-/// Sets up a reassignment to `target`: adds the new replicas and marks the others for removal.
-/// Replicas of an earlier reassignment may still be moving.
+/// Records in `change` a reassignment of the partition to the replicas `target`. New replicas are
+/// added, and replicas outside `target` are marked for removal. It may be called while an earlier
+/// reassignment is still in progress.
 pub(super) fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionRegistration, target: &[i32]) {
     let difference = |one: &[i32], other: &[i32]| -> Vec<i32> {
         let sorted: BTreeSet<i32> = one.iter().copied().filter(|replica| !other.contains(replica)).into_set();
@@ -117,8 +118,8 @@ pub(super) fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionReg
     }
 }
 
-/// Reverts a reassignment to the original replicas. Returns true if only added replicas were in
-/// sync, so that the new leader may lack records.
+/// Reverts a reassignment to the original replicas. Returns true if none of them is in the ISR, so
+/// that the leader election is unclean and may lose records.
 pub(super) fn cancel(
     change: &mut PartitionChange<'_>,
     partition: &PartitionRegistration,

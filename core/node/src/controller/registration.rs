@@ -17,8 +17,8 @@ use crate::quorum::format::controller_endpoints;
 
 const UNFENCED: i8 = -1;
 
-/// Returns the registration record of a controller that starts as the only voter, if
-/// `metadata.version` supports it.
+/// Returns the record with which the quorum's only voter re-registers itself as a controller on
+/// start-up. The list is empty if `metadata.version` has no controller registrations.
 pub fn register_controller_again(
     image: &MetadataImage,
     config: &BrokerConfig,
@@ -77,9 +77,9 @@ fn restore_leaderships(image: &MetadataImage, config: &BrokerConfig, online: &[U
     records
 }
 
-/// Returns the change that makes this node the partition's leader again, or `None` if it may not
-/// lead. If the ISR is empty, being an eligible leader replica is enough (KIP-966). Kafka leaves
-/// the ISR empty when its last broker stops.
+/// Builds the record that makes this node the partition's leader again, or returns `None` if it may
+/// not lead. An eligible leader replica (KIP-966) may lead if the ISR is empty, as Kafka leaves it
+/// once the last broker has stopped.
 fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<PartitionChangeRecord> {
     let change = PartitionChangeRecord { leader: node_id, ..PartitionChangeRecord::default() };
     if partition.leader == node_id || partition.leader == NO_LEADER && partition.isr.contains(&node_id) {
@@ -98,9 +98,9 @@ fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<Partitio
     })
 }
 
-/// Returns the change that leaves a partition without a leader because its log directory is
-/// offline. Its last in-sync replica stays in the ISR, or becomes an eligible leader replica if
-/// `has_elr` (KIP-966).
+/// Builds the record that leaves a partition leaderless because its log directory on `node_id` is
+/// offline; `None` if nothing changes. If that replica is the ISR's only member, it stays there or,
+/// with `has_elr`, becomes an eligible leader replica (KIP-966).
 fn lose_lead(
     partition: &PartitionRegistration,
     node_id: i32,

@@ -85,9 +85,9 @@ pub enum ControllerEvent {
 }
 
 impl ControllerRequest {
-    /// Tells whether the request has timed out on arrival, because its timeout is zero or less.
-    /// Returns false for an empty request, and for an API whose timeout Kafka's controller does not
-    /// enforce.
+    /// Tells whether the request must time out at once because its `timeout_ms` is zero or less. A
+    /// request that names no topics is exempt, as are the APIs whose timeout Kafka's controller
+    /// does not enforce.
     pub fn is_late(&self) -> bool {
         let (timeout_ms, asks) = match self {
             Self::CreateTopics(request) => (request.timeout_ms, !request.topics.is_empty()),

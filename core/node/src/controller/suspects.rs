@@ -30,7 +30,8 @@ pub struct Suspects {
     suspects: SmallMap<i32, Suspect>,
 }
 
-/// The probing state of a broker that may have failed.
+/// A broker whose connection to the controller has closed. The controller probes it with connection
+/// attempts, so that it can be fenced early if it is dead.
 #[derive(Clone, Copy, Debug)]
 struct Suspect {
     epoch: i64,
@@ -57,15 +58,16 @@ impl Suspects {
         }
     }
 
-    /// Marks brokers whose state is unknown as possibly dead, so that they are probed. Each is
-    /// given as its id and broker epoch.
+    /// Marks brokers as possibly dead, so that the controller probes them. `brokers` yields pairs
+    /// of broker id and broker epoch.
     pub fn suspect(&mut self, now: Instant, brokers: impl Iterator<Item = (i32, i64)>) {
         for (broker, epoch) in brokers {
             self.suspects.insert(broker, Suspect::new(now, epoch));
         }
     }
 
-    /// Returns the brokers to probe now, and marks their probes as under way.
+    /// Returns the brokers suspected of being down that are due for a probe, a connection attempt
+    /// that tests whether they still run. Marks those probes as under way.
     pub fn take_due(&mut self, now: Instant) -> Vec<i32> {
         let due = self.suspects.iter_mut().filter(|(_, suspect)| suspect.look_at.is_some_and(|at| at <= now));
         due.map(|(broker, suspect)| {
@@ -75,9 +77,9 @@ impl Suspects {
         .collect()
     }
 
-    /// Records the result of probing a suspected broker. Returns the broker's epoch if it is gone
-    /// or hangs. With `may_pause`, a missing response does not count as a failure, since the
-    /// process may only be paused.
+    /// Records `look`, the result of probing a broker that is suspected to be down. Returns the
+    /// broker's epoch once it counts as dead, because it refused connections twice or did not
+    /// answer. If `may_pause` is set, silence is tolerated, since the process may only be paused.
     pub fn looked(&mut self, now: Instant, broker: i32, look: Look, may_pause: bool) -> Option<i64> {
         let suspect = self.suspects.get_mut(&broker)?;
         let is_open = match look {
@@ -97,8 +99,8 @@ impl Suspects {
         is_lost.then_some(suspect.epoch)
     }
 
-    /// Stops tracking the brokers' connections, and the brokers suspected of having died. Call it
-    /// when this node is not the active controller.
+    /// Clears the controller's record of brokers' connections, and of which brokers it suspects
+    /// have died. Call it when this node is not the active controller.
     pub fn forget(&mut self) {
         *self = Self::default();
     }
@@ -110,8 +112,8 @@ impl Suspects {
 }
 
 impl Suspect {
-    /// Starts tracking a broker whose connection has closed, with a first probe due at `now`.
-    /// `epoch` is its broker epoch.
+    /// Starts suspecting that a broker is down because its connection to the controller has closed.
+    /// The first liveness probe is due at `now`. `epoch` is the broker epoch.
     fn new(now: Instant, epoch: i64) -> Self {
         Self { epoch, has_refused: false, unclear: 0, look_at: Some(now) }
     }

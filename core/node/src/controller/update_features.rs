@@ -234,7 +234,8 @@ fn supported_range(name: &Str) -> Option<(i16, i16)> {
     SUPPORTED.iter().find(|(supported, ..)| **name == **supported).map(|(_, min, max)| (*min, *max))
 }
 
-/// Refuses a downgrade of `metadata.version` past a level that changed the metadata's records.
+/// Refuses a downgrade of `metadata.version` that could lose metadata, because it undoes a level
+/// that added record types or fields.
 fn check_downgrade(from: i16, to: i16, upgrade_type: i8) -> Result<(), ApiError> {
     /// Levels that brought new records or fields.
     const CHANGED_METADATA: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];

@@ -189,8 +189,8 @@ impl<C: Coordinator> Decision<C> {
         Self { actions: vec![action], ..Self::none() }
     }
 
-    /// Allows the records to be written in several batches. Every prefix of them must be valid
-    /// alone.
+    /// Marks the decision as non-atomic, so that its records may be split over several batches. The
+    /// state must remain valid if only the first few records get written.
     #[must_use]
     pub fn divisible(self) -> Self {
         Self { is_atomic: false, ..self }

@@ -85,8 +85,9 @@ impl<C: Coordinator> Runtime<C> {
         Self { coordinator, state, rng, parked: VecDeque::new(), ready: Vec::new(), actions: VecDeque::new() }
     }
 
-    /// Ends the runtime after leadership is lost. Returns the ready responses, and errors for those
-    /// that waited for a commit. Submit nothing afterwards.
+    /// Shuts the coordinator down after its leadership is lost. Returns all remaining responses: a
+    /// request that still waited for a commit fails with `error`. No request may be submitted
+    /// afterwards.
     pub fn abandon(&mut self, now: Now, error: ErrorCode) -> Vec<(Token, C::Response)> {
         let parked = std::mem::take(&mut self.parked).into_iter().flat_map(|parked| parked.replies);
         let mut refused = std::mem::take(&mut self.ready);
@@ -155,13 +156,15 @@ impl<C: Coordinator> Runtime<C> {
         self.parked.push_back(ParkedResponses { offset, since: now.monotonic, replies });
     }
 
-    /// Returns when the oldest response that waits for the high watermark was parked.
+    /// Returns since when the oldest held-back response has been waiting for its records to be
+    /// committed; `None` if no response waits.
     pub fn parked_since(&self) -> Option<Instant> {
         self.parked.front().map(|parked| parked.since)
     }
 
-    /// Takes the responses that were parked at or before `since`, so that the caller can time them
-    /// out. Their records stay appended, and may still be committed.
+    /// Takes the responses that have been waiting for a commit since the time `since` or earlier,
+    /// so that the caller can time them out. Their records stay appended, and may still be
+    /// committed.
     pub fn take_parked_since(&mut self, since: Instant) -> Vec<(Token, C::Response)> {
         let mut taken = Vec::new();
         while let Some(parked) = self.parked.pop_front_if(|parked| parked.since <= since) {
@@ -182,7 +185,8 @@ impl<C: Coordinator> Runtime<C> {
         self.actions.pop_front_if(|(offset, _)| state.is_committed(*offset)).map(|(_, action)| action)
     }
 
-    /// Queues actions until everything appended so far is committed.
+    /// Defers the coordinator's side effects, such as writing transaction markers, until all
+    /// records appended so far are committed.
     fn queue_actions(&mut self, actions: Vec<Action>) {
         let offset = self.state.last_pending().unwrap_or(-1);
         self.actions.extend(actions.into_iter().map(|action| (offset, action)));
@@ -211,8 +215,9 @@ impl<C: Coordinator> Runtime<C> {
         &mut self.coordinator
     }
 
-    /// Appends and replays a decision's records, and holds its responses and actions until they are
-    /// committed. Call it directly for a decision that was made outside [`Runtime::submit`].
+    /// Executes a coordinator's `decision`: appends its records to `log` and applies them to the
+    /// in-memory state. Its responses and actions wait until the records are committed. Call it
+    /// directly only for a decision made outside `Runtime::submit`.
     pub fn carry_out(&mut self, now: Now, log: &mut impl Append<C::Record>, decision: Decision<C>) {
         if decision.records.is_empty() {
             match self.state.last_pending() {

@@ -40,8 +40,8 @@ pub const PREFIXED: i8 = 4;
 /// Every resource of a type, or every host.
 pub const WILDCARD: &str = "*";
 
-/// Looks up the name of an ACL field's numeric code in `names`, which is indexed by code. An
-/// unknown code gets the first name.
+/// Returns the name of an ACL field's numeric code, such as an operation. `names` is indexed by
+/// code, and its first entry stands for any unknown code.
 pub fn named(names: &[&'static str], number: i8) -> &'static str {
     let at = usize::try_from(number).ok().and_then(|at| names.get(at));
     at.or(names.first()).copied().unwrap_or_default()

@@ -12,18 +12,18 @@ use crate::config::{
     self, BrokerConfig, NetworkSettings, Scope, Settings, Status, is_of_network, why_dynamic_key_is_ignored,
 };
 
-/// Returns the hidden configuration key that confirms `name`, a dynamic listener or connection
-/// limit setting. The setting takes effect only if both keys hold the same value. The hidden key
-/// uses the balancer's prefix, because older nodes already hide such keys from clients and let no
-/// request change them.
+/// Returns the hidden companion key of `name`, a dynamic listener or connection limit setting. The
+/// setting takes effect only if both keys hold the same value, so values that release 0.1.0 stored
+/// but ignored stay inactive. The key borrows the balancer's prefix, which older nodes already hide
+/// from clients and protect from changes.
 pub(crate) fn confirmation_key(name: &str) -> String {
     format!("{}confirmed.{name}", goals::PREFIX)
 }
 
 impl MetadataImage {
-    /// Returns the dynamic listener and connection limit settings that apply to a node. A setting
-    /// counts only if the controller has also stored its value under a hidden confirmation key.
-    /// Ottla 0.1.0 stored no such keys, so the settings that it wrote are ignored.
+    /// Returns the dynamic listener and connection limit settings in force for a node. Ottla 0.1.0
+    /// stored such settings without applying them, and applying them now could lock clients out. So
+    /// a value counts only if a newer controller has confirmed it under a second, hidden key.
     #[doc(hidden)]
     pub fn network_settings(&self, node_id: i32) -> NetworkSettings {
         let [broker, cluster] = resources_of(node_id).map(|resource| {
@@ -49,10 +49,9 @@ impl MetadataImage {
         visible.map(|(name, value)| (name.to_string(), value.to_string())).into_map()
     }
 
-    /// Tells whether a dynamic setting is confirmed, which means that a hidden companion key holds
-    /// the same value. Listeners and connection limits take effect only if confirmed. Release 0.1.0
-    /// stored such settings without applying them, and this check keeps those old values from
-    /// taking effect.
+    /// Tells whether a dynamic listener or connection limit setting may take effect. Release 0.1.0
+    /// stored such settings without applying them, and those old values must stay inactive. A value
+    /// therefore counts only if a hidden companion key confirms it by holding the same value.
     fn is_confirmed(&self, resource: &ConfigResource, name: &str) -> bool {
         self.configs.value(resource, &confirmation_key(name)) == self.configs.value(resource, name)
     }

@@ -29,6 +29,7 @@ pub struct VersionRange {
     pub max: i16,
 }
 
+/// A broker's entry in the cluster metadata, with its epoch, listeners, rack and fencing state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerRegistration {
     /// `node.id`.
@@ -57,8 +58,8 @@ pub struct BrokerRegistration {
 }
 
 impl BrokerRegistration {
-    /// Returns the broker's endpoint for the named listener. For one of the special listeners on
-    /// ZooKeeper's port, returns the broker's first endpoint instead.
+    /// Returns the broker's endpoint for the named listener. The listeners on ZooKeeper's port have
+    /// no endpoint of their own, so their clients are sent to the broker's first endpoint.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         let is_meant = |endpoint: &&Endpoint| endpoint.name == *listener || zookeeper::is_at_port(listener);
         self.endpoints.iter().find(is_meant)
@@ -80,8 +81,8 @@ impl BrokerRegistration {
         }
     }
 
-    /// Tells whether the broker may pause for seconds and then resume, as a JVM may: true unless it
-    /// is an Ottla broker.
+    /// Tells whether the broker may freeze for seconds and then resume, as in a JVM's garbage
+    /// collection. This is assumed of every broker that does not run Ottla.
     pub fn may_pause(&self) -> bool {
         !self.features.contains_key(OTTLA_VERSION)
     }

@@ -58,7 +58,7 @@ pub struct ConfigResource {
 }
 
 impl ConfigResource {
-    /// Creates a resource of a known type.
+    /// Creates the identifier of a configurable resource, such as a topic or broker.
     pub fn new(kind: ConfigResourceType, name: impl Into<Str>) -> Self {
         Self { kind: kind.code(), name: name.into() }
     }

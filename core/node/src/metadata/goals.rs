@@ -48,8 +48,9 @@ impl Goals {
         }
     }
 
-    /// Reads the balancer's goals, such as brokers to remove and replication factors to reach, from
-    /// the metadata alone. The node's configuration is ignored.
+    /// Reads the balancer's goals as stored in the cluster metadata, such as brokers to remove and
+    /// replication factors to reach. Settings in this node's configuration file are not taken into
+    /// account.
     pub fn stored(image: &MetadataImage) -> Self {
         let list = |key| setting(image, key).into_iter().flat_map(|value| value.split(','));
         let factor = |(id, factor): (&str, &str)| {
@@ -76,9 +77,9 @@ impl Goals {
         self.removed.contains(&broker) && image.broker(broker).is_none()
     }
 
-    /// Returns the configuration records that save the balancer's goals, where they differ from
-    /// `image`. They hold the highest node id given out, the removed nodes and the requested
-    /// replication factors.
+    /// Builds the metadata records that save the balancer's goals as cluster settings, skipping
+    /// those that `image` already has. The goals are the highest assigned node id, the nodes to
+    /// remove and the requested replication factors.
     pub(crate) fn records(&self, image: &MetadataImage) -> Vec<MetadataRecord> {
         let lists: [(_, Vec<_>); 3] = [
             (LAST_NODE, self.last_node.iter().map(i32::to_string).collect()),
@@ -119,7 +120,8 @@ pub(crate) fn setting_record(image: &MetadataImage, key: &str, value: &str) -> O
 }
 
 /// Tells whether a topic holds the state of a coordinator or of a built-in service, such as the
-/// schema registry or Connect. Connect's topics count only if all three exist.
+/// schema registry. Connect's topics are recognised as a full set of `NAME-configs`, `NAME-offsets`
+/// and `NAME-status`.
 pub(crate) fn is_internal(image: &MetadataImage, topic: &str) -> bool {
     const OF_CONNECT: [&str; 3] = ["-configs", "-offsets", "-status"];
     let group = OF_CONNECT.iter().find_map(|end| topic.strip_suffix(end));

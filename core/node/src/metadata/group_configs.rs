@@ -36,7 +36,8 @@ impl GroupSettings<'_> {
         own.min(bound("max.").unwrap_or(i32::MAX)).max(bound("min.").unwrap_or(0))
     }
 
-    /// Returns the group's own setting, or else the broker's `group.{name}` if there is such a key.
+    /// Returns the effective value of the group setting `name`: the group's override, else the
+    /// broker's `group.{name}`, else `T::default()`.
     pub(crate) fn value<T: FromValue + Default>(&self, name: &str) -> T {
         self.group_value(name)
             .or_else(|| T::from_value(self.broker_value(&format!("group.{name}"))))

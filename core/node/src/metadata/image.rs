@@ -122,7 +122,8 @@ impl MetadataImage {
         self.configs.of(&ConfigResource::new(ConfigResourceType::Broker, ""))
     }
 
-    /// Returns a broker's effective configuration: the dynamic settings applied over `broker`.
+    /// Returns a broker's effective configuration: its static configuration `broker`, overridden by
+    /// the dynamic settings in this metadata.
     pub fn in_force(&self, broker: &BrokerConfig) -> BrokerConfig {
         let texts = |configs: BTreeMap<Str, Str>| -> BTreeMap<String, String> {
             configs
@@ -134,7 +135,7 @@ impl MetadataImage {
         broker.with_dynamic(texts(self.cluster_configs()), texts(self.broker_configs(broker.node_id)))
     }
 
-    /// Returns a group's own configuration.
+    /// Returns the settings that were set explicitly for this group, without defaults.
     pub fn group_configs(&self, group: &str) -> BTreeMap<Str, Str> {
         self.configs.of(&ConfigResource::new(ConfigResourceType::Group, group))
     }

@@ -94,9 +94,9 @@ impl ClientQuotasImage {
         self.levels.get(kind as usize).is_some_and(|levels| *levels != QuotaCounts::default())
     }
 
-    /// Returns the user and client id under which a client's usage is counted, and its quota, or
-    /// `None` if it is unlimited. A quota for both user and client id wins over one for the user,
-    /// and that over one for the client id. At each level, a named entity wins over the default.
+    /// Finds the quota that applies to a client. Returns the user and client id under which its
+    /// usage is counted, and the limit, or `None` for unlimited. Precedence is user with client id,
+    /// then user, then client id. At each level, a named entity wins over the default.
     pub fn limit(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> (QuotaTags, Option<f64>) {
         let tags = self.tags(kind, user, client_id);
         let limit = match &tags {
@@ -134,9 +134,9 @@ impl ClientQuotasImage {
         Some(rate as i32).filter(|rate| *rate < i32::MAX)
     }
 
-    /// Returns the key under which a client's quota usage is counted: its user, its client id or
-    /// both. If all quotas of this `kind` are set at one level, such as per user, that level
-    /// decides. Otherwise the level of the quota that applies to this client decides.
+    /// Returns the key that decides which clients share a quota of this `kind`: the user, the
+    /// client id or both. It follows how the applicable quota is defined, so a per-user quota gives
+    /// the user alone. If all such quotas are defined alike, their form is used for every client.
     fn tags(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> QuotaTags {
         let tags = |user: &Str, client_id: Option<&Str>| QuotaTags {
             user: user.clone(),

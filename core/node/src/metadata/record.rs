@@ -23,9 +23,8 @@ fn version_of(record: &MetadataRecord, metadata_version: MetadataVersion) -> i16
     }
 }
 
-/// Returns the version at which to encode a `BrokerRegistrationChangeRecord`. As in Kafka, it is
-/// the lowest that has all the fields in use. Whether `metadata.version` allows the change is
-/// checked elsewhere.
+/// Returns the lowest record version that can encode all fields that `change` uses, as in Kafka. It
+/// does not check whether `metadata.version` allows the change.
 fn broker_registration_change(change: &BrokerRegistrationChangeRecord) -> i16 {
     if change.cordoned_log_dirs.is_some() {
         3

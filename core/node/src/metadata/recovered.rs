@@ -50,9 +50,9 @@ impl RecoveryOutcome {
     }
 }
 
-/// Returns the first producer id to be allocated after the last `ottla recover`, or 0 if there was
-/// no recovery. Lower ids were issued before the recovery. For those, a partition may know a later
-/// producer epoch than the transaction coordinator does.
+/// Returns the lowest producer id issued after the last `ottla recover`, or 0 if the cluster was
+/// never recovered. For a lower id, the transaction coordinator's epoch may be older than the one
+/// that a partition knows.
 pub(crate) fn first_producer_id(image: &MetadataImage) -> i64 {
     goals::setting(image, FIRST_PRODUCER_ID_KEY).and_then(|id| id.parse().ok()).unwrap_or(0)
 }
@@ -63,9 +63,9 @@ pub(crate) fn is_epoch_jump(from: i32, to: i32) -> bool {
     to.saturating_sub(from) >= EPOCH_JUMP
 }
 
-/// Returns the records with which `ottla recover` raises all partitions' epochs and the next
-/// producer id far above those in the metadata. They depend on `now`, so that two recoveries from
-/// one backup differ.
+/// Builds the records by which `ottla recover` raises all partitions' epochs and the next producer
+/// id. The jump is large, since clients may have seen later values than the surviving metadata has.
+/// It depends on `now`, so that two recoveries from one backup differ.
 pub(crate) fn epoch_jump_records(image: &MetadataImage, now: Timestamp) -> Vec<MetadataRecord> {
     let seconds = (now.saturating_sub(CLOCK_BASE) / 1_000).clamp(0, CLOCK_SECONDS_MAX);
     let mut records = Vec::new();

@@ -370,6 +370,8 @@ impl MetadataImage {
         self.configs.set(resource, record.name.detached(), record.value.as_ref().map(Str::detached));
     }
 
+    /// Applies a record that sets a feature's finalised level. Level 0 removes any feature but
+    /// `metadata.version`. Fails if it enables an unknown feature or level.
     fn replay_feature_level(&mut self, record: &FeatureLevelRecord) -> Result<(), ReplayError> {
         let unsupported = || ReplayError::UnsupportedFeature(record.name.detached(), record.feature_level);
         if *record.name == *METADATA_VERSION {

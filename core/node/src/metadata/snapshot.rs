@@ -75,6 +75,7 @@ impl MetadataImage {
         }
     }
 
+    /// Appends a `ClientQuotaRecord` for each configured quota to a metadata snapshot's `records`.
     fn write_client_quotas(&self, records: &mut Vec<MetadataRecord>) {
         for (entity, quotas) in &self.client_quotas.entities {
             let entity: Vec<_> = entity

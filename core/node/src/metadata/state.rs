@@ -3,8 +3,8 @@
 use super::record::name;
 use super::{MetadataImage, MetadataRecord, ReplayError};
 
-/// The state replayed from the metadata log, with the image that may be published. During a
-/// metadata transaction (KIP-868), a second image collects the transaction's changes.
+/// The cluster metadata replayed from the metadata log. The changes of an open metadata transaction
+/// (KIP-868) go into a separate image, so that they are not published before it ends.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataState {
     image: MetadataImage,
@@ -12,7 +12,8 @@ pub struct MetadataState {
 }
 
 impl MetadataState {
-    /// Creates a state without an open transaction.
+    /// Creates the state for replaying the metadata log, starting from `image` with no metadata
+    /// transaction open.
     pub fn new(image: MetadataImage) -> Self {
         Self { image, transaction: None }
     }

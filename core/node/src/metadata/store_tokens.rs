@@ -16,7 +16,9 @@ const ORDER: &str = "@token ";
 /// A delayed write may put an older token back into a store without conditional writes.
 const TOKENS_MAX: usize = 16;
 
-/// The remote store's id, and the recent tokens that show that this cluster owns it.
+/// The cluster's proof that it owns its tiered storage location: the store's id and recent
+/// ownership tokens (UUIDs). They are kept in the metadata, for comparison with a marker object in
+/// the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoreTokens {
@@ -26,25 +28,26 @@ pub struct StoreTokens {
 }
 
 impl StoreTokens {
-    /// Reads the remote store's id and ownership tokens from the cluster's settings; a zero id and
-    /// no tokens if none are stored.
+    /// Reads from the cluster metadata the remote store's id and the tokens that show that this
+    /// cluster owns the store. Gives a zero id and no tokens if none are recorded.
     pub fn of(image: &MetadataImage) -> Self {
         let mut ids = parse(goals::setting(image, KEY).unwrap_or_default());
         Self { store: ids.next().unwrap_or_default(), tokens: ids.collect() }
     }
 
-    /// Tells whether the active controller can update the tokens that show which cluster owns the
-    /// remote store. It must run an Ottla release that understands a [`StoreTokens::request`].
+    /// Tells whether the active controller runs an Ottla release that understands a
+    /// [`StoreTokens::request`]. That request updates the tokens which prove that this cluster owns
+    /// the remote store.
     pub fn can_change(Published { image, leader_id, .. }: &Published) -> bool {
         let controller = image.cluster.controllers.get(leader_id).map(|controller| &controller.features);
         let features = controller.or(image.broker(*leader_id).map(|broker| &broker.features));
         features.is_some_and(|features| features.keys().any(|name| name.starts_with(SOFTWARE_PREFIX)))
     }
 
-    /// Builds a request for the controller to update the tokens that prove which cluster owns the
-    /// remote store. The controller sets the store's id to `store`, keeps the token `seen` and adds
-    /// the token `next`, unless the store's id has changed meanwhile. The values travel in the
-    /// topic name of an AlterPartitionReassignments request.
+    /// Builds a request to rotate the tokens that prove this cluster's ownership of its tiered
+    /// storage. The controller records the store id `store`, keeps the token `seen` and adds
+    /// `next`, unless the recorded id has changed meanwhile. Kafka has no API for this, so the
+    /// values are encoded as a topic name in AlterPartitionReassignments.
     pub fn request(&self, store: Uuid, seen: Uuid, next: Uuid) -> AlterPartitionReassignmentsRequest {
         let name = format!("{ORDER}{},{store},{seen},{next}", self.store).into();
         let topics = vec![ReassignableTopic { name, partitions: Vec::new() }];
@@ -52,17 +55,17 @@ impl StoreTokens {
     }
 }
 
-/// Decodes a change of the remote store's ownership, which [`StoreTokens::request`] encodes as a
-/// reassignment request. Returns the expected store id, the new store id, the ownership token to
-/// keep and the one to add. Returns `None` for any other request.
+/// Decodes a request to change the remote store's owner, which [`StoreTokens::request`] sends as an
+/// AlterPartitionReassignments for a pseudo-topic. Returns `[expected store id, new store id,
+/// ownership token to keep, token to add]`, or `None` for an ordinary reassignment.
 pub(crate) fn decode_request(request: &AlterPartitionReassignmentsRequest) -> Option<[Uuid; 4]> {
     let [topic] = &request.topics[..] else { return None };
     Vec::from_iter(parse(topic.name.strip_prefix(ORDER)?)).try_into().ok()
 }
 
-/// Builds the metadata record that stores the remote store's id `store`, with `seen` and `next` as
-/// the newest ownership tokens. These tokens prove that the store belongs to this cluster. Returns
-/// `None` if the currently stored id is not `expected`, or if nothing changes.
+/// Builds the metadata record that updates the tokens which prove that this cluster owns its remote
+/// store. It sets the store's id to `store`, keeps the token `seen` and adds the token `next`.
+/// Returns `None` if the current id is not `expected`, or if nothing changes.
 pub(crate) fn update_record(
     image: &MetadataImage,
     [expected, store, seen, next]: [Uuid; 4],

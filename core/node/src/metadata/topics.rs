@@ -20,8 +20,8 @@ pub fn is_reserved_directory(id: Uuid) -> bool {
     id.as_u128() < 100
 }
 
-/// Builds a reserved log directory id: a UUID whose final byte is `last` and whose other bytes are
-/// zero.
+/// Builds one of Kafka's special log directory ids, such as "unassigned" or "lost". These UUIDs are
+/// all zeros except for the `last` byte.
 const fn reserved_directory(last: u8) -> Uuid {
     Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, last])
 }
@@ -54,7 +54,8 @@ pub struct PartitionRegistration {
 }
 
 impl PartitionRegistration {
-    /// Tells whether a replica that may lack committed records has become the leader since `old`.
+    /// Tells whether the change from `old`, the partition's previous state, was an unclean leader
+    /// election, so that the new leader may lack committed records.
     pub(crate) fn is_uncleanly_elected_after(&self, old: &Self) -> bool {
         let is_elected = self.leader != old.leader && self.leader != NO_LEADER;
         // The only replica has all that there is, also after a crash.
@@ -78,7 +79,8 @@ impl PartitionRegistration {
         }
     }
 
-    /// Tells whether a clean election may choose a broker's replica (KIP-966).
+    /// Tells whether the broker can become leader without an unclean election: it is in the ISR, or
+    /// is an eligible leader replica (KIP-966).
     pub(crate) fn is_electable(&self, broker: i32) -> bool {
         self.isr.contains(&broker) || self.elr.contains(&broker)
     }
@@ -136,9 +138,9 @@ impl PartitionRegistration {
     }
 }
 
-/// Fills in a partition's list of replica directories. A list that is empty, or holds only
-/// `DIRECTORY_MIGRATING`, becomes one `DIRECTORY_MIGRATING` per replica. Any other is returned
-/// unchanged.
+/// Supplies the default for a partition whose replicas' log directories are not recorded. If
+/// `directories` is empty or has only the placeholder id `DIRECTORY_MIGRATING`, returns one
+/// placeholder for each replica. Otherwise returns `directories` unchanged.
 fn default_to_migrating(directories: Vec<Uuid>, replicas: usize) -> Vec<Uuid> {
     if directories.iter().all(|directory| *directory == DIRECTORY_MIGRATING) {
         vec![DIRECTORY_MIGRATING; replicas]

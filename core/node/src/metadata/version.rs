@@ -71,7 +71,7 @@ impl MetadataVersion {
         releases().find(|(level, _)| *level == self.0).map_or("unknown", |(_, name)| name)
     }
 
-    /// Returns the version at which `RegisterBrokerRecord` is written.
+    /// Returns the schema version of `RegisterBrokerRecord` to write under this `metadata.version`.
     pub fn register_broker_record(self) -> i16 {
         match self.0 {
             30.. => 4,
@@ -131,6 +131,7 @@ impl MetadataVersion {
         self.0 >= 32
     }
 
+    /// Tells whether this metadata version supports removing a controller's registration.
     pub(crate) fn has_controller_unregistration(self) -> bool {
         self.0 >= 33
     }

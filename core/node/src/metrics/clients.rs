@@ -186,6 +186,7 @@ enum Value {
 }
 
 impl Fields {
+    /// Reads a Protobuf varint from a client's telemetry payload.
     fn varint(&mut self) -> Result<u64, Malformed> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {

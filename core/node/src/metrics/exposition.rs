@@ -59,8 +59,8 @@ pub fn exposition(facts: Facts<'_>, shards: &[Measured]) -> String {
 }
 
 impl PartitionChanges {
-    /// Renders the counters of ISR changes and unclean elections, to follow the text of
-    /// [`exposition`].
+    /// Renders the counters of ISR changes and unclean elections in Prometheus's text format, to be
+    /// appended to the node's other metrics.
     pub fn exposition(&self) -> String {
         let mut text = Text::default();
         for (name, help, value) in [

@@ -55,7 +55,8 @@ pub struct RemoteRequests {
     bytes: u64,
 }
 
-/// The tiered storage metrics of a partition. Only its leader has sizes and lags.
+/// A partition's tiered storage metrics: its requests to the remote store, its remote size and its
+/// upload lag. Only the leader reports size and lag.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteMeters {
@@ -69,7 +70,8 @@ pub struct RemoteMeters {
 }
 
 impl RemoteRequests {
-    /// Counts a request with the bytes that it transferred; `None` counts an error.
+    /// Records one request to remote storage. `bytes` is the amount transferred, or `None` if the
+    /// request failed.
     pub(crate) fn count(&mut self, bytes: Option<u64>) {
         increment(&mut self.requests, 1);
         increment(&mut self.errors, bytes.is_none().into());

@@ -12,8 +12,7 @@ const CLIENT_ID_CHARS_MAX: usize = 256;
 /// A producer that has been silent for this long is not listed.
 const SILENT_MS_MAX: i64 = 600_000;
 
-/// The number of records that one client has produced to one topic and a leader has acknowledged,
-/// for the per-producer metrics.
+/// A metrics counter of the acknowledged records that one client id has produced to one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     pub topic_id: Uuid,
@@ -54,8 +53,9 @@ impl ProducerMeters {
         }
     }
 
-    /// Formats a topic's recent producers as the value of its `ottla.producers.v1` key, one line
-    /// `RECORDS CLIENT_ID` each. Lines that do not fit into a protocol string are left out.
+    /// Lists the clients that recently produced to a topic, with a record count and a client id on
+    /// each line. The text is reported as the topic's `ottla.producers.v1` key. Lines that would
+    /// overflow a protocol string are left out.
     pub(crate) fn format_for_topic(&self, now: Instant, topic_id: Uuid) -> String {
         let (mut text, rows) = (String::new(), self.0.range((topic_id, Str::default())..));
         for ((_, client_id), (records, at)) in rows.take_while(|(key, _)| key.0 == topic_id) {

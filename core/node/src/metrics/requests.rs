@@ -56,6 +56,8 @@ pub enum ProduceStage {
 }
 
 impl ProduceStage {
+    /// Returns the metric label of this stage in handling a Produce request, such as `validated` or
+    /// `replicated`.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Received => "received",
@@ -113,13 +115,13 @@ impl RequestMeters {
         }
     }
 
-    /// Records the time that a Produce request spent in a stage.
+    /// Records how long a Produce request spent in one stage of its processing.
     #[doc(hidden)]
     pub fn passed(&mut self, stage: ProduceStage, took_us: u64) {
         self.by_produce_stage.entry(stage).or_default().record_duration(took_us);
     }
 
-    /// Records a completed request.
+    /// Adds a completed request's duration, size and version to its API's metrics.
     pub fn answered(&mut self, answered: &Answered) {
         let api = answered.key;
         let meter = self.by_api.entry(api).or_default();

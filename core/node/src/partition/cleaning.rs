@@ -8,7 +8,8 @@ use super::Partition;
 use crate::effect::Cx;
 use crate::partition::log_dir::PartitionMessage;
 
-/// The reason why a compaction stopped.
+/// The reason why compacting a partition's log failed: a full disk, a storage failure or an
+/// uncleanable log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotCleaned {
     /// The disk is full. A later attempt may succeed.
@@ -49,7 +50,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Starts a compaction, which [`Partition::step_cleaning`] then advances.
+    /// Starts a compaction, which [`Partition::step_cleaning`] then advances. `hash_key` is a
+    /// random seed for hashing record keys.
     pub fn start_cleaning(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -107,8 +109,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Deletes the segments of a compacted log that are past retention or below the log start
-    /// offset.
+    /// Applies retention after a compaction, deleting the segments that have expired or lie below
+    /// the log start offset.
     pub fn delete_after_cleaning(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         if self.failure.is_none() {
             self.delete_old_segments(cx);

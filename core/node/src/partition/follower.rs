@@ -43,7 +43,8 @@ pub struct LeaderData {
     pub diverging: Option<(i32, i64)>,
 }
 
-/// The outcome of applying a fetch response on a follower.
+/// What a follower does after applying a fetch response: keep fetching, retry later, or stop
+/// because the replica has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Followed {
     /// The follower keeps fetching. `has_committed` is true if its high watermark advanced.
@@ -165,32 +166,32 @@ impl<S: LogStore> Partition<S> {
         Followed::On { has_committed: after > before }
     }
 
-    /// Tells whether this log ends in records of earlier epochs that are not known to be committed.
+    /// Tells whether this follower's log extends past its high watermark, and ends in an epoch
+    /// older than the current leader's.
     fn has_old_tail(&self) -> bool {
         self.log.high_watermark() < self.log.log_end_offset() && self.log.latest_epoch() < self.leader_epoch
     }
 
-    /// Tells whether this follower's last records cannot be checked for divergence, because the
-    /// leader has forgotten their epoch. That is so if they are uncommitted, from an older epoch,
-    /// and end exactly at the leader's log start. A log that ends later does not count: the leader
-    /// can check it, and this replica has acknowledged those records.
+    /// Tells whether this follower ends with uncommitted records of an older epoch that the leader
+    /// can no longer check for divergence. That happens when the follower's log ends exactly where
+    /// the leader's starts, so the leader has forgotten that epoch. A longer log can still be
+    /// checked, and its records have been acknowledged.
     fn has_unknown_tail(&self, leader_start_offset: i64) -> bool {
         self.has_old_tail() && self.log.log_end_offset() == leader_start_offset
     }
 
-    /// Tells whether this follower's log ends in uncommitted records of an older epoch, at offsets
-    /// that the leader may have compacted. The leader can miss a divergence there: if it copied a
-    /// compacted log, it may lack an epoch's first batches and overestimate where the previous
-    /// epoch ends. The follower can safely drop these records. Its log ends below the leader's high
-    /// watermark, so it is not in sync and no commit depends on it.
+    /// Tells whether this follower of a compacted topic ends in uncommitted records of an older
+    /// epoch that may have diverged unnoticed. A leader that copied a compacted log may lack an
+    /// epoch's first batches, and so overestimate where the previous epoch ends. Only a follower
+    /// that ends below `leader_high_watermark` qualifies: it is out of sync, so it can drop those
+    /// records without affecting any commit.
     fn has_tail_among_cleaned(&self, leader_high_watermark: i64) -> bool {
         self.is_compacted() && self.has_old_tail() && self.log.log_end_offset() < leader_high_watermark
     }
 
-    /// Returns the offset to which a follower truncates when the leader reports a divergence
-    /// (KIP-101, 279). The argument is the leader's largest epoch not above the follower's last
-    /// one, and that epoch's end offset. If this log lacks that epoch, the next fetch may cause a
-    /// further truncation.
+    /// Returns the offset to which a follower must truncate after diverging from the leader
+    /// (KIP-101, 279). The argument is the diverging epoch and its end offset, as the leader
+    /// reported them. If this log lacks that epoch, the next fetch may cause a further truncation.
     fn truncation_offset(&self, (leader_epoch, leader_end_offset): (i32, i64)) -> i64 {
         let own_end = self.log.log_end_offset();
         if leader_end_offset < 0 {
@@ -209,8 +210,8 @@ impl<S: LogStore> Partition<S> {
         self.truncate_because(cx, offset, "the leader lacks those records")
     }
 
-    /// Truncates the log to `offset` and logs the cause as an incident. Returns `false`, and fails
-    /// the replica, on an error.
+    /// Truncates the follower's log to `offset`, and reports `cause` to the operator if records are
+    /// removed. On an error, marks the replica as failed and returns `false`.
     fn truncate_because(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -236,9 +237,9 @@ impl<S: LogStore> Partition<S> {
         self.finish_truncation(cx, truncated.map(|_| ()))
     }
 
-    /// Saves the records from `offset` on in a separate directory before they are truncated, if
-    /// they predate a run of `ottla recover`. The recovered metadata may be stale, and so may have
-    /// elected a leader that lacks acknowledged records.
+    /// Backs up the records that a follower is about to truncate from `offset` on, if they predate
+    /// a run of `ottla recover`. The copy goes to a separate directory. Recovered metadata may be
+    /// stale, so the new leader may lack records that were acknowledged.
     fn keep_after_recovery(
         &self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

@@ -37,36 +37,38 @@ impl<S: LogStore> Partition<S> {
         self.if_current(journaled).unwrap_or(0).max(self.log.recovery_point())
     }
 
-    /// Returns the base offset of the segment whose recent appends are held in the log directory's
-    /// journal, or `None` if the journal holds none for this partition.
+    /// Returns the base offset of this partition's segment that still relies on the journal for
+    /// durability, if any. The journal is a write-ahead file that a log directory's partitions
+    /// share.
     pub(crate) fn journaled_segment(&self) -> Option<i64> {
         Some(self.journaling.as_ref()?.unreleased?.0)
     }
 
-    /// Tells whether the log directory's write journal may still hold records that this partition
-    /// wrote before a truncation. New records could contradict them, so appends wait until a full
-    /// sync has made those entries obsolete.
+    /// Tells whether appends must wait because the log was just truncated. The log directory's
+    /// write-ahead journal may still hold the removed records, which new records could contradict.
+    /// A sync of the partition's own files ends the wait.
     pub(super) fn awaits_release(&self) -> bool {
         let unreleased = self.journaling.as_ref().and_then(|journaling| journaling.unreleased);
         unreleased.is_some() && self.if_current(unreleased).is_none()
     }
 
-    /// Notes that the log directory's journal may still hold appends of an earlier replica of this
-    /// partition. Those entries have yet to be invalidated.
+    /// Notes that the journal, the log directory's write-ahead log, may still hold appends from an
+    /// earlier replica of this partition. This new replica must invalidate those entries.
     pub(crate) fn inherit_entries(&mut self) {
         if let Some(journaling) = &mut self.journaling {
             journaling.unreleased = Some((0, self.log.generation().wrapping_sub(1)));
         }
     }
 
-    /// Sets whether the partition syncs its own files instead of using the journal. A replica does
-    /// so while it moves to another log directory, since that changes its journal too.
+    /// Sets whether the partition syncs its own files instead of relying on the journal, its log
+    /// directory's shared write-ahead log. This is needed during a move to another log directory,
+    /// which has a different journal.
     pub(crate) fn bypass_journal(&mut self, is_bypassed: bool) {
         self.journaling.iter_mut().for_each(|journaling| journaling.is_bypassed = is_bypassed);
     }
 
-    /// Tells whether the partition's log files, as opposed to the shared journal, are due to be
-    /// synced to disk. Returns what to sync, or `None` if nothing is due.
+    /// Returns which of the partition's own log files are due to be synced to disk, or `None` if
+    /// none are. The log directory's shared write-ahead journal is synced separately.
     pub(super) fn flush_due(&mut self, now: Instant) -> Option<FlushScope> {
         let due = self.log.flush_due(now);
         let Some(journaling) = &mut self.journaling else { return due };
@@ -80,9 +82,9 @@ impl<S: LogStore> Partition<S> {
         is_due.then_some(FlushScope::All)
     }
 
-    /// Takes the newly appended data that has to be written to the journal, if any, and marks it as
-    /// submitted. The returned pair is the log end offset after that data, and the number of times
-    /// that the log has been truncated. Call this after [`Partition::to_sync`].
+    /// Takes the newly appended data that has yet to go to the journal, the log directory's shared
+    /// write-ahead log. It comes with the log's end offset and truncation count, which identify
+    /// what the journal's sync will make durable. Call it after [`Partition::to_sync`].
     pub(crate) fn next_append(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -100,8 +102,9 @@ impl<S: LogStore> Partition<S> {
         Some((append, (end.offset, generation)))
     }
 
-    /// Records that the journal has made the log durable up to `reached`, an offset and the log's
-    /// generation. Returns true if the high watermark advanced.
+    /// Records that the write-ahead journal has made this partition durable up to the offset
+    /// `reached.0`. `reached.1` is the log's truncation count, which reveals a stale offset.
+    /// Returns true if the high watermark advanced.
     pub(crate) fn mark_journaled(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -114,8 +117,9 @@ impl<S: LogStore> Partition<S> {
         self.commit(cx)
     }
 
-    /// Records that an fsync of the partition's log files, rather than of the journal, has begun.
-    /// If `up_to` is the log end offset, it also notes that the sync covers the whole log.
+    /// Notes that an fsync of the partition's own files has begun, covering the log up to `up_to`.
+    /// Until it ends, no appends go to the log directory's write-ahead journal. `generation` serves
+    /// to detect a later truncation.
     pub(super) fn full_sync_begun(&mut self, (up_to, generation): (i64, u32)) {
         let Some(journaling) = &mut self.journaling else { return };
         let end = self.log.log_end_offset_metadata();
@@ -123,8 +127,8 @@ impl<S: LogStore> Partition<S> {
         journaling.submitted = (up_to == end.offset).then_some((end, generation));
     }
 
-    /// Records that a sync of the partition's segment files has ended, so that its entries in the
-    /// log directory's journal are no longer needed.
+    /// Records that an fsync of the partition's own segment files has finished. The synced batches
+    /// no longer depend on their copies in the log directory's shared write-ahead journal.
     pub(super) fn full_sync_ended(&mut self) {
         let Some(journaling) = &mut self.journaling else { return };
         journaling.syncs = journaling.syncs.saturating_sub(1);
@@ -137,29 +141,29 @@ impl<S: LogStore> Partition<S> {
         self.journaling.as_mut().is_some_and(|journaling| std::mem::take(&mut journaling.has_deferred_flush))
     }
 
-    /// Returns the log position up to which data has been submitted to the journal or to a sync.
-    /// Returns `None` if it is unknown, or if the log was truncated since.
+    /// Returns how far the log has been submitted to be made durable, by a file sync or by the log
+    /// directory's write-ahead journal. Returns `None` if that is unknown, or the log has since
+    /// been truncated.
     fn submitted_position(&self) -> Option<LogOffsetMetadata> {
         self.if_current(self.journaling.as_ref()?.submitted)
     }
 
-    /// Returns whether the log has records that have not yet been submitted to be made durable,
-    /// either through the log directory's journal or by a sync.
+    /// Tells whether some of the log's records are not yet on their way to disk. Neither a sync nor
+    /// a write to the log directory's write-ahead journal has been requested for them.
     fn has_unsubmitted(&self) -> bool {
         self.submitted_position().map_or(self.log.recovery_point(), |end| end.offset)
             < self.log.log_end_offset()
     }
 
-    /// Returns the position in the partition's log from which the next entry of the write journal
-    /// would copy data. Returns `None` if the partition cannot use the journal now.
+    /// Returns the position in the partition's log from which appends have yet to be copied to the
+    /// write-ahead journal. Returns `None` if the partition cannot use the journal now.
     fn next_entry(&self) -> Option<SegmentPosition> {
         self.journaling.as_ref().filter(|journaling| journaling.syncs == 0 && !journaling.is_bypassed)?;
         Some(self.submitted_position()?.at).filter(|at| self.log.has_only_grown_since(*at))
     }
 
-    /// Takes a value paired with the log generation in which it was stored, and returns the value
-    /// if that generation is still current. A truncation changes the generation, which makes older
-    /// values stale.
+    /// Returns a saved value unless it is stale, as it is after a log truncation. The `u32` is the
+    /// log's generation when the value was saved, a counter that each truncation changes.
     fn if_current<T>(&self, value: Option<(T, u32)>) -> Option<T> {
         value.filter(|(_, generation)| *generation == self.log.generation()).map(|(value, _)| value)
     }

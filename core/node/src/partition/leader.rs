@@ -94,8 +94,9 @@ pub struct FollowerFetch {
 }
 
 impl Leadership {
-    /// Creates the state for a new leader, or for a sole replica that gets followers. Followers in
-    /// the ISR count as caught up at `now`.
+    /// Creates the state with which a partition's leader tracks its followers and ISR. It is needed
+    /// on becoming leader, or when a partition with one replica gains more. Followers in the ISR
+    /// count as caught up at `now`.
     pub fn new(
         now: Instant,
         registration: &PartitionRegistration,
@@ -121,7 +122,8 @@ impl Leadership {
         leadership
     }
 
-    /// Adopts the ISR from the metadata, and drops any pending proposal.
+    /// Replaces the leader's ISR with `isr` from the cluster metadata, and drops any ISR change
+    /// that the leader has proposed.
     pub fn overrule(&mut self, isr: &[i32]) {
         self.isr = isr.to_vec();
         (self.change, self.proposal) = (None, None);
@@ -194,7 +196,8 @@ impl Leadership {
         self.isr.len() < self.effective_min_isr(min_insync_replicas)
     }
 
-    /// Tells whether the ISR is below its minimum even when a joining follower is counted.
+    /// Tells whether the ISR is below `min.insync.replicas`, even counting a follower whose
+    /// addition still awaits the controller's confirmation.
     pub fn is_maximal_isr_too_small(&self, min_insync_replicas: i32) -> bool {
         let joining = usize::from(self.change.as_ref().is_some_and(|change| change.joining.is_some()));
         self.isr.len().saturating_add(joining) < self.effective_min_isr(min_insync_replicas)
@@ -210,10 +213,10 @@ impl Leadership {
         usize::try_from(min_insync_replicas).unwrap_or(0).min(self.factor)
     }
 
-    /// Returns the offset to which the high watermark may advance, or `None` while the ISR is below
-    /// its minimum. It is the lowest end offset in the ISR, where the leader's is `own_end_offset`.
-    /// A follower outside the ISR also counts if it is eligible and has caught up to
-    /// `log_end_offset`, since it must hold all committed records when it joins.
+    /// Returns the offset to which the high watermark may advance: the lowest end offset in the
+    /// ISR, taking `own_end_offset` as the leader's. Eligible followers that have caught up to
+    /// `log_end_offset` count too, since they must hold all committed records when they join.
+    /// Returns `None` while the ISR is below its minimum.
     pub fn committed_offset(
         &self,
         now: Instant,
@@ -313,7 +316,8 @@ impl Leadership {
         }
     }
 
-    /// Starts an ISR change by preparing the proposal for the controller.
+    /// Prepares a proposal to the controller to change the ISR to `isr`. `joining` is the follower
+    /// being added, if any. No other change may be pending.
     fn propose(&mut self, context: ProposalContext, isr: Vec<i32>, joining: Option<i32>) {
         debug_assert!(self.change.is_none(), "a leader awaits the result of one ISR change before the next");
         debug_assert!(
@@ -429,7 +433,8 @@ pub struct ProposalContext {
 }
 
 impl Follower {
-    /// Creates the state of a follower that has not fetched yet.
+    /// Creates the leader's state for a follower that has not fetched yet, so its offsets are
+    /// unknown.
     fn unknown(broker: i32) -> Self {
         Self {
             broker,

@@ -13,8 +13,8 @@ pub struct StorageRefusal {
     pub error: StoreError,
 }
 
-/// A bound on a state machine's outgoing message type, which lets a partition report a storage
-/// failure as a [`StorageRefusal`].
+/// Any message type that can carry a [`StorageRefusal`]. A partition requires it of its owner's
+/// messages, so that it can report a storage failure.
 pub trait PartitionMessage: From<StorageRefusal> {}
 
 impl<M: From<StorageRefusal>> PartitionMessage for M {}

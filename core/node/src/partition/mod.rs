@@ -282,13 +282,14 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Checks that the replica has not failed.
+    /// Fails with `KAFKA_STORAGE_ERROR` if this replica is offline after a storage failure.
     fn check_serving(&self) -> Result<(), ErrorCode> {
         if self.failure.is_some() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
     }
 
-    /// Checks that the replica can take writes. It cannot if it has failed, if its disk is full, or
-    /// while its old entries in the log directory's journal are waiting to be invalidated.
+    /// Checks that the replica can take writes. It cannot if it has failed or its disk is full.
+    /// Writes are also refused while its stale entries in the log directory's write-ahead journal
+    /// have yet to be invalidated.
     fn check_writable(&self) -> Result<(), ErrorCode> {
         if self.has_room && !self.awaits_release() {
             self.check_serving()
@@ -307,7 +308,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Returns the error code for a failed log operation, and handles a storage failure or damage.
+    /// Converts a failed log operation to the error code for the client. For a storage failure or
+    /// corruption, it also triggers the partition's failure handling.
     fn log_error(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, error: &LogError) -> ErrorCode {
         match error {
             LogError::Store(_) | LogError::HalfDone(_) | LogError::Corrupt { .. } => {
@@ -372,15 +374,17 @@ impl<S: LogStore> Partition<S> {
         self.log.save_start(cx.store).map_err(|error| self.log_error(cx, &error))
     }
 
-    /// Writes the files that hold the log's checksums and its list of segments, if the segments
-    /// have changed or `is_idle` is set. A storage error is handled as a failure of the log.
+    /// Saves the log's integrity files, which hold checksums and the list of segments, if the
+    /// segments have changed. `is_idle` forces the write, so that a restart can trust the active
+    /// segment too. A storage error is handled as a failure of the log.
     fn save_checksums(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, is_idle: bool) {
         if let Err(error) = self.log.save_checksums(cx.store, is_idle) {
             self.handle_log_failure(cx, &error.into());
         }
     }
 
-    /// Saves the new log start offset to disk, ignoring a failure, and emits a trace event for it.
+    /// Saves the new log start offset to disk, and emits a trace event for it. A failure to save is
+    /// ignored, since the offset must still advance on a full disk to free space.
     fn log_start_moved(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         // On a full disk the start moves all the same, since that makes room.
         _ = self.save_log_start(cx);
@@ -408,6 +412,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
+    /// Deletes the segments that are past the log's retention, and saves the new log start offset.
     fn delete_old_segments(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         match self.log.delete_old_segments(cx.store, cx.now) {
             Ok(0) => {}
@@ -449,8 +454,9 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Returns the files and directories to sync now, with the offset and generation to report to
-    /// [`Partition::synced`]. Returns `None` if no sync is due.
+    /// Plans the partition's next fsync, or returns `None` if none is due. Returns the files and
+    /// directories to sync, and a pair to pass to [`Partition::synced`] afterwards. The pair is the
+    /// offset covered and the log's truncation counter, which reveals an outdated sync.
     pub fn to_sync(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -465,9 +471,10 @@ impl<S: LogStore> Partition<S> {
         self.sync_targets(cx, plan)
     }
 
-    /// Lists the files and directories to sync for a flush plan. Also returns the offset that the
-    /// sync makes durable, and the log's generation, which changes on truncation. Returns `None` if
-    /// there is nothing to sync or `plan` is an error.
+    /// Begins a flush of the log, and returns the files and directories to fsync. The accompanying
+    /// pair is the offset that will be durable and the log's generation, which reveals a truncation
+    /// in the meantime. Returns `None` if there is nothing to sync, or if `plan` is an error, which
+    /// is handled as a log failure.
     fn sync_targets(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -500,7 +507,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Records a successful sync. Returns true if the high watermark advanced.
+    /// Records that the log has been flushed to disk up to the offset `up_to`. Returns true if the
+    /// high watermark advanced as a result.
     pub fn synced(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -519,15 +527,16 @@ impl<S: LogStore> Partition<S> {
         self.commit(cx)
     }
 
-    /// Returns the offset that must be synced before the appends so far are acknowledged, or `None`
-    /// if they need not wait.
+    /// Returns the offset up to which the log must be synced to disk before its appends are
+    /// acknowledged. Returns `None` if everything is synced or acknowledgements do not wait for
+    /// syncs.
     pub fn unsynced(&self) -> Option<i64> {
         let end = self.log.log_end_offset();
         (self.syncs_first && self.durable_end() < end).then_some(end)
     }
 
-    /// Returns the offset that the high watermark must reach before the appends so far are
-    /// acknowledged with acks=all, or `None` if they need not wait.
+    /// Returns the offset that the high watermark must reach before all appends so far can be
+    /// acknowledged with `acks=all`. Returns `None` if it is already there.
     pub fn uncommitted(&self) -> Option<i64> {
         let end = self.log.log_end_offset();
         if self.log.config().planted.is(Mutation::AcknowledgedTooEarly) {
@@ -547,9 +556,9 @@ impl<S: LogStore> Partition<S> {
         self.handle_log_failure(cx, &LogError::Store(StoreError::Io(reason.to_owned())));
     }
 
-    /// Plans the sync of an idle partition's unflushed records; `None` if there is nothing to do.
-    /// Like [`Partition::to_sync`], it returns the files to sync, the offset that becomes durable
-    /// and the log's generation.
+    /// Plans the disk sync of an idle partition's unflushed records, or returns `None` if there is
+    /// nothing to do. Returns the files to sync, the offset that becomes durable, and the log's
+    /// generation (its count of truncations).
     pub fn rest(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -568,7 +577,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Writes the log's buffered state to its files before a clean shutdown. Returns the files to
-    /// sync, as [`Partition::to_sync`] does.
+    /// sync, with the offset and log generation to pass to `Partition::synced` afterwards.
     pub fn close(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -584,8 +593,9 @@ impl<S: LogStore> Partition<S> {
         self.sync_targets(cx, plan)
     }
 
-    /// Replays the records from `from` towards `end` in whole batches: at least one, and about
-    /// `bytes_max` in all. Returns the offset at which to continue.
+    /// Calls `each` on the log's records from offset `from` towards `end`. One call reads about
+    /// `bytes_max` in whole batches, and at least one batch. Returns the offset at which to
+    /// continue.
     pub fn for_each_record(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -654,14 +664,15 @@ fn syncs_before_ack(broker: &BrokerConfig, name: &TopicPartition) -> bool {
     broker.syncs_batches() || name.topic == METADATA_TOPIC
 }
 
-/// Tells whether a partition's appends are made durable through the journal. Those of
-/// `__remote_log_metadata` never are, because `ottla recover` reads and extends that topic without
-/// replaying the journal.
+/// Tells whether a partition's appends are made durable by the log directory's shared write-ahead
+/// journal. `__remote_log_metadata` is excluded, because `ottla recover` reads and appends to that
+/// topic without replaying the journal.
 fn is_journaled(broker: &BrokerConfig, name: &TopicPartition) -> bool {
     broker.has_journal() && name.topic != METADATA_TOPIC
 }
 
-/// Builds a log's settings from the broker's and the topic's configuration.
+/// Builds a partition log's settings from the broker's and the topic's configuration. `planted`
+/// selects a deliberate bug, if any, for testing the simulator.
 fn log_config(
     broker: &BrokerConfig,
     config: &TopicConfig,

@@ -70,7 +70,9 @@ impl<S: LogStore> Moving<S> {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Starts copying the log to another directory. The error is a message for the server's log.
+    /// Starts moving this replica to the broker's log directory `log_dir`, by creating a future log
+    /// there. `unique` makes the name of the new partition directory unique. The error is a message
+    /// for the operator.
     pub fn start_moving(
         &self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

@@ -33,8 +33,9 @@ pub struct Opening<S: LogStore> {
 }
 
 impl<S: LogStore> Opening<S> {
-    /// Opens or creates the partition's files in the directory of `place`, without reading records.
-    /// The error is a message for the server's log.
+    /// Begins opening a replica: opens or creates its files, without reading records. `place` gives
+    /// its log directory and checkpointed offsets, and `has_others` says whether the partition has
+    /// other replicas. The error is a message for the server's log.
     pub fn start(
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         id: TopicIdPartition,
@@ -77,9 +78,9 @@ impl<S: LogStore> Opening<S> {
         Ok(Self { id, name, log_dir, config, durable_start, syncs_first, is_journaled, recovery })
     }
 
-    /// Notes that this replica may become leader before it has fetched from another one. If synced
-    /// records are missing from the end of its log, recovery then marks them as damage to repair. A
-    /// follower would fetch them again, but a leader does not.
+    /// Prepares log recovery for the case that this replica becomes leader straight away. Synced
+    /// records missing from the end of its log are then marked as damage to repair. A follower
+    /// would simply fetch them again, but a leader does not fetch.
     pub(crate) fn expect_election(&mut self) {
         self.recovery.keep_missing_tail();
     }
@@ -99,7 +100,8 @@ impl<S: LogStore> Opening<S> {
         Ok(done)
     }
 
-    /// Runs all remaining steps at once and returns the open partition. Meant for a new partition.
+    /// Finishes opening the partition's log in one call rather than in steps. Meant for a new
+    /// partition, which has no data to recover.
     pub fn finish_now(mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) -> Result<Partition<S>, String> {
         while !self.step(cx, &mut { u64::MAX })? {}
         self.finish(cx)

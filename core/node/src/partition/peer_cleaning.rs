@@ -52,17 +52,16 @@ impl<S: LogStore> Partition<S> {
             .unwrap_or(i64::MAX)
     }
 
-    /// Returns the offsets below which a compaction that starts now may remove tombstones and
-    /// transaction markers. These limits depend on how far the other replicas have compacted. Also
-    /// remembers `first_dirty_offset`, where the uncompacted part of the log begins, for the next
-    /// compaction's limits.
+    /// Returns the offsets below which a new compaction may remove tombstones and transaction
+    /// markers, given how far the other replicas have compacted. Call it once for each compaction,
+    /// since it saves `first_dirty_offset` to compute the next limits.
     pub(super) fn begin_removals(&mut self, first_dirty_offset: i64) -> Removals {
         let previous = self.peer_cleaning.previous_dirty_offset.replace(first_dirty_offset);
         Removals::new(self.cleaned_by_peers(), previous.unwrap_or(first_dirty_offset))
     }
 
     /// Records whether a finished compaction had to keep tombstones or transaction markers because
-    /// other replicas are behind. Resets the timer for asking those replicas how far they have
+    /// other replicas are behind. Those replicas may then be asked at once how far they have
     /// compacted.
     pub(super) fn end_removals(&mut self, now: Instant, removals: Removals) {
         self.peer_cleaning.held = (removals.held_back > 0).then_some(removals);
@@ -76,8 +75,9 @@ impl<S: LogStore> Partition<S> {
         self.peer_cleaning.held.filter(|_| self.is_compacted()).map_or(0, |held| held.held_back)
     }
 
-    /// Tells whether the other replicas have now compacted far enough to remove the tombstones and
-    /// markers that the last compaction had to keep. That alone justifies a new compaction.
+    /// Tells whether the tombstones and markers that the last compaction had to keep can now be
+    /// removed. They are kept until the other replicas have compacted far enough. A true result is
+    /// reason enough to compact again.
     pub(super) fn may_remove_held_back(&self) -> bool {
         self.peer_cleaning.held.is_some_and(|held| held.awaited_offset <= self.cleaned_by_peers())
     }
@@ -89,8 +89,9 @@ impl<S: LogStore> Partition<S> {
         (has_cleaned && self.cleaned_by_peers() < self.cleaned_offset()).then_some(self.peer_cleaning.ask_at)
     }
 
-    /// Returns the brokers to ask now how far they have compacted this partition, each with the
-    /// offset to fetch at, and schedules the next such check.
+    /// Selects the other replicas that are due to be asked how far they have compacted this
+    /// partition, and schedules the next check. The question is sent as a fetch, so each result is
+    /// `(broker id, fetch offset)`.
     pub(crate) fn peers_to_ask(&mut self, now: Instant, backoff_ms: i64) -> Vec<(i32, i64)> {
         if self.peer_cleaning_deadline().is_none_or(|due| due > now) {
             return Vec::new();
@@ -106,8 +107,8 @@ impl<S: LogStore> Partition<S> {
         behind.into_iter().map(|broker| (broker, offset)).collect()
     }
 
-    /// Records the offset up to which another broker has compacted its replica. `None` means that
-    /// the request for that offset has failed.
+    /// Records the offset up to which `broker` has compacted its replica of this partition. `None`
+    /// means that the request for that offset has failed.
     pub(crate) fn peer_has_cleaned(&mut self, broker: i32, offset: Option<i64>) {
         let high_watermark = self.log.high_watermark();
         let state = &mut self.peer_cleaning;
@@ -124,8 +125,8 @@ impl PeerCleaning {
         self.cleaned_up_to.get(&broker).copied().unwrap_or(0)
     }
 
-    /// Forgets how far the other replicas have compacted, since those offsets may get other records
-    /// after a truncation.
+    /// Forgets the offsets up to which the other replicas have compacted. After a log truncation,
+    /// those offsets may be reused for different records.
     pub(super) fn forget(&mut self) {
         self.cleaned_up_to.clear();
     }

@@ -26,8 +26,8 @@ impl<S: LogStore> Partition<S> {
         self.produce_with_summary(cx, produce_version, acks, (records, None))
     }
 
-    /// Appends a client's batch like [`Partition::produce`], reusing an earlier scan of its records
-    /// if there is one.
+    /// Validates and appends a producer's batch, like [`Partition::produce`]. The optional `Walk`
+    /// summarises an earlier scan of the records, which saves scanning them again.
     pub(crate) fn produce_with_summary(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -41,8 +41,9 @@ impl<S: LogStore> Partition<S> {
         produced
     }
 
-    /// Appends several batches in one write; each comes with its request's version. Returns a
-    /// result per batch, or `None`, with nothing changed, if they must be produced one by one.
+    /// Appends the batches of several Produce requests in one write, and returns a result for each.
+    /// `parts` pairs each batch with its request's version. Returns `None`, appending nothing, if
+    /// they need handling one by one, as when one is invalid or a duplicate.
     pub(crate) fn produce_together<'a>(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -153,8 +154,9 @@ impl<S: LogStore> Partition<S> {
         self.append(cx, &marker.batch(producer_id, producer_epoch, cx.now.wall, self.leader_epoch))
     }
 
-    /// Tells whether a marker's producer epoch is valid. Since KIP-890 it must be above that of the
-    /// transaction's records. It may be equal for a repeated marker, or at the maximum epoch.
+    /// Tells whether a commit or abort marker may carry `producer_epoch`. Under KIP-890, ending a
+    /// transaction bumps the epoch, so the marker's must exceed the producer's current one. An
+    /// equal epoch is accepted for a retried marker, or at `i16::MAX`.
     fn is_valid_marker_epoch(&self, producer_id: i64, producer_epoch: i16) -> bool {
         let Some(producer) = self.log.producers().producer(producer_id) else { return true };
         let is_repeated = producer.current_txn_first_offset.is_none() || producer_epoch == i16::MAX;

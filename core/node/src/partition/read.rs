@@ -180,9 +180,9 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Starts loading from disk the older records that a fetch is about to read and verify, and
-    /// subtracts their size from `bytes_left`. Returns false while the read would still wait for
-    /// the disk.
+    /// Starts loading the records that a fetch needs from disk, so that the read will not block.
+    /// Recently written records need no loading. Subtracts the prefetched size from `bytes_left`.
+    /// Returns `false` while the read would still wait for the disk.
     pub(crate) fn prefetch(&mut self, store: &mut S, part: &WatchPart, bytes_left: &mut u64) -> bool {
         let limit = u64::try_from(part.max_bytes).unwrap_or(0).min(*bytes_left);
         if part.fetch_offset >= self.fresh_from || limit == 0 || self.check_serving().is_err() {
@@ -194,10 +194,9 @@ impl<S: LogStore> Partition<S> {
         is_loaded
     }
 
-    /// Tells whether the checksums of the batches read at `offset` must be verified before they are
-    /// sent. Records that have been on disk for a while need this. Newly written records go to an
-    /// in-sync follower unverified. If they are corrupt, the follower fetches the same offset
-    /// again, and that read is verified.
+    /// Tells whether a fetch at `offset` must verify the batches' checksums before sending them.
+    /// Older records are verified, since they may have been corrupted on disk. New records are not,
+    /// unless a follower fetches the same offset again, as it does after receiving corrupt data.
     fn needs_check(&mut self, reader: &Reader, offset: i64, size: u64) -> bool {
         let (Some(replica), Role::Leader(leadership)) = (reader.replica, &mut self.role) else {
             return reader.is_peer || (size > 0 && offset < self.fresh_from);
@@ -206,7 +205,8 @@ impl<S: LogStore> Partition<S> {
             && (leadership.is_repeated_read(replica.broker, offset) || offset < self.log.high_watermark())
     }
 
-    /// Returns a response without records that redirects a consumer to `replica`.
+    /// Builds a fetch result without records that names the broker `replica` as the consumer's
+    /// preferred read replica.
     pub fn elsewhere(&self, part: &WatchPart, replica: i32) -> Result<Fetched<S>, ErrorCode> {
         self.check_readable(part, false)?;
         Ok(Fetched { preferred_read_replica: Some(replica), ..Fetched::nothing(self.bounds()) })
@@ -222,8 +222,8 @@ impl<S: LogStore> Partition<S> {
         self.list_offset_or(cx, part, isolation, None)
     }
 
-    /// Answers ListOffsets for this partition. If the lookup by timestamp was already done in
-    /// remote storage, `remote` holds the result. Otherwise the local log is searched.
+    /// Answers ListOffsets for this partition. `remote` is the match for the timestamp in remote
+    /// storage, if one was found. Otherwise the local log is searched.
     pub(super) fn list_offset_or(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -261,7 +261,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Returns at most `count` offsets for ListOffsets v0, none beyond what the reader may see.
+    /// Returns up to `count` offsets from before `timestamp`, for ListOffsets v0. They are capped
+    /// at the high watermark, unless `isolation` allows reading to the log end.
     pub fn offsets_before(
         &self,
         timestamp: i64,
@@ -279,7 +280,9 @@ impl<S: LogStore> Partition<S> {
         Ok(offsets)
     }
 
-    /// Returns the largest epoch not above `leader_epoch`, and its end offset.
+    /// Answers OffsetForLeaderEpoch with the log's largest epoch not above `leader_epoch`, and that
+    /// epoch's end offset. `current_leader_epoch` is the requester's view of the current epoch,
+    /// which is checked for fencing.
     pub fn epoch_end(&self, current_leader_epoch: i32, leader_epoch: i32) -> Result<(i32, i64), ErrorCode> {
         self.check_serving()?;
         self.check_epoch(current_leader_epoch)?;

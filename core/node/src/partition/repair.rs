@@ -49,12 +49,14 @@ pub(crate) enum RepairAction<S: LogStore> {
 }
 
 impl<S: LogStore> Partition<S> {
+    /// Tells whether this replica has suspect or damaged log segments to repair from the other
+    /// replicas.
     pub(crate) fn is_being_repaired(&self) -> bool {
         self.repairing.is_some()
     }
 
-    /// Iterates over the log's offset ranges that are known to be damaged. For an undamaged
-    /// replica, it returns at once without examining the log.
+    /// Iterates over the log's offset ranges that are known to be corrupt. It is cheap for an
+    /// undamaged replica.
     pub(super) fn damage(&self) -> impl Iterator<Item = &Damage> {
         self.repairing.iter().flat_map(|_| self.log.damage())
     }
@@ -64,9 +66,9 @@ impl<S: LogStore> Partition<S> {
         self.damage().find(|damage| damage.offsets.contains(&offset))
     }
 
-    /// Tells whether this log is damaged in a way that makes another replica a better leader.
-    /// Damaged committed records do not count if no replica has an intact copy. Damaged uncommitted
-    /// records always count, since truncation under a new leader removes them.
+    /// Tells whether this replica's log has corruption that a change of leader would remedy. That
+    /// holds if another replica may have an intact copy, or if the corrupt records are uncommitted,
+    /// so that a new leader would truncate them.
     pub(crate) fn is_unfit_to_lead(&self) -> bool {
         self.damage().any(|damage| !damage.has_no_copy || damage.offsets.end > self.log.high_watermark())
     }
@@ -78,9 +80,9 @@ impl<S: LogStore> Partition<S> {
         self.maybe_begin_repair(now);
     }
 
-    /// Checks for missing offsets after the segment that holds `offset`, and warns of any. If the
-    /// partition has other replicas, a gap also causes KAFKA_STORAGE_ERROR, until a repair has
-    /// asked those replicas for the missing records.
+    /// Warns if records are unexpectedly missing after the segment that holds `offset`. If other
+    /// replicas might have them, also fails with KAFKA_STORAGE_ERROR until a repair has asked those
+    /// replicas.
     pub(super) fn check_gap(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -141,7 +143,8 @@ impl<S: LogStore> Partition<S> {
         action
     }
 
-    /// Does one step of the repair, and returns the action that the caller must take, if any.
+    /// Does the next step of repairing the log's damaged segments. Returns any action that the
+    /// caller must take, such as fetching intact batches from another replica or syncing files.
     fn try_step_repair(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -218,7 +221,8 @@ impl<S: LogStore> Partition<S> {
         repairing.asked.push((broker, lacks_it));
     }
 
-    /// Makes the repair's next step due now, after the fetch or sync that it waited for has ended.
+    /// Schedules the repair of this damaged replica to resume now. Call it when the fetch or disk
+    /// sync that the repair was waiting for has ended.
     pub(crate) fn continue_repair(&mut self, now: Instant) {
         if let Some(repairing) = &mut self.repairing {
             repairing.due = Some(now);
@@ -238,8 +242,9 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Logs a warning for each range of offsets whose damage has changed since the last call. The
-    /// range is newly damaged, is missing from all other replicas too, or is no longer damaged.
+    /// Logs how the replica's corruption has changed since the last call. Warns when a range of
+    /// offsets is found damaged, turns out to have no copy on any other replica, or is no longer
+    /// damaged.
     fn report_damage(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         let Some(repairing) = &mut self.repairing else { return };
         let before = std::mem::replace(&mut repairing.reported, self.log.damage().cloned().collect());

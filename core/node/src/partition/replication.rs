@@ -136,8 +136,8 @@ impl<S: LogStore> Partition<S> {
         self.commit(cx)
     }
 
-    /// Commits the records that all in-sync replicas have, on disk if so configured. Returns true
-    /// if the high watermark advanced.
+    /// Advances the high watermark over the records that all in-sync replicas have. Depending on
+    /// the configuration, only records synced to disk count. Returns true if it moved.
     pub(crate) fn commit(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) -> bool {
         let log_end_offset = self.log.log_end_offset();
         let own_end_offset = if self.syncs_first { self.durable_end() } else { log_end_offset };
@@ -267,9 +267,9 @@ impl<S: LogStore> Partition<S> {
         Ok(has_moved && self.commit(cx))
     }
 
-    /// Tells whether a follower may hold records that this leader cannot check for divergence. That
-    /// is so if the follower's log ends where the leader's starts, and its last epoch is older than
-    /// any in the leader's epoch cache. Such records may never have been committed.
+    /// Tells whether the follower that sent the fetch `part` may hold uncommitted records that this
+    /// leader can no longer check for divergence. That is so if the follower's log ends where the
+    /// leader's starts, and its last epoch predates the leader's epoch cache.
     fn may_hold_unknown(&self, part: &WatchPart) -> bool {
         let start = self.log.log_start_offset();
         let is_forgotten =
@@ -335,8 +335,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Returns the lowest log start offset of this replica and of the followers whose broker id
-    /// `counts` accepts.
+    /// Returns the lowest log start offset among this replica and its followers. The predicate
+    /// `counts` selects, by broker id, which followers to include.
     pub fn low_watermark(&self, counts: impl Fn(i32) -> bool) -> i64 {
         let followers = self.leadership().map(Leadership::followers).unwrap_or_default();
         let starts = followers

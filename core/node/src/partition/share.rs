@@ -24,7 +24,7 @@ use crate::metrics::increment;
 use crate::partition::log_dir::PartitionMessage;
 use crate::remote::reader::RemoteReadParams;
 
-/// The remaining limits of a ShareFetch, in records and bytes.
+/// The number of records and bytes that a ShareFetch response still has room for.
 #[derive(Clone, Copy, Debug)]
 pub struct Appetite {
     pub records: i64,
@@ -105,8 +105,8 @@ impl<S: LogStore> Partition<S> {
         self.try_acquire(cx, &mut turn).map_err(|error| self.log_error(cx, &error))
     }
 
-    /// Acquires available records of the local log for a member; `None` if there are none, or fewer
-    /// bytes than its minimum.
+    /// Acquires records from the local log for a share group member. Returns `None` if none are
+    /// available, or if they amount to less than the fetch's minimum bytes.
     fn try_acquire(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -141,8 +141,8 @@ impl<S: LogStore> Partition<S> {
         Ok(Some(Acquired { records: (slice, size.try_into().unwrap_or(u32::MAX)), ranges, remote: None }))
     }
 
-    /// Locks records for a member like [`Partition::acquire`], in the local log or the remote
-    /// store.
+    /// Acquires records for a share group member, like [`Partition::acquire`], but also reads from
+    /// tiered storage if they are no longer local.
     pub(crate) fn acquire_tiered(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -209,8 +209,9 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Acquires records of the batches at `positions`. Returns the byte range that holds them and
-    /// the offset ranges with their delivery counts, or `None` if none were acquired.
+    /// Acquires records for a share consumer from the batches in the byte range `positions`,
+    /// starting at `offset`. Returns the byte range to send, and each acquired offset range with
+    /// its delivery count. Returns `None` if nothing was acquired.
     fn acquire_batches(
         &mut self,
         now: Instant,
@@ -252,7 +253,9 @@ impl Acquisition<'_> {
         Ok(Some((held, ranges)))
     }
 
-    /// Acquires the available records of one batch. Returns false if there are none.
+    /// Locks a batch's available records for a share group member, up to the limit `wanted`. The
+    /// locks expire at `until`. Adds the acquired offsets and their delivery counts to `ranges`,
+    /// and returns false if there are none.
     fn acquire_batch(
         &mut self,
         batch: Range<i64>,
@@ -300,10 +303,10 @@ impl Acquisition<'_> {
         from > batch.start
     }
 
-    /// Returns how many records may be acquired together after `deliveries` delivery attempts, or
-    /// `None` for no limit. From halfway to the delivery limit, each attempt halves the number,
-    /// starting from `neighbours`. The last attempt gets a single record. This keeps a record that
-    /// crashes its consumer from getting the records around it archived too.
+    /// Returns how many records may be redelivered together after `deliveries` attempts, or `None`
+    /// for no limit. This isolates a record that crashes its consumer, so that adjacent records are
+    /// not archived with it. The number starts at `neighbours`, and halves with each attempt from
+    /// halfway to the delivery limit. The last attempt gets one record.
     fn redelivery_record_limit(&self, deliveries: i16, neighbours: i64) -> Option<i64> {
         let (deliveries, limit) = (i32::from(deliveries), self.config.delivery_count_limit);
         let halvings = u32::try_from(deliveries - ((limit + 1) / 2).max(2)).ok()? + 1;

@@ -46,8 +46,8 @@ pub(super) struct RemoteDamage {
 }
 
 impl RemoteDamage {
-    /// Updates the known damage from the outcome of a remote read. A failed read marks `offset` as
-    /// unreadable. The mark is cleared once a successful read includes the marked offset.
+    /// Tracks which offset is unreadable in tiered storage, given the result of a read at `offset`.
+    /// A failure records that offset as unreadable, until a later read returns it successfully.
     fn note_read(&mut self, offset: i64, read: &Poll<Result<Option<RemoteRecords>, ErrorCode>>) {
         match read {
             Poll::Ready(Err(_)) if !self.uploaded.iter().any(|known| known.contains(&offset)) => {
@@ -117,9 +117,9 @@ impl<S: LogStore> Partition<S> {
         self.with_reader(cx, remote, |mut reader, store| reader.read(store, extent))
     }
 
-    /// Returns how many bytes a fetch would find in the remote store. A failure of the store counts
-    /// as 0 bytes, so the fetch waits before its actual read reports the error. This slows down
-    /// Java's consumer, which would otherwise retry at once.
+    /// Returns how many bytes a fetch would find in the remote store. If the store fails, reports 0
+    /// bytes, so that the fetch waits before it returns the error. Otherwise Java's consumer would
+    /// retry in a tight loop.
     pub(crate) fn readable_remotely(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -182,14 +182,15 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Returns a copy of the partition's fetch parameters `part` that reads from the local log
-    /// start offset, with no last fetched epoch.
+    /// Redirects the partition fetch `part` to the start of the local log, for when remote storage
+    /// has no records for it. The last fetched epoch is cleared, since it belongs to the original
+    /// offset.
     fn at_local_start(&self, part: &WatchPart) -> WatchPart {
         WatchPart { fetch_offset: self.log.local_log_start_offset(), last_fetched_epoch: -1, ..*part }
     }
 
-    /// Looks up an offset by timestamp in both tiers. `from` keeps the progress of the remote
-    /// search.
+    /// Answers a ListOffsets lookup by timestamp from both remote storage and the local log. `from`
+    /// saves where to resume the remote search after `Poll::Pending`.
     pub(crate) fn list_tiered_offset(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -236,8 +237,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Restarts a follower's log at the end of a remote segment, with that segment's leader epochs
-    /// and producer state.
+    /// Resets a follower's local log to continue after the remote `segment`. The leader epochs and
+    /// producer state are loaded from that segment, and the result is pending until they arrive.
     pub(crate) fn restore(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -259,8 +260,8 @@ impl<S: LogStore> Partition<S> {
         Poll::Ready(self.finish_truncation(cx, restored).then_some(()).ok_or(ErrorCode::KafkaStorageError))
     }
 
-    /// Lets a leader that has lost its files continue after its last remote segment, so that it
-    /// reuses none of those offsets. Returns true if the log has changed.
+    /// Restarts the log of a leader that has lost its local files at the end of its last segment in
+    /// tiered storage. New records then do not reuse offsets. Returns whether the log has changed.
     pub(crate) fn continue_after_tier(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -304,8 +305,8 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Applies a tiered partition's overall and local retention limits. Call it right after the
-    /// remote log metadata has been read to its end. `round_ms` is the interval of the periodic
-    /// tiering work.
+    /// remote log metadata has been read to its end. `round_ms`, the tiering task's interval, sets
+    /// how soon remote segments that failed verification are checked again.
     pub(crate) fn apply_tiered_retention(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
@@ -372,8 +373,9 @@ impl<S: LogStore> Partition<S> {
         self.log.delete_tiered_segments(cx.store, cx.now, self.config.local_retention(), end)
     }
 
-    /// Returns the remote segment that has to be verified in the store before the next local
-    /// segment can be deleted, if any.
+    /// Returns the next uploaded segment whose copy in the object store must be verified. Usually
+    /// that is a copy of the oldest local segment, which may not be deleted until then. If every
+    /// check so far has failed, the newest copy is tried, to tell lost objects from a wrong store.
     pub(crate) fn next_to_verify(&self, remote: &RemoteLog, now: Now) -> Option<RemoteSegment> {
         let findings = &remote.findings;
         let deletable_end = self
@@ -395,8 +397,8 @@ impl<S: LogStore> Partition<S> {
         copy.map(|copy| RemoteSegment { lost_offsets: self.lost_offsets(&copy.offsets), ..copy.clone() })
     }
 
-    /// Lists the ranges of unavailable offsets that overlap `segment`. These are below the log
-    /// start offset, or are damaged with no intact copy on any replica.
+    /// Lists the offset ranges overlapping `segment` whose records can no longer be read. Such
+    /// records lie below the log start offset, or are damaged with no intact copy on any replica.
     fn lost_offsets(&self, segment: &Range<i64>) -> Vec<Range<i64>> {
         let start =
             if self.is_planted(Mutation::UploadNotVerified) { i64::MAX } else { self.log.log_start_offset() };
@@ -406,9 +408,9 @@ impl<S: LogStore> Partition<S> {
         widened.chain(std::iter::once(0..start)).filter(overlaps).collect()
     }
 
-    /// Tells whether the next segment may be uploaded now. If an earlier upload of it failed
-    /// verification, a backoff has to pass first. The backoff is a multiple of `round_ms`, and
-    /// longer on a follower.
+    /// Tells whether the next segment may be uploaded to tiered storage now. After an upload that
+    /// failed verification, a backoff must pass first. It is counted in periods of `round_ms`, and
+    /// is longer on a follower, so that the leader retries first.
     pub(crate) fn may_copy_again(&self, remote: &RemoteLog, now: Instant, round_ms: i64) -> bool {
         let rejections = Vec::from_iter(remote.rejections(remote.tiered_end(&self.log)));
         let Some(last) = rejections.iter().max() else { return true };
@@ -417,9 +419,9 @@ impl<S: LogStore> Partition<S> {
         now.ms_since(*last) >= round_ms.saturating_mul(rounds)
     }
 
-    /// Lists the closed segments that this replica has yet to upload. A follower uploads only to
-    /// replace remote segments that failed verification, for which the leader may no longer have
-    /// the file.
+    /// Lists the closed segments that this replica has yet to upload to tiered storage. Normally
+    /// only the leader uploads. A follower does so after an upload has failed verification, since
+    /// the leader may no longer have that segment.
     fn uncopied_segments(&self, remote: &RemoteLog) -> impl Iterator<Item = (Range<i64>, &Segment<S::File>)> {
         let tiered_end = remote.tiered_end(&self.log);
         let replaces = remote.findings.has_found_objects && remote.rejections(tiered_end).next().is_some();

@@ -14,7 +14,8 @@ use super::raft::{Quorum, Request, Response};
 use crate::metadata::MetadataImage;
 use crate::metadata::recovered::RecoveryOutcome;
 
-/// The check that refuses quorum requests from retired voters and from duplicates of running ones.
+/// A filter on incoming Raft requests. It refuses voters that a disaster recovery has removed. It
+/// also stops a clone of a running voter, which has the same ids, from registering a new address.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Admission {
     /// The connections on which each voter has fetched lately. A copy has all the voter's ids.
@@ -22,9 +23,9 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// Checks whether a Raft request comes from a node that `ottla recover` gave up, or from a
-    /// duplicate of a running voter. Returns the error response and a warning for the log, or
-    /// `None` if the request may proceed.
+    /// Decides whether to reject a Raft request, and if so returns the error response and a warning
+    /// to log. It rejects nodes that `ottla recover` removed from the cluster, and an address
+    /// change from a second node that uses a running voter's id.
     pub fn refusal<S: LogStore>(
         &mut self,
         now: Instant,
@@ -98,8 +99,8 @@ fn sender_of(request: &Request) -> Option<(i32, i32)> {
     }
 }
 
-/// Builds the response that fails a Raft request with `error`. The response names no leader.
-/// Otherwise the refused node would follow that leader and lose its own log.
+/// Builds the Raft error response for a node that is refused entry to the quorum. It names no
+/// leader, since the node would follow that leader and lose its own log.
 fn error_response(request: &Request, error: ErrorCode) -> Response {
     let error_code = error.code();
     match request {

@@ -26,7 +26,8 @@ pub type Endpoints = Vec<(Str, Str, u16)>;
 /// The levels of `kraft.version` that this build supports.
 pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 
-/// A control record that the quorum acts on.
+/// A decoded KRaft control record: a leader change, a snapshot's header or footer, or a new
+/// `kraft.version` or voter set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Control {
     /// An epoch began.
@@ -114,6 +115,7 @@ impl Voter {
         }
     }
 
+    /// Converts the voter to its entry in a `VotersRecord`.
     fn to_record(&self) -> voters_record::Voter {
         let endpoints = self.endpoints.iter().map(|(name, host, port)| voters_record::Endpoint {
             name: name.clone(),

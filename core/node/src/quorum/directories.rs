@@ -23,15 +23,15 @@ use crate::config::zookeeper::ZOOKEEPER_LISTENER;
 /// The key by which an operator gives up log directories and partitions.
 pub(crate) const LOST_KEY: &str = "ottla.log.lost";
 
-/// Tells whether the operator has accepted the loss of `entry`, by listing it in the configuration
-/// setting `LOST_KEY`. An entry is a directory id, a partition, or `*` for all partitions that have
+/// Tells whether the operator has accepted losing the data of `entry`, by listing it in
+/// `ottla.log.lost`. An entry is a directory id, a partition, or `*` for all partitions that have
 /// no other replica.
 pub(crate) fn is_given_up(config: &BrokerConfig, entry: &str) -> bool {
     config.settings.text(LOST_KEY).is_some_and(|list| list.split(',').any(|named| named.trim() == entry))
 }
 
-/// Checks, without changing anything, that the node could start with its log directories; the error
-/// says why not. It is for a caller that has to write to them before it opens the node.
+/// Checks, without changing anything, that the node could start with its log directories. Call it
+/// before writing to the directories of a node that is not open yet.
 #[doc(hidden)]
 pub fn check_start<S: LogStore>(store: &mut S, config: &BrokerConfig) -> Result<(), String> {
     check(store, config, Purpose::Start)?;
@@ -57,8 +57,8 @@ pub fn check_format<S: LogStore>(
     Ok(())
 }
 
-/// Tells whether the directory has no `meta.properties`. Returns `false` if reading that file
-/// fails.
+/// Tells whether a log directory is unformatted, that is, has no `meta.properties`. Returns `false`
+/// for any other failure to read that file.
 fn is_unformatted<S: LogStore>(store: &mut S, path: &str) -> bool {
     matches!(MetaProperties::read(store, path), Ok(None))
 }
@@ -69,7 +69,8 @@ pub(super) fn may_begin_cluster(config: &BrokerConfig) -> bool {
     config.process_roles.broker && config.process_roles.controller && other_controllers(config).is_empty()
 }
 
-/// The contents of a node's `meta.properties` files.
+/// The cluster id and directory ids of a node's storage directories, as their `meta.properties`
+/// files record them.
 #[derive(Debug)]
 pub(super) struct Directories<F> {
     pub cluster_id: String,
@@ -79,9 +80,10 @@ pub(super) struct Directories<F> {
     pub sync: ToSync<F>,
 }
 
-/// Reads each log directory's `meta.properties`, and formats the node if there is none. A directory
-/// that is new or lacks an id is given one. [`check`] must run first, to refuse directories that
-/// only look new, such as an unmounted disk's.
+/// Reads the cluster id and directory ids from each log directory's `meta.properties`. If no
+/// directory has that file, formats the node's storage. A directory that is new or lacks an id is
+/// given an id. [`check`] must run first, so that an unmounted disk is not mistaken for a new
+/// directory.
 pub(super) fn open<S: LogStore>(
     store: &mut S,
     now: Now,

@@ -82,9 +82,9 @@ impl FirstVoters {
         }
     }
 
-    /// Returns the choice of initial voters to format with. [`Self::Configured`] becomes
-    /// [`Self::Unknown`] if the node joins a dynamic quorum, since it must then learn the voters
-    /// from other controllers.
+    /// Decides where the initial KRaft voters come from when this node's storage is formatted.
+    /// Returns `self`, except that `Configured` becomes `Unknown` for a node that joins a dynamic
+    /// quorum, since it must learn the voters from other controllers.
     #[doc(hidden)]
     pub fn resolve(&self, config: &BrokerConfig) -> &Self {
         let joins = static_voters(config).is_empty() && !other_controllers(config).is_empty();
@@ -257,7 +257,8 @@ pub fn format<S: LogStore>(
     Ok(formatted)
 }
 
-/// Returns a new cluster's `kraft.version`, and the records of its other feature levels.
+/// Determines a new cluster's feature levels from the format options and the defaults. Returns the
+/// level of `kraft.version`, and the metadata records that set all other features.
 pub(crate) fn bootstrap_records(
     options: &FormatOptions,
     default_kraft_version: i16,
@@ -349,9 +350,8 @@ pub fn other_controllers(config: &BrokerConfig) -> Vec<(Str, u16)> {
     others.flat_map(|voter| voter.endpoints).map(|(_, host, port)| (host, port)).collect()
 }
 
-/// Tells whether an address is this node's own controller listener, without any DNS lookup. A
-/// listener bound to every interface matches this machine's host name only if the server has
-/// already put that name into `config`.
+/// Tells whether `host:port` is this node's own controller listener. No DNS lookup is made, so a
+/// listener on `0.0.0.0` matches the machine's host name only if `config` advertises that name.
 fn is_own_controller(config: &BrokerConfig, host: &str, port: u16) -> bool {
     let is_named = |own: &str| {
         let is_localhost = [own, host].iter().any(|name| name.eq_ignore_ascii_case("localhost"));
@@ -399,8 +399,8 @@ pub(crate) fn own_voter(config: &BrokerConfig, directory_id: Uuid) -> Voter {
     Voter { id: config.node_id, directory_id, endpoints, kraft_versions: KRAFT_VERSIONS }
 }
 
-/// Returns the name, host and port of each controller listener. One that is bound to every
-/// interface gets this node's host in `controller.quorum.voters`.
+/// Returns the name, host and port of each controller listener. A wildcard host, such as `0.0.0.0`,
+/// is replaced by this node's host from `controller.quorum.voters`.
 pub(crate) fn controller_endpoints(config: &BrokerConfig) -> Vec<(Str, Str, u16)> {
     let listed = static_voters(config).into_iter().find(|voter| voter.id == config.node_id);
     let host = |host: &str| match listed.as_ref().and_then(|voter| voter.endpoints.first()) {

@@ -239,8 +239,8 @@ fn quorum_config(config: &BrokerConfig, cluster_id: &str, directory_id: Uuid) ->
     }
 }
 
-/// Loads the cluster metadata from the snapshot `id` in `dir`. Only the cluster id is taken from
-/// `before`.
+/// Loads the cluster metadata from the snapshot `id` in `dir`. A snapshot has no cluster id, so
+/// that is copied from the previous metadata, `before`.
 pub(crate) fn load_snapshot<S: LogStore>(
     store: &mut S,
     compressors: &Compressors,
@@ -319,8 +319,8 @@ pub(crate) fn first_records<S: LogStore, M>(
     Ok((version, records))
 }
 
-/// Returns the record of a cluster-wide `min.insync.replicas`, which eligible leader replicas
-/// require (KIP-966).
+/// Builds the metadata record that makes this node's `min.insync.replicas` the cluster-wide
+/// default. The Eligible Leader Replicas feature (KIP-966) requires such a default.
 pub(crate) fn cluster_min_insync_replicas(config: &BrokerConfig) -> MetadataRecord {
     ConfigRecord {
         resource_type: ConfigResourceType::Broker.code(),

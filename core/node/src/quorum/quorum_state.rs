@@ -6,7 +6,8 @@ use ottla_protocol::Uuid;
 /// The file's name in the directory of the metadata log.
 pub const FILE: &str = "quorum-state";
 
-/// The contents of `quorum-state`.
+/// A Raft replica's durable election state, kept in the `quorum-state` file: its epoch, the known
+/// leader and its vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
     /// The leader's id; −1 while there is none.

@@ -15,17 +15,17 @@ use crate::quorum::{QuorumState, SnapshotId, Voter, bootstrap_servers, join, met
 use crate::zookeeper::log_format as znodes;
 
 impl Survey<'_> {
-    /// Tells whether this node is one of several voters, and its configured address differs from
-    /// the one in its metadata log.
+    /// Tells whether this voter's configured address differs from the one recorded in its metadata
+    /// log. Always false for a sole voter, which no other voter has to reach.
     pub fn has_moved(&self) -> bool {
         let stored =
             self.voters.get(self.own.id).filter(|_| self.stored.voters.is_some() && self.voters.len() > 1);
         stored.is_some_and(|stored| address(stored) != address(&self.own))
     }
 
-    /// Plans the recovery of a quorum whose voters have new addresses. These come from `listed`,
-    /// the value of `--voters`, or else from the bootstrap servers, matched to the voters in order
-    /// of id. No log is changed, so the voters will elect a leader that has all committed records.
+    /// Plans the recovery of a quorum whose voters' addresses have changed. The new addresses come
+    /// from `listed` (the `--voters` option), or else from the bootstrap servers, paired with the
+    /// voters in id order. No log is changed, so the next leader will have all committed records.
     pub fn move_voters<S: LogStore>(&self, store: &mut S, listed: Option<&str>) -> Result<Plan, String> {
         if self.stored.voters.is_none() {
             return Err("this quorum is static: write its new addresses into controller.quorum.voters".into());
@@ -78,9 +78,9 @@ impl Survey<'_> {
         self.plan_moved_voters(store, earlier.moves, &mut plan).map(|()| plan)
     }
 
-    /// Extends the recovery `plan` to write the voters' new addresses to a file in each quorum
-    /// directory. The file also tells the first elected leader to raise the partitions' epochs and
-    /// the next producer id far above their old values.
+    /// Extends the recovery `plan` to save the voters' new addresses in a file in each quorum
+    /// directory. The file also makes the first leader advance partition epochs and producer ids by
+    /// a large margin, since clients may have seen later ones than the surviving metadata has.
     fn plan_moved_voters<S: LogStore>(
         &self,
         store: &mut S,
@@ -101,9 +101,10 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Plans a metadata snapshot that makes this node the only voter. The snapshot's epoch and
-    /// offset are far ahead of the log's. So it replaces this node's log at the next start, and the
-    /// log of any node that fetches from it.
+    /// Plans the recovery of a quorum whose `lost` nodes are gone, by a metadata snapshot that
+    /// makes this node the only voter. The snapshot gets an epoch and offset far beyond the log's.
+    /// It therefore replaces this node's log at the next start, and the log of any node that
+    /// fetches from this one.
     pub fn vote_alone<S: LogStore>(
         &self,
         store: &mut S,
@@ -154,15 +155,17 @@ impl Survey<'_> {
         Ok(draft.plan)
     }
 
-    /// Returns whether `id` is another voter, or a registered broker or controller.
+    /// Tells whether the node being recovered knows the node `id`, as a fellow quorum voter or as a
+    /// registered broker or controller.
     fn is_known(&self, id: i32) -> bool {
         self.other_voters().contains(&id)
             || self.image().broker(id).is_some()
             || self.image().controllers().any(|node| node.id == id)
     }
 
-    /// Checks that this node is a controller, and validates the node ids given with `--lost`. Each
-    /// must be a known or retired node other than this one.
+    /// Validates a recovery from the loss of the nodes given with `--lost`. This node must be a
+    /// controller. Each id must be that of another node, either in the cluster or retired by an
+    /// earlier recovery.
     fn check_lost(&self, lost: &[i32]) -> Result<(), String> {
         if !self.config.process_roles.controller {
             return Err(format!(
@@ -209,7 +212,8 @@ impl Survey<'_> {
         );
     }
 
-    /// Returns the folder of the metadata log, and that of the znodes' log if the node has one.
+    /// Returns the directories of the node's Raft logs: the metadata log, and the built-in
+    /// ZooKeeper service's log if there is one.
     fn quorum_dirs<S: LogStore>(&self, store: &mut S) -> Result<Vec<String>, String> {
         let dir = metadata_dir(self.config);
         let of_znodes = join(&dir, znodes::DIR);
@@ -217,8 +221,9 @@ impl Survey<'_> {
     }
 }
 
-/// Rebuilds the ZooKeeper tree from its newest snapshot and its log. Adds a step to the recovery
-/// plan that writes the tree as a snapshot, `ID_JUMP` offsets past the log's end.
+/// Rebuilds the ZooKeeper tree from its newest snapshot and its log, and adds writing it as a
+/// snapshot to the recovery plan. The new snapshot is `ID_JUMP` offsets past the log's end, since
+/// clients may have seen later offsets than survive here.
 fn plan_znodes<S: LogStore>(
     store: &mut S,
     dir: &str,

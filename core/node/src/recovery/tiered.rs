@@ -30,7 +30,7 @@ const PARTITIONS_MAX: i32 = 100_000;
 const RECORDS_PER_BATCH: usize = 100;
 const DAY_MS: &str = "86400000";
 
-/// The complete segments that `ottla recover` has found in the remote store, by partition.
+/// The fully uploaded segments that `ottla recover` has found in the remote store, by partition.
 pub struct Bucket<'a> {
     segments: BTreeMap<TopicIdPartition, Vec<&'a RemoteSegment>>,
     /// Whether topics that the metadata does not know are this cluster's too.
@@ -53,8 +53,8 @@ struct LocalMetadata {
 }
 
 impl<'a> Bucket<'a> {
-    /// Groups the remote store's segments by partition. `all` must be in the order of their
-    /// uploads, and `read` fetches a segment's records.
+    /// Creates the view of tiered storage used in recovery, with the segments grouped by partition.
+    /// `all` must be in upload order, and `read` fetches a segment's records.
     pub fn new(all: &'a [RemoteSegment], read: ReadRecords<'a>) -> Self {
         let mut segments = BTreeMap::<_, Vec<_>>::new();
         all.iter().for_each(|segment| segments.entry(segment.partition).or_default().push(segment));
@@ -81,10 +81,10 @@ pub fn segment_of(record: RemoteLogSegmentMetadataRecord) -> Option<RemoteSegmen
 }
 
 impl Survey<'_> {
-    /// Adds safeguards for remote segments to `plan`, for a recovery that keeps all voters and
-    /// takes over the remote store. A remote segment is abandoned if this node has used its offsets
-    /// for other records. Retention limits restored from a backup are removed if they would delete
-    /// remote segments.
+    /// Amends a recovery `plan` so that taking over the remote store is safe, in a recovery that
+    /// keeps all voters. Retention limits restored from a backup are lifted if they would delete
+    /// remote segments. A remote segment is abandoned if this node has reused its offsets for other
+    /// records.
     pub fn protect_segments<S: LogStore>(
         &self,
         store: &mut S,
@@ -188,8 +188,9 @@ impl Draft<'_> {
             .try_for_each(|(id, events)| self.append(store, now, *id, events))
     }
 
-    /// Removes a topic's retention limits in the recovered metadata, if they would delete any of
-    /// `segments`, the remote segments of one of its partitions.
+    /// Keeps retention from deleting a partition's recovered remote `segments`. If any would
+    /// expire, sets the topic's `retention.ms` and `retention.bytes` to -1 in the recovered
+    /// metadata. Local retention is unchanged.
     fn lift_retention(&mut self, segments: &[&RemoteSegment], now: Now) {
         let name = &segments[0].topic;
         let own = self.image.topic_configs(name);
@@ -283,9 +284,9 @@ impl Draft<'_> {
         );
     }
 
-    /// Finds the partition of `__remote_log_metadata` that describes the remote segments of
-    /// partition `id`, and makes this node its next leader. Returns that metadata partition, or
-    /// `None` if this node is not in its ISR.
+    /// Plans for this node to lead the `__remote_log_metadata` partition that tracks the remote
+    /// segments of partition `id`. Returns that metadata partition, or `None` if this node is not
+    /// in its ISR.
     fn lead_metadata_of(&mut self, id: TopicIdPartition, rng: &mut Rng) -> Option<TopicIdPartition> {
         if self.image.topic(METADATA_TOPIC).is_none() {
             self.adopt(&METADATA_TOPIC.into(), TopicIdPartition { topic_id: rng.uuid(), partition: 0 });
@@ -303,10 +304,10 @@ impl Draft<'_> {
         Some(target)
     }
 
-    /// Tells whether the remote segments in `new` continue the local replica's log, by comparing
-    /// the last batch that both hold. Leader epochs alone cannot show this, since a cluster
-    /// restored from a backup reuses them. As a side effect, a partition's only replica has its
-    /// folder set aside if it ends before those segments, so that the log can continue after them.
+    /// Checks whether the remote segments `new` continue the local log, and returns false if they
+    /// diverge. The last batch in common is compared, since a cluster restored from a backup reuses
+    /// leader epochs. If a partition's only replica ends before the segments, its directory is set
+    /// aside so that the log can resume after them.
     fn follows_local_records<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -361,10 +362,9 @@ impl Draft<'_> {
         Ok(true)
     }
 
-    /// Adds a step to the recovery plan that appends a record for each of `events`, a remote
-    /// segment with its new state. The records go into the last log segment of the
-    /// `__remote_log_metadata` partition `id`. The node's next start rebuilds that log segment's
-    /// indexes, as after a crash.
+    /// Extends the recovery plan to record new states of remote segments. Each pair in `events`
+    /// becomes a record at the end of the `__remote_log_metadata` partition `id`. The node's next
+    /// start rebuilds the affected indexes, as after a crash.
     fn append<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -414,8 +414,9 @@ fn last_epoch(segment: &RemoteSegment) -> i32 {
     segment.epochs.latest().map_or(0, |entry| entry.epoch)
 }
 
-/// Adds two notes for the operator to the recovery plan: that the topics in `settings` lose their
-/// retention limits, and that the limits must be set again afterwards.
+/// Tells the operator, in the recovery `plan`, which topics lose their retention limits and need
+/// them set again afterwards. The limits may be outdated, and would then delete segments.
+/// `settings` lists the topic configuration changes.
 fn explain_lifted_retention(plan: &mut Plan, settings: &[[String; 3]]) {
     let topics = topics_of(settings);
     push_list_sentence(

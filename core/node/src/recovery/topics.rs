@@ -29,16 +29,16 @@ pub(super) struct Draft<'a> {
 }
 
 impl Survey<'_> {
-    /// Plans a recovery that recreates the partitions whose only replica is missing from this node,
-    /// and leaves the quorum unchanged.
+    /// Plans a recovery that recreates the partitions whose only replica was on this node and is
+    /// now missing. The quorum is left unchanged.
     pub fn give_up_replicas(&self) -> Plan {
         let mut plan = self.describe();
         self.plan_missing(self.image(), &mut plan);
         plan
     }
 
-    /// Records a loss in `plan` for each partition whose only replica is assigned to this node but
-    /// has no folder on disk.
+    /// Adds a data loss notice to the recovery plan for partitions whose only replica should be on
+    /// this node but is missing from disk. The plan then creates those replicas anew.
     pub(super) fn plan_missing(&self, image: &MetadataImage, plan: &mut Plan) {
         let (mut tiered, mut plain) = (Vec::new(), Vec::new());
         for (id, name, partition) in partitions(image) {
@@ -131,9 +131,9 @@ impl<'a> Draft<'a> {
         true
     }
 
-    /// Adds a topic to the recovered metadata: an internal one with its usual settings, any other
-    /// with unlimited retention. Returns the number of partitions that an internal topic must have,
-    /// or 0.
+    /// Adds a topic, without partitions, to the metadata being recovered. An internal topic gets
+    /// its usual settings, and its required partition count is returned. Any other topic gets
+    /// unlimited retention, so that no recovered data expires, and 0 is returned.
     fn create_topic(&mut self, name: &Str, topic_id: Uuid) -> i32 {
         self.apply([TopicRecord { name: name.clone(), topic_id }.into()]);
         let Some(internal) = internal_topics::creatable(self.survey.config, name) else {
@@ -146,8 +146,8 @@ impl<'a> Draft<'a> {
         internal.num_partitions
     }
 
-    /// Adds the partitions found only on disk to the metadata, and raises leader epochs to those on
-    /// disk.
+    /// Adds the partitions that exist only as directories on disk to the metadata being recovered.
+    /// Also raises each partition's leader epoch to at least the epoch found on disk.
     pub fn adopt_folders(&mut self) {
         let (mut adopted, mut namesakes) = (Vec::new(), Vec::new());
         for (id, folder) in &self.survey.folders {

@@ -63,12 +63,14 @@ pub(crate) enum LoadPriority {
 }
 
 impl Cache {
+    /// Creates an empty cache of up to `bytes_max` for segment chunks and indexes read from remote
+    /// storage.
     pub fn new(bytes_max: u64) -> Self {
         Self { bytes_max, ..Self::default() }
     }
 
-    /// Returns the part `piece` of a remote segment from the cache. If it is not cached, fails with
-    /// `Unready::Loading`, and starts to download it if there is room.
+    /// Returns a cached piece of a remote segment. On a miss, fails with `Unready::Loading`, and
+    /// starts the download if the cache has room.
     pub fn get(
         &mut self,
         now: Instant,
@@ -118,8 +120,9 @@ impl Cache {
         self.entries.insert(key, Entry { content, bytes, kept_until: now });
     }
 
-    /// Evicts record chunks if `is_chunk`, and otherwise indexes, until that kind takes at most
-    /// `bytes`. Returns false if too many are in use.
+    /// Evicts cached remote segment data of one kind until it takes at most `bytes`. The kind is
+    /// record chunks if `is_chunk`, and otherwise indexes. Returns false if entries still in use
+    /// prevent this.
     fn shrink_to(&mut self, now: Instant, is_chunk: bool, bytes: u64) -> bool {
         loop {
             let of_kind = self.entries.iter().filter(|(key, _)| key.1.is_ok() == is_chunk);
@@ -144,16 +147,16 @@ impl Cache {
         }));
     }
 
-    /// Sets when a cached chunk of a remote segment may be evicted, after a read from it. That is
-    /// at once if the reader has finished the chunk, and otherwise after `LIKELY_MS`.
+    /// Allows a cached chunk of a remote segment to be evicted after a read. If the reader has not
+    /// finished the chunk, it will probably return, so the chunk stays protected for `LIKELY_MS`.
     pub fn release(&mut self, now: Instant, segment: Uuid, position: u64, is_finished: bool) {
         if let Some(entry) = self.entries.get_mut(&(segment, Ok(position))) {
             entry.kept_until = if is_finished { now } else { now.plus_ms(LIKELY_MS) };
         }
     }
 
-    /// Adds the partition to the queue of partitions whose reads of remote data are waiting on this
-    /// cache, unless it is already queued.
+    /// Registers `partition` as having a read that waits for this cache of remote data. A partition
+    /// is queued only once.
     pub fn wait(&mut self, partition: TopicIdPartition) {
         if !self.waiting.contains(&partition) {
             self.waiting.push_back(partition);

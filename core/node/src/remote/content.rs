@@ -65,8 +65,8 @@ pub enum Content {
     Damaged(String, Cut),
 }
 
-/// A batch boundary at which a remote segment is divided into chunks for loading: its byte
-/// position, and bounds on the offsets around it.
+/// A byte position between two batches, at which a remote segment is split into chunks for loading.
+/// It also holds the offset limits that the batches on either side must respect.
 #[derive(Clone, Copy, Debug)]
 pub struct Cut {
     pub(super) position: u64,
@@ -149,7 +149,7 @@ impl Load {
 }
 
 impl Content {
-    /// Returns the approximate size in memory, in bytes.
+    /// Estimates the bytes of memory that this downloaded part of a remote segment takes.
     pub(crate) fn size(&self) -> u64 {
         (match self {
             Self::Times(all) => size_of_val(&all[..]),
@@ -183,9 +183,9 @@ pub(super) fn chunk_boundaries(segment: &RemoteSegment, index: &[u8]) -> Vec<Cut
     cuts
 }
 
-/// Returns the start of the first valid batch after a corrupt range in `bytes`, if there is one.
-/// `bytes` begin at `position` in a remote segment, and a valid batch's offsets must lie in
-/// `allowed`.
+/// Finds where reading a remote segment can resume after corruption: the start of the next valid
+/// batch in `bytes`, if any. `bytes` begins at `position` in the segment. A batch is valid only if
+/// its offsets lie in `allowed`.
 fn cut_after_damage(bytes: &Bytes, position: u64, allowed: Range<i64>) -> Option<Cut> {
     let size = bytes.len() as u64;
     let mut check = BatchCheck::new(allowed, size, size);

@@ -74,10 +74,9 @@ impl RemoteLog {
         self.unfinished_since = unfinished.map(|copy| (copy.id, since(copy.id))).collect();
     }
 
-    /// Tells whether a former leader may still be uploading this remote segment, assuming that an
-    /// upload takes at most `UPLOAD_ROUNDS` times `round_ms`. Such a segment must not be deleted
-    /// yet. Objects uploaded after the deletion would be orphaned if the uploading broker then
-    /// died.
+    /// Tells whether a former leader may still be uploading the remote segment `copy`, which must
+    /// then not be deleted yet. A deletion could miss objects uploaded later, which are orphaned if
+    /// that broker dies. An upload is assumed to take at most `UPLOAD_ROUNDS` times `round_ms`.
     pub fn may_be_uploading(&self, copy: &RemoteSegment, now: Instant, round_ms: i64) -> bool {
         let waited_ms = self.unfinished_since.get(&copy.id).map_or(0, |since| now.ms_since(*since));
         copy.state == State::CopyStarted && waited_ms < round_ms.saturating_mul(UPLOAD_ROUNDS)
@@ -88,8 +87,8 @@ impl RemoteLog {
         Some(self.segments.get(&(segment.offsets.end, segment.id))?.state)
     }
 
-    /// Lists the times at which the remote segments that hold `offset` failed this replica's
-    /// verification.
+    /// Returns one time for each remote segment that contains `offset` and has failed this
+    /// replica's verification: the time of that failure.
     pub fn rejections(&self, offset: i64) -> impl Iterator<Item = Instant> {
         self.holding(offset).filter_map(|copy| self.findings.rejected.get(&copy.id).copied())
     }
@@ -107,8 +106,9 @@ impl RemoteLog {
             .filter(move |segment| segment.state == State::CopyFinished && segment.offsets.start <= offset)
     }
 
-    /// Lists the remote segments of `log` from an offset on, each with the offsets that it
-    /// contributes. Offsets that no segment has are left out.
+    /// Iterates over the remote segments that hold `log`'s records from offset `from` on. Segments
+    /// may overlap, so each comes with the offset range to read from it. Offsets that no segment
+    /// holds are skipped.
     pub fn stretches<'a, S: LogStore>(
         &'a self,
         log: &'a Log<S>,
@@ -153,10 +153,9 @@ impl RemoteLog {
         self.copies(log).last().map_or(log.local_log_start_offset(), |segment| segment.offsets.end)
     }
 
-    /// Returns the lowest possible start offset of `log`, given the local and remote segments that
-    /// still exist. The start offset recorded in `log` may be lower, if it comes from an old
-    /// checkpoint, or if the last leader deleted segments before its followers learned the new
-    /// start.
+    /// Returns a lower bound for the log start offset, from the local and remote segments that
+    /// still exist. It corrects a start offset in `log` that is too low. That happens with an old
+    /// checkpoint, or when a leader deletes segments before its followers learn the new start.
     pub fn first_offset<S: LogStore>(&self, log: &Log<S>) -> i64 {
         // The epochs are trimmed at once when the log start moves. Segments that are only missing
         // from the metadata prove nothing, and a higher start would have their objects deleted.
@@ -175,8 +174,8 @@ impl RemoteLog {
         first.min(trimmed_to.max(self.deleted_below))
     }
 
-    /// Returns the lowest start offset of the completely uploaded segments, or `end` if none starts
-    /// below that.
+    /// Returns the first offset of the segments that are fully uploaded to remote storage. Returns
+    /// `end` if no such segment starts below `end`.
     pub fn first_copied(&self, end: i64) -> i64 {
         let copies = self.segments.values().filter(|copy| copy.state == State::CopyFinished);
         copies.map(|copy| copy.offsets.start).fold(end, i64::min)
@@ -210,7 +209,8 @@ impl RemoteLog {
         (!falling.is_empty()).then_some(epochs)
     }
 
-    /// Returns the bytes of `log` in the remote store. Each offset counts once.
+    /// Estimates the size of `log` in remote storage, in bytes. Where segments overlap, each offset
+    /// is counted only once.
     pub fn size<S: LogStore>(&self, log: &Log<S>) -> u64 {
         self.stretches(log, log.log_start_offset())
             .map(|(offsets, segment)| estimate_bytes(segment, offsets))
@@ -235,8 +235,8 @@ impl RemoteLog {
     }
 
     /// Lists the remote segments that the leader of `log` may delete: those below the log start
-    /// offset, and those whose deletion has begun. An unfinished upload is not deleted any sooner,
-    /// since an earlier leader may yet finish it and its objects may yet arrive.
+    /// offset, and those whose deletion has begun. The same rule holds for unfinished uploads,
+    /// since an earlier leader may still be completing them.
     pub fn obsolete<S: LogStore>(&self, log: &Log<S>) -> impl Iterator<Item = &RemoteSegment> {
         let start = log.log_start_offset();
         self.segments
@@ -245,9 +245,9 @@ impl RemoteLog {
     }
 }
 
-/// Lower bounds on a tiered log's size in bytes, measured from each segment's start offset to the
-/// log's end. Only the sizes of whole segments are known, so where two segments overlap, only one
-/// is counted.
+/// A map from each segment's start offset to the least number of bytes that the tiered log holds
+/// from there on. It is only a lower bound because remote segments may overlap, in which case just
+/// one is counted.
 struct SizeLowerBounds(BTreeMap<i64, u64>);
 
 impl SizeLowerBounds {
@@ -274,15 +274,17 @@ impl SizeLowerBounds {
     }
 }
 
-/// Tells whether the segment and `log` have the same record at `offset`, by its leader epoch. An
-/// unknown epoch counts as a match.
+/// Tells whether the local `log` and a remote `segment` agree on the leader epoch at `offset`, and
+/// so hold the same record there. An unknown epoch counts as agreement. Returns false if `log` does
+/// not reach `offset`.
 fn epoch_matches<S: LogStore>(log: &Log<S>, segment: &RemoteSegment, offset: i64) -> bool {
     let epochs = log.leader_epochs().epoch_for_offset(offset).zip(segment.epochs.epoch_for_offset(offset));
     offset < log.log_end_offset() && epochs.is_none_or(|(own, remote)| own == remote)
 }
 
-/// Compares a remote segment with the local `log` by leader epoch, from the offset `start` on.
-/// Returns a later offset up to which they are known to match, or `None` if they differ at `start`.
+/// Returns the end of an offset range from `start` in which a remote segment and the local `log`
+/// agree, judging by leader epochs. They may agree beyond it too. Returns `None` if they differ at
+/// `start`.
 fn common_end<S: LogStore>(log: &Log<S>, segment: &RemoteSegment, start: i64) -> Option<i64> {
     if epoch_matches(log, segment, segment.offsets.end - 1) {
         return Some(segment.offsets.end);

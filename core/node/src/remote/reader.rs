@@ -167,9 +167,9 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         found.map(Some).ok_or_else(|| Unready::Failed(format!("no remote segment has the offset {offset}")))
     }
 
-    /// Returns the downloaded part of a remote segment that holds the first batch at or after
-    /// `offset`. Also returns the segment and the range of offsets that are read from it. Returns
-    /// `None` if the next batch is in the local log.
+    /// Finds the downloaded chunk of a remote segment that holds the first batch at or after
+    /// `offset`. Returns the offsets that the segment serves, the segment and the chunk, or `None`
+    /// if that batch is in the local log.
     fn chunk(
         &mut self,
         mut offset: i64,

@@ -112,8 +112,9 @@ impl SegmentEvent {
     }
 }
 
-/// Builds a segment from its metadata record and Ottla's record header; `None` if its offsets or
-/// size are invalid.
+/// Builds a remote segment's description from its `__remote_log_metadata` record. `header` reads
+/// the extras that Ottla keeps in a record header, such as checksums. Returns `None` if the offsets
+/// or size are invalid.
 pub(crate) fn segment_from_record(
     mut record: RemoteLogSegmentMetadataRecord,
     mut header: Decoder,

@@ -65,7 +65,8 @@ impl VerificationResults {
 
 #[doc(hidden)]
 impl RemoteSegment {
-    /// Checks a local segment before its upload: the batches, and that the indexes fit them.
+    /// Verifies a local segment before its upload to tiered storage. Its batches must be intact,
+    /// and `indexes` must agree with them. `read` returns a byte range of the segment's log file.
     pub fn check_files(
         &self,
         name: &str,
@@ -115,8 +116,8 @@ impl RemoteSegment {
         BatchCheck::new(self.offsets.clone(), self.size, CHUNK_BYTES_MAX)
     }
 
-    /// Ends the check of a segment's batches, and fails on damage outside the offsets already known
-    /// to be lost.
+    /// Finishes verifying the remote segment's batches. Fails on any corruption outside the offset
+    /// ranges already recorded as lost. `name` identifies the segment in the error.
     fn finish_check(&self, name: &str, check: BatchCheck) -> Result<(), StoreFailure> {
         let is_lost_anyway = |offsets: &Range<i64>| {
             self.lost_offsets.iter().any(|lost| lost.start <= offsets.start && offsets.end <= lost.end)
@@ -138,9 +139,9 @@ impl RemoteSegment {
     }
 }
 
-/// Tells whether a segment's `indexed` aborted transactions match those `derived` by reading its
-/// batches from offset `start` on. A transaction that began before `start` may be missing from
-/// `derived`, or have another first offset there.
+/// Tells whether a segment's index of aborted transactions (`indexed`) agrees with a scan of its
+/// batches (`derived`). The scan begins at offset `start`, so it may miss a transaction that began
+/// earlier, or give it a different first offset.
 fn aborted_transactions_match(start: i64, mut indexed: Vec<AbortedTxn>, derived: &[AbortedTxn]) -> bool {
     let began_earlier = |entry: &AbortedTxn| (0..start).contains(&entry.first_offset);
     indexed.retain(|entry| {

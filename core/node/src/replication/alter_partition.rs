@@ -59,13 +59,14 @@ impl AlterPartitions {
         self.waiting.insert(proposal.partition, proposal);
     }
 
-    /// Tells whether proposals are queued and no request is in flight.
+    /// Tells whether an AlterPartition request should be sent now: ISR changes are queued, and no
+    /// request is in flight.
     pub fn is_due(&self) -> bool {
         self.in_flight.is_empty() && !self.waiting.is_empty()
     }
 
-    /// Builds one request of version [`ALTER_PARTITION_VERSION`] from all queued proposals. Returns
-    /// `None` if there are none, or while a request is in flight.
+    /// Builds one request of version [`ALTER_PARTITION_VERSION`] from all queued ISR changes.
+    /// Returns `None` if there are none, or while a request is in flight.
     pub fn next_request(&mut self, broker_id: i32, broker_epoch: i64) -> Option<AlterPartitionRequest> {
         if !self.is_due() {
             return None;
@@ -91,9 +92,9 @@ impl AlterPartitions {
         Some(AlterPartitionRequest { broker_id, broker_epoch, topics })
     }
 
-    /// Handles the controller's AlterPartition response, if any, and returns the result of each
-    /// proposal that it covers. The others are queued again, as when the request was refused as a
-    /// whole, reached the wrong node or was lost.
+    /// Returns the result of each ISR change that the controller's AlterPartition response covers.
+    /// Unanswered changes are queued for resending, as when the request was refused as a whole,
+    /// reached the wrong node or was lost (`None`).
     pub fn answered(&mut self, response: Option<&AlterPartitionResponse>) -> Vec<IsrAnswer> {
         let mut asked: BTreeMap<TopicIdPartition, IsrProposal> = std::mem::take(&mut self.in_flight)
             .into_iter()

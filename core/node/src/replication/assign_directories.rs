@@ -30,7 +30,8 @@ impl DirectoryAssignments {
         self.waiting.insert(partition, directory);
     }
 
-    /// Tells whether assignments are queued and no request is in flight.
+    /// Tells whether an AssignReplicasToDirs request should be sent: assignments are queued, and no
+    /// request is in flight.
     pub fn is_due(&self) -> bool {
         self.in_flight.is_empty() && !self.waiting.is_empty()
     }
@@ -77,8 +78,8 @@ impl DirectoryAssignments {
         })
     }
 
-    /// Handles the controller's response; `None` if there was none. Assignments that it has not
-    /// accepted are queued again.
+    /// Handles the controller's response to AssignReplicasToDirs. Assignments that were not
+    /// accepted are queued again, as all are if no response arrived.
     pub fn answered(&mut self, response: Option<&AssignReplicasToDirsResponse>) {
         let mut asked = std::mem::take(&mut self.in_flight);
         let settled = response.filter(|response| response.error_code == ErrorCode::None.code());

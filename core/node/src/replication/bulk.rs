@@ -15,21 +15,21 @@ const QUIET_MS: i64 = 10_000;
 pub(crate) struct BulkReplicas(BTreeMap<TopicIdPartition, Instant>);
 
 impl BulkReplicas {
-    /// Tells whether the follower replica uses the separate fetcher for replicas with large fetch
-    /// responses.
+    /// Tells whether this follower replica fetches in bulk. Such replicas use a second fetcher, so
+    /// that their large responses do not delay other partitions.
     pub fn contains(&self, id: TopicIdPartition) -> bool {
         self.0.contains_key(&id)
     }
 
-    /// Stops treating a follower replica as high-volume, that is, as one whose large fetches must
-    /// not delay other partitions.
+    /// Removes a partition from the set of high-volume replicas, which are fetched separately so
+    /// that they do not delay other partitions.
     pub fn remove(&mut self, id: TopicIdPartition) {
         self.0.remove(&id);
     }
 
-    /// Notes that a replica has fetched `bytes` in one response, and returns whether it must change
-    /// fetchers. A large response moves it to the bulk fetcher. It moves back after `QUIET_MS`
-    /// without one.
+    /// Notes that a follower replica got `bytes` in one Fetch response, and returns whether it must
+    /// switch fetchers. A large response moves it to a separate bulk fetcher, so that it does not
+    /// delay other replicas. It moves back after `QUIET_MS` without a large response.
     pub fn record(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) -> bool {
         if bytes >= BULK_BYTES {
             return self.0.insert(id, now).is_none();

@@ -81,9 +81,8 @@ enum State {
     Asking(i64),
 }
 
-/// An offset that a follower has looked up at its leader with ListOffsets. It is the log's start,
-/// the log's end, or the last offset that the follower need not fetch because remote storage has
-/// it.
+/// The leader's answer to a follower's ListOffsets request: the log start offset, the log end
+/// offset, or the last offset that the follower can skip because it is in remote storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderEnd {
     /// The first offset.
@@ -126,8 +125,9 @@ impl Fetcher {
         self.leave_fetch_behind();
     }
 
-    /// Abandons the Fetch in flight, if any. The fetcher then switches between its two connections
-    /// to the leader, each of which has its own fetch session.
+    /// Abandons the Fetch in flight, if any, so that a new Fetch can be sent at once. The old
+    /// request still blocks its connection, so the fetcher switches to its other connection to the
+    /// leader, with a fresh fetch session.
     fn leave_fetch_behind(&mut self) {
         if self.fetch.take().is_some() {
             std::mem::swap(&mut self.session, &mut self.left_behind);
@@ -136,7 +136,8 @@ impl Fetcher {
         }
     }
 
-    /// Returns which of the two connections to the leader carries the next Fetch.
+    /// Returns the connection on which to send the next Fetch. The fetcher has two connections to
+    /// the leader, and switches to the other when it abandons a Fetch in flight.
     pub fn lane(&self) -> Lane {
         if self.is_second_link { Lane::Coordination } else { Lane::Data }
     }
@@ -154,7 +155,8 @@ impl Fetcher {
         self.partitions.is_empty()
     }
 
-    /// Notes that a replica's fetch position has changed.
+    /// Marks a partition's fetch position as changed, so that the fetch session with the leader is
+    /// updated. Also stops waiting for the partition's disk sync.
     pub fn changed(&mut self, id: TopicIdPartition) {
         if self.partitions.contains_key(&id) {
             self.changed.insert(id);
@@ -162,17 +164,16 @@ impl Fetcher {
         self.stop_awaiting(id);
     }
 
-    /// Delays the next Fetch until the replica `id` has synced to disk, as [`Fetcher::changed`]
-    /// reports, or at the latest until `until`. An earlier Fetch would omit that replica and could
-    /// wait at the leader for new data. The leader would then learn late that the replica has its
-    /// records.
+    /// Delays the next Fetch until the replica `id` has synced to disk and its new position is
+    /// reported, but not beyond `until`. A Fetch sent sooner would omit that replica and might
+    /// long-poll at the leader. That would delay telling the leader how far the replica has got.
     pub fn await_sync(&mut self, id: TopicIdPartition, until: Instant) {
         self.syncing.insert(id);
         self.retry_at = Some(until);
     }
 
-    /// Stops waiting for the partition's disk sync. Fetching resumes once no partition's sync is
-    /// awaited.
+    /// Stops delaying the next Fetch for this partition's disk sync. The follower fetches again
+    /// once it waits for no partition's sync.
     fn stop_awaiting(&mut self, id: TopicIdPartition) {
         if self.syncing.remove(&id) && self.syncing.is_empty() {
             self.retry_at = None;
@@ -238,8 +239,9 @@ impl Fetcher {
         self.set_state(id, State::Asking(EARLIEST_TIMESTAMP));
     }
 
-    /// Queues a lookup of the leader's local log start offset. With `skips_copied`, it looks up the
-    /// last offset copied to remote storage instead (KIP-1023).
+    /// Queues a ListOffsets lookup of where a follower of a tiered partition should start its log.
+    /// Normally it asks for the leader's local log start offset. With `skips_copied`, it asks for
+    /// the last offset uploaded to remote storage (KIP-1023).
     pub(crate) fn queue_offset_lookup(&mut self, id: TopicIdPartition, skips_copied: bool) {
         self.set_state(
             id,
@@ -297,13 +299,13 @@ impl Fetcher {
         self.fetch = Some(id);
     }
 
-    /// Tells whether a Fetch is in flight and the fetcher has no other request to send meanwhile.
+    /// Tells whether the replica fetcher has nothing to do but wait for its Fetch response.
     pub(crate) fn only_waits(&self) -> bool {
         self.fetch.is_some() && self.asking.is_empty()
     }
 
-    /// Tells whether an incremental fetch session is established, so the leader has responded since
-    /// the last failure.
+    /// Tells whether the fetcher has an incremental fetch session with the leader. If it does, the
+    /// leader has responded since the last failure.
     pub fn is_in_session(&self) -> bool {
         !self.session.is_full()
     }
@@ -357,7 +359,8 @@ impl Fetcher {
         self.retry_at = Some(now.plus_ms(i64::from(config.replica_fetch_backoff_ms)));
     }
 
-    /// Resumes fetching a partition after a success, and resets its backoff.
+    /// Resets a partition's backoff after a successful response from its leader, so that fetching
+    /// resumes.
     pub fn went_well(&mut self, id: TopicIdPartition) {
         match self.partitions.get(&id) {
             Some(State::Fetching) => _ = self.changed.insert(id),
@@ -366,9 +369,10 @@ impl Fetcher {
         }
     }
 
-    /// Builds the next ListOffsets request to the leader, and returns it with the partitions that
-    /// it covers. A request asks for only one kind of offset, such as earliest or latest. Returns
-    /// `None` if no partition waits or a lookup is in flight.
+    /// Builds the follower's next ListOffsets request, and returns it with the partitions that it
+    /// covers. All of them want the same kind of offset, such as the earliest. `name` gives a
+    /// partition's name and leader epoch. Returns `None` if nothing is wanted or a lookup is in
+    /// flight.
     pub fn next_lookup(
         &self,
         me: ReplicaIdentity,
@@ -402,7 +406,8 @@ impl Fetcher {
         (!ids.is_empty()).then_some((request, ids))
     }
 
-    /// Records the id and the partitions of the ListOffsets request that was sent.
+    /// Remembers the id and partitions of a ListOffsets request sent to the leader, for matching
+    /// its response.
     pub fn asked(&mut self, id: RequestId, partitions: Vec<TopicIdPartition>) {
         self.lookup = Some((id, partitions));
     }
@@ -412,9 +417,9 @@ impl Fetcher {
         self.lookup.as_ref().is_some_and(|(asked, _)| *asked == id)
     }
 
-    /// Handles the leader's ListOffsets response; `response` is `None` if there was none. Returns
-    /// the offset found for each partition that is still waiting for one, or `None` where the
-    /// lookup failed.
+    /// Completes the follower's pending ListOffsets request to the leader. Returns each waiting
+    /// partition with its offset, or with `None` if its lookup failed. `response` is `None` if no
+    /// response arrived, and `name` maps a partition's id to its name.
     pub fn found(
         &mut self,
         response: Option<&ListOffsetsResponse>,

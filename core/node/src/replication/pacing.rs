@@ -16,8 +16,8 @@ use crate::metadata::{MetadataImage, Published};
 const CREDIT_SECONDS: f64 = 0.5;
 const PAUSE_MS_MAX: i64 = 1_000;
 
-/// The throttle for replicas that reassignments are adding to this broker while the balancer is
-/// active.
+/// A shared limit on the rate at which this broker's new replicas catch up during reassignments. It
+/// applies only while the automatic cluster balancer is active.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pacing {
     /// Bytes a second, which the replicas share. `None` while the balancer has no goal.
@@ -37,7 +37,8 @@ struct Pace {
 }
 
 impl Pacing {
-    /// Updates the throttled replicas and their rate from newly published metadata.
+    /// Updates the balancer's replication throttle from new metadata: its rate, and the replicas
+    /// that it covers, which are those being reassigned to this broker.
     pub(crate) fn follow(&mut self, Published { image, delta, .. }: &Published, in_force: &BrokerConfig) {
         let changed = delta.partitions_changed.iter().flat_map(|(&topic_id, all)| {
             all.iter().map(move |&partition| TopicIdPartition { topic_id, partition })
@@ -50,9 +51,9 @@ impl Pacing {
         self.rate = is_paced.then_some(in_force.confluent_balancer_throttle_bytes_per_second);
     }
 
-    /// Counts a fetch of `bytes`, for the offsets from `start` to `end`, against the replica's
-    /// limit on its catch-up rate. Data that only keeps up with the leader's rising
-    /// `high_watermark` is not counted.
+    /// Charges a fetch of `bytes`, covering the offsets `start` to `end`, to a replica's catch-up
+    /// rate limit. Only progress on the backlog counts: the data newly produced to the leader,
+    /// estimated from the rise in `high_watermark`, is deducted.
     pub(crate) fn record(
         &mut self,
         now: Instant,
@@ -83,15 +84,16 @@ impl Pacing {
         (ms > 0).then_some(ms.min(PAUSE_MS_MAX))
     }
 
-    /// Returns each replica's share of the rate, in bytes a second; `None` if nothing is throttled.
+    /// Returns the replication throttle rate divided evenly among the throttled replicas, in bytes
+    /// per second; `None` if nothing is throttled.
     fn rate_per_replica(&self) -> Option<f64> {
         Some(self.rate? as f64 / self.replicas.len() as f64)
     }
 }
 
 impl Pace {
-    /// Returns how many more bytes the replica has fetched by `now` than `rate`, in bytes per
-    /// second, allows. A negative result is unused allowance.
+    /// Returns by how many bytes the replica exceeds its replication throttle at `now`. `rate` is
+    /// in bytes per second. A negative result is unused allowance.
     fn ahead_at(&self, now: Instant, rate: f64) -> f64 {
         (self.ahead - rate * now.ms_since(self.at) as f64 / 1e3).max(self.ahead.min(-rate * CREDIT_SECONDS))
     }

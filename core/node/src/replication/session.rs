@@ -28,13 +28,15 @@ impl Session {
         self.epoch == INITIAL_EPOCH
     }
 
-    /// Returns the position last sent for a partition.
+    /// Returns the fetch position that this follower last sent to the leader for partition `id`, in
+    /// this incremental fetch session.
     pub(super) fn position(&self, id: TopicIdPartition) -> Option<FetchPosition> {
         self.partitions.get(&id).copied()
     }
 
-    /// Adds to `request` the partitions whose position has changed, and those to forget. Returns
-    /// false if there is nothing to fetch.
+    /// Fills in the next Fetch request of this incremental fetch session. `changed` gives each
+    /// partition's new position, or `None` to remove the partition from the session. Returns
+    /// `false` if the session has no partitions left.
     pub(super) fn fill_request(
         &mut self,
         request: &mut FetchRequest,
@@ -66,7 +68,8 @@ impl Session {
         true
     }
 
-    /// Updates the session's id and epoch from a response.
+    /// Updates the incremental fetch session's id and epoch from the leader's response. An error
+    /// resets the session.
     pub(super) fn answered(&mut self, response: &FetchResponse) {
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) if response.session_id == NO_SESSION => *self = Self::default(),

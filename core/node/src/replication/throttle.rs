@@ -108,8 +108,9 @@ impl Throttle {
         }
     }
 
-    /// Returns how long the replication throttle delays this partition's replica outside the ISR,
-    /// in ms. Returns `None` if the partition is not throttled or the rate is within the limit.
+    /// Returns how many ms replication of partition `id` must pause to stay within the throttle
+    /// rate, which applies only to out-of-sync replicas. Returns `None` if the partition is not
+    /// throttled or the rate is within the limit.
     pub fn pause_ms(&mut self, now: Instant, id: TopicIdPartition) -> Option<i64> {
         let rate = self.rate.filter(|_| self.concerns(id))?;
         self.purge(now);
@@ -127,7 +128,9 @@ impl Throttle {
     }
 }
 
-/// Returns a broker's replicas that the topic setting `key` names, by `*` or by `partition:broker`.
+/// Returns the partitions whose replication is throttled on `broker`, by topic id. `key` is the
+/// topic setting to read, such as `leader.replication.throttled.replicas`, which holds `*` or
+/// `partition:broker` pairs.
 fn throttled_replicas(image: &MetadataImage, key: &str, broker: i32) -> BTreeMap<Uuid, Partitions> {
     let is_topic = |resource: &ConfigResource| resource.kind == ConfigResourceType::Topic.code();
     let named = image.configs.resources.iter().filter(|(resource, _)| is_topic(resource));

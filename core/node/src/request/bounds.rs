@@ -28,9 +28,9 @@ pub(crate) fn check_names(request: &dyn Struct) -> Result<(), String> {
     }
 }
 
-/// Estimates the extra bytes that a request's long names would take if they were copied for each
-/// list element nested under them. Only a name's length beyond `USUAL_NAME_BYTES` counts.
-/// `inherited` is that excess for the names in the enclosing structures.
+/// Estimates the extra memory that a request's long names could cost when copied, as a topic name
+/// is for each of its partitions. Only the bytes of a name beyond `USUAL_NAME_BYTES` count.
+/// `inherited` is the sum of such bytes in the enclosing structures.
 fn long_name_bytes(structure: &dyn Struct, inherited: usize) -> usize {
     let fields = || structure.schema().fields.iter().enumerate();
     let excess = fields().fold(inherited, |sum, (at, field)| match structure.get(at) {
@@ -50,9 +50,9 @@ fn long_name_bytes(structure: &dyn Struct, inherited: usize) -> usize {
     bytes.fold(0, usize::saturating_add)
 }
 
-/// Returns a copy of a response with its error messages cut to the size limit, or `None` if their
-/// total is within `MESSAGE_BYTES_MAX`. Only the first errors keep a message; clients show the
-/// standard one for the rest.
+/// Shrinks a response whose error messages together exceed `MESSAGE_BYTES_MAX`, and returns `None`
+/// for any other. In the returned copy only the first errors keep a message; clients show the
+/// standard text for the rest.
 pub(crate) fn with_fewer_messages<M: Struct + Default>(answer: &M, version: i16) -> Option<M> {
     (message_bytes(answer) > MESSAGE_BYTES_MAX).then(|| {
         let mut shorter = M::default();
@@ -77,8 +77,9 @@ fn message_bytes(structure: &dyn Struct) -> usize {
     bytes.fold(0, usize::saturating_add)
 }
 
-/// Copies a response's value recursively, truncating overlong error messages and dropping those
-/// beyond a total of `MESSAGE_BYTES_MAX`. `bytes` is the total length of the messages so far.
+/// Deep-copies a response, or a part of it, while limiting the size of its error messages. A long
+/// message is truncated. `bytes` keeps the messages' running total; once that passes
+/// `MESSAGE_BYTES_MAX`, further messages are dropped.
 fn copy_truncating_messages(to: Mut<'_>, from: Ref<'_>, version: i16, bytes: &mut usize) {
     match (to, from) {
         (Mut::Optional(to), Ref::Null) => to.clear(),
@@ -116,8 +117,9 @@ fn copy_truncating_messages(to: Mut<'_>, from: Ref<'_>, version: i16, bytes: &mu
     }
 }
 
-/// Returns an error message, truncated if it is too long, and adds its length to the running total
-/// `bytes`. Returns `None` once that total exceeds `MESSAGE_BYTES_MAX`.
+/// Limits the error text in a response. Returns `message`, truncated if it is too long, and adds
+/// its length to `bytes`, the response's total so far. Returns `None` once that total exceeds
+/// `MESSAGE_BYTES_MAX`.
 fn truncate_message(message: &Str, bytes: &mut usize) -> Option<Str> {
     let message = match message.len() {
         ..=STRING_BYTES_MAX => message.clone(),

@@ -48,8 +48,9 @@ pub fn is_forwardable(api: ApiKey) -> bool {
     FORWARDABLE.contains(&api)
 }
 
-/// Unwraps an envelope into the inner request and its original sender's context. `correlation_id`
-/// is the envelope's.
+/// Extracts the client's request from an Envelope request, in which a broker has forwarded it. Also
+/// returns a context with the original client's principal and address. `correlation_id` is that of
+/// the Envelope request.
 pub fn open(
     asked: EnvelopeRequest,
     correlation_id: i32,
@@ -94,7 +95,8 @@ pub fn seal<R: Request>(request: &R, version: i16, context: &RequestContext) -> 
     })
 }
 
-/// Wraps a response frame or an error in the frame of an Envelope response.
+/// Encodes the Envelope response to a forwarded request. `inner` is that request's own response
+/// frame, or an error. Returns `None` if encoding fails.
 pub fn close(correlation_id: i32, inner: Result<Bytes, ErrorCode>) -> Option<Encoder> {
     let response = match inner {
         // Without its length.

@@ -9,8 +9,8 @@ use ottla_base::tree::BTreeMap;
 /// The most times that one request gets a response for the same name.
 pub(crate) const MENTIONS_MAX: usize = 2;
 
-/// The number of times that a request has named each key so far, across several of its lists. It
-/// limits how often a repeated name is answered.
+/// A count of how often one request names each key, such as a topic. It caps the answers to a
+/// repeated name, so that a small request cannot produce a huge response.
 #[derive(Debug)]
 pub(crate) struct Mentions<K>(BTreeMap<K, usize>);
 
@@ -20,8 +20,8 @@ impl<K: Ord> Mentions<K> {
         Self(BTreeMap::new())
     }
 
-    /// Counts one more occurrence of `key` in the request. Returns whether it is among the first
-    /// `MENTIONS_MAX`, and so is to be answered.
+    /// Counts a mention of `key` in a request, and tells whether to answer it. Only the first
+    /// `MENTIONS_MAX` mentions are answered, so that repeating a name cannot inflate the response.
     pub fn admit(&mut self, key: K) -> bool {
         let count = self.0.entry(key).or_insert(0);
         *count = count.saturating_add(1);

@@ -110,7 +110,7 @@ impl Validator {
     }
 }
 
-/// Parses a client's first message into the authorization id and the token.
+/// Parses a client's first SASL/OAUTHBEARER message into its authorisation id and bearer token.
 pub(super) fn parse_message(message: &str) -> Option<(&str, &str)> {
     let (acts_as, pairs) = message.strip_prefix("n,")?.split_once(",\u{1}")?;
     let (scheme, token) =

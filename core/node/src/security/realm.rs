@@ -71,7 +71,7 @@ pub(crate) struct Rejection {
 }
 
 impl Rejection {
-    /// Creates a rejection with this message for the client.
+    /// Creates an authentication failure with this message for the client.
     pub fn saying(sentence: impl Into<String>) -> Self {
         Self { sentence: Some(sentence.into()), cause: None }
     }
@@ -134,8 +134,9 @@ impl Realm {
         self.validator.as_ref().is_some_and(Validator::is_unsigned)
     }
 
-    /// Checks a name and password, for protocols without SASL. Returns the mechanism that accepts
-    /// them, if any.
+    /// Checks a user name and password against the listener's PLAIN and SCRAM credentials, for
+    /// logins that do not use SASL, such as HTTP's. Returns the mechanism whose credentials match,
+    /// if any.
     pub fn check_password(&self, image: &MetadataImage, name: &str, password: &str) -> Option<Mechanism> {
         self.mechanisms().find(|mechanism| match *mechanism {
             Mechanism::Plain => self.is_password(name, password),

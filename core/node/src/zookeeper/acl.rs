@@ -17,7 +17,7 @@ pub const DELETE: i32 = 8;
 pub const ADMIN: i32 = 16;
 const ALL: i32 = READ | WRITE | CREATE | DELETE | ADMIN;
 
-/// An identity within an authentication scheme.
+/// A ZooKeeper ACL identity: an authentication scheme and a name within it, such as `world:anyone`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Id {
     pub scheme: String,
@@ -36,10 +36,12 @@ pub struct Acl {
 pub type Acls = Arc<[Acl]>;
 
 impl Id {
+    /// Creates the identity in a ZooKeeper ACL, such as the id `anyone` of the scheme `world`.
     pub fn new(scheme: &str, id: impl Into<String>) -> Self {
         Self { scheme: scheme.to_owned(), id: id.into() }
     }
 
+    /// Decodes the identity in a ZooKeeper ACL: a scheme and an id, such as `world` and `anyone`.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(Self { scheme: reader.string()?.to_owned(), id: reader.string()?.to_owned() })
     }
@@ -49,7 +51,8 @@ impl Id {
         writer.string(&self.scheme).string(&self.id);
     }
 
-    /// Returns the user name that whoAmI reports.
+    /// Returns this ZooKeeper identity's user name, for a `whoAmI` response. For a `digest`
+    /// identity, `user:hash`, the hash is left out.
     pub fn user(&self) -> &str {
         match self.scheme.as_str() {
             "digest" => self.id.split(':').next().unwrap_or_default(),
@@ -89,10 +92,10 @@ impl Acl {
         Ok(Self { perms: reader.int()?, id: Id::read(reader)? })
     }
 
-    /// Reads the ACL entries in a ZooKeeper client's request. A null scheme or id counts as empty,
-    /// since the kazoo client sends a null id for `auth`. As in Apache ZooKeeper, it fails if the
-    /// scheme needs an id that is null, or if an entry with a null could duplicate an earlier
-    /// entry.
+    /// Reads the ACL entries of a ZooKeeper request. A null scheme or id is read as empty, since
+    /// the Python client kazoo sends a null id for `auth`. As in Apache ZooKeeper, two cases fail:
+    /// a null id for `world`, `digest` or `ip`, and a null in an entry that could duplicate an
+    /// earlier entry.
     pub fn read_asked(reader: &mut Reader<'_>) -> Result<Vec<Self>, Malformed> {
         let mut asked: Vec<Self> = Vec::new();
         reader.vector(|reader| {
@@ -139,8 +142,9 @@ pub fn check(acls: &[Acl], perms: i32, ids: &[Id]) -> Result<(), Code> {
     if acls.is_empty() || acls.iter().any(allows) { Ok(()) } else { Err(Code::NoAuth) }
 }
 
-/// Validates a requested ACL, drops duplicates, and replaces `auth` by the client's digest
-/// identities.
+/// Validates the ACL entries that a ZooKeeper client requests, and drops duplicates. The scheme
+/// `auth` means "whoever I am logged in as", so such an entry is expanded to the client's `digest`
+/// identities in `ids`.
 pub fn resolve(asked: &[Acl], ids: &[Id]) -> Result<Acls, Code> {
     let mut resolved: Vec<Acl> = Vec::new();
     for (at, acl) in asked.iter().enumerate() {
@@ -163,7 +167,9 @@ pub fn resolve(asked: &[Acl], ids: &[Id]) -> Result<Acls, Code> {
     if resolved.is_empty() { Err(Code::InvalidAcl) } else { Ok(resolved.into()) }
 }
 
-/// Returns the identity that a client gains by sending `auth`, which may be null, for `scheme`.
+/// Handles ZooKeeper's `addauth`, and returns the identity that the client gains. The scheme
+/// `digest` derives it from the `user:password` in `auth`, and `ip` uses `host`. Any other scheme
+/// fails.
 pub fn authenticate(scheme: &str, auth: Option<&[u8]>, host: &str) -> Result<Id, Code> {
     match scheme {
         "digest" => {

@@ -32,7 +32,8 @@ pub fn reply(xid: i32, zxid: i64, body: Result<Writer, i32>) -> Bytes {
 }
 
 /// Encodes a ConnectResponse from a session's id, timeout and password. `None` tells the client
-/// that its session has expired.
+/// that its session has expired. `knows_read_only` says that the client expects the trailing
+/// `readOnly` field.
 pub fn connected(session: Option<(i64, i32, [u8; PASSWORD_BYTES])>, knows_read_only: bool) -> Bytes {
     let (id, timeout_ms, password) = session.unwrap_or_default();
     let mut frame = Writer::default();
@@ -50,8 +51,8 @@ pub fn event(zxid: i64, event: EventType, path: &str) -> Bytes {
     reply(NOTIFICATION, zxid, Ok(body))
 }
 
-/// Encodes the body of the response to a ZooKeeper write or `multi` request, from the result of
-/// each operation.
+/// Encodes the response body for a ZooKeeper write or `multi` request. `done` holds each
+/// operation's result.
 pub fn written(done: &[Done], is_multi: bool) -> Writer {
     let mut body = Writer::default();
     for one in done {
@@ -195,8 +196,9 @@ pub fn read(
     Ok(body)
 }
 
-/// Returns the watch to restore for a reconnecting client, given the znode's current stat in `now`.
-/// If the watch would have fired after the zxid `since`, returns the missed event as `Err`.
+/// Decides what becomes of the watch `was` when its ZooKeeper client reconnects, having last seen
+/// the zxid `since`. `now` is the znode's current stat, if it exists. Returns `Ok` with the watch
+/// to register again, or `Err` with the event that the client missed.
 fn restore_watch(was: Rewatch, now: Option<Stat>, since: i64) -> Result<Kinds, EventType> {
     match (was, now) {
         (Rewatch::Data | Rewatch::Children, None) => Err(EventType::Deleted),

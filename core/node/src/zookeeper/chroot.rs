@@ -9,14 +9,15 @@ use super::request::{Body, Operation, Read, Request};
 use super::tree::Tree;
 use crate::config::zookeeper::CHROOT_MARK;
 
-/// Reads from the tree the ZooKeeper chroot path that the cluster's first broker was configured
-/// with, if any.
+/// Returns the cluster's ZooKeeper chroot, such as `/kafka`, if it has one. A special znode stores
+/// it, as the first broker was configured.
 pub fn of(tree: &Tree) -> Option<&str> {
     let data = tree.get(CHROOT_MARK)?.data.as_deref()?;
     std::str::from_utf8(data).ok().filter(|chroot| chroot.len() > 1 && chroot.starts_with('/'))
 }
 
-/// Strips the chroot from a request's paths. Returns whether any path had it.
+/// Removes the `chroot` prefix from a ZooKeeper request's paths. Returns whether any path had the
+/// prefix.
 pub fn leave(chroot: &str, request: &mut Request) -> bool {
     match &mut request.body {
         Body::Write { operations, .. } => {
@@ -44,7 +45,8 @@ fn any_exhaustive(answers: impl Iterator<Item = bool>) -> bool {
     answers.filter(|answer| *answer).count() > 0
 }
 
-/// Strips the chroot from a read's paths, and returns whether any had it.
+/// Removes the `chroot` prefix from the paths of a ZooKeeper read request. Returns whether any path
+/// had that prefix.
 fn strip_read_paths(chroot: &str, read: &mut Read) -> bool {
     match read {
         Read::Exists { path, .. }
@@ -75,7 +77,8 @@ fn strip(chroot: &str, path: &mut String) -> bool {
     true
 }
 
-/// Returns a path as a client with this chroot sees it.
+/// Prefixes a stored znode path with the client's `chroot`, if any. For example, `/brokers` becomes
+/// `/kafka/brokers`.
 pub fn shown(chroot: Option<&str>, path: &str) -> String {
     match chroot {
         Some(chroot) if path == "/" => chroot.to_owned(),
@@ -83,7 +86,7 @@ pub fn shown(chroot: Option<&str>, path: &str) -> String {
     }
 }
 
-/// Prefixes the created paths in a write's results with the chroot.
+/// Prefixes `chroot` to the path of each created znode in `done`, the results of a write.
 pub fn show(chroot: &str, done: &mut [Done]) {
     for one in done {
         if let Done::Created { path, .. } = one {

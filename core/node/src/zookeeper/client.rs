@@ -51,7 +51,8 @@ pub enum Phase {
     Open,
 }
 
-/// A request that was submitted to the leader, and whose response is still to be sent.
+/// A ZooKeeper client's request that was submitted to the quorum leader, and whose response has not
+/// been sent to the client yet.
 #[derive(Clone, Debug)]
 pub struct Written {
     /// The request number in the token that the outcome will carry.
@@ -124,8 +125,8 @@ impl Client {
         }
     }
 
-    /// Records a request as awaiting the ensemble leader's outcome. Returns the request number that
-    /// identifies that outcome.
+    /// Records that a request of this client has been waiting for the ZooKeeper leader from the
+    /// time `since`. Returns the number by which the leader's result is matched to the request.
     pub fn asked(&mut self, since: Instant, request: Asked) -> u64 {
         let number = self.next_write;
         self.next_write = number.saturating_add(1);
@@ -133,7 +134,8 @@ impl Client {
         number
     }
 
-    /// Stores the leader's outcome of the request with this number.
+    /// Stores the result that the quorum leader has returned for this client's pending request
+    /// `number`.
     pub fn answered(&mut self, number: u64, outcome: Outcome) {
         if let Some(written) = self.writes.iter_mut().find(|written| written.number == number) {
             written.outcome = Some(outcome);
@@ -149,7 +151,7 @@ impl Client {
         self.writes.pop_front_if(is_ready)
     }
 
-    /// Tells whether the client has sent nothing yet.
+    /// Tells whether the ZooKeeper client has yet to send its first message on this connection.
     pub fn is_stranger(&self) -> bool {
         self.phase == Phase::Stranger
     }
@@ -159,9 +161,9 @@ impl Client {
         self.waiting.len().saturating_add(self.writes.len())
     }
 
-    /// Tells whether this ZooKeeper client's last pending write is to a znode that represents
-    /// Kafka's metadata. The Kafka controller may have to carry out such a write, so the client's
-    /// later writes must wait.
+    /// Tells whether this ZooKeeper client's next write must wait for the Kafka controller. It must
+    /// if its latest pending write changes Kafka's metadata znodes, since the controller may have
+    /// to carry that out first.
     pub fn waits_for_controller(&self) -> bool {
         self.writes.back().is_some_and(|last| matches!(last.request, Asked::Write { is_kafkas: true, .. }))
     }
@@ -173,7 +175,8 @@ impl Client {
 }
 
 impl Counters {
-    /// Records a response that took `ms` milliseconds.
+    /// Updates the ZooKeeper server's statistics for a response to request `xid` that took `ms`
+    /// milliseconds.
     pub fn replied(&mut self, now: Now, ms: i64, xid: i32, zxid: i64) {
         (self.last_response, self.last_xid, self.last_zxid) = (now.monotonic.ms_since(Instant(0)), xid, zxid);
         self.latency.add(ms);
@@ -189,6 +192,7 @@ impl Latency {
         self.count = self.count.saturating_add(1);
     }
 
+    /// Returns the mean request latency in ms, or 0 if there were no requests.
     pub fn average(&self) -> f64 {
         self.total as f64 / f64::from(self.count.max(1))
     }

@@ -123,8 +123,8 @@ struct LiveSession {
 }
 
 impl Ask {
-    /// Tells whether this request writes to a znode that represents Kafka's metadata. Such a write
-    /// may need a decision by the Kafka controller.
+    /// Tells whether this ZooKeeper request writes to a znode that represents Kafka's metadata.
+    /// Such a write may need a decision by the Kafka controller.
     pub fn is_kafkas(&self) -> bool {
         matches!(self, Self::Write { operations, .. } if operations.iter().any(|one| one.as_kafkas().is_some()))
     }
@@ -146,8 +146,8 @@ impl Decisions {
         }
     }
 
-    /// Stores newly committed cluster metadata. If any client has a session, also queues the
-    /// matching updates to the znodes that mirror that metadata.
+    /// Takes newly committed Kafka metadata, and queues updates to the znodes that expose it to
+    /// ZooKeeper clients. The znodes are kept up to date only while some client has a session.
     pub fn publish(&mut self, tree: &Tree, metadata: Arc<Published>) {
         self.metadata = metadata;
         if let Some(before) = self.mirrored.take().filter(|_| !self.alive.is_empty()) {
@@ -167,14 +167,13 @@ impl Decisions {
         }
     }
 
-    /// Tells whether any changes to Kafka's metadata are still waiting to be mirrored into znodes
-    /// by `Ask::Mirror`.
+    /// Tells whether any changes to Kafka's metadata have yet to be copied into znodes.
     pub fn has_changes(&self) -> bool {
         !self.changes.is_empty()
     }
 
-    /// Turns the next queued changes of Kafka's metadata into a znode transaction; `None` if they
-    /// change nothing.
+    /// Builds the transaction that copies the next queued Kafka metadata changes into the ZooKeeper
+    /// tree. Returns `None` if they change no znode.
     fn mirror(&mut self, cx: &DecideCx<'_, Tree>) -> Option<Transaction> {
         let (mut draft, count) = (self.begin_transaction(cx), self.changes.len().min(MIRRORED_MAX));
         self.changes.drain(..count).for_each(|change| draft.mirror(change));
@@ -184,8 +183,9 @@ impl Decisions {
         draft.finish()
     }
 
-    /// Returns the Kafka controller requests that carry out a write to Kafka's znodes, or `None`
-    /// for an ordinary write. Fails if the write is not allowed.
+    /// Translates a write to a znode that mirrors Kafka's metadata, such as a topic's
+    /// configuration, into KRaft controller requests. Returns `None` if the write only needs to be
+    /// stored in the znode tree. Fails if it is not allowed.
     fn controller_requests_for(
         &self,
         tree: &Tree,
@@ -204,22 +204,25 @@ impl Decisions {
         }
     }
 
-    /// Extends a session's deadline, because its client is alive.
+    /// Restarts the timeout of the ZooKeeper session `id`, because its client has shown that it is
+    /// alive.
     pub fn heard(&mut self, now: Instant, id: i64) {
         if let Some(alive) = self.alive.get_mut(&id) {
             alive.until = now.plus_ms(alive.timeout_ms.into());
         }
     }
 
-    /// Starts a session's timeout, and binds the session to the requesting server.
+    /// Starts the expiry timer of the ZooKeeper session `id`. Also records the session's owner: the
+    /// ensemble server whose request is being handled.
     fn track_session(&mut self, now: Instant, id: i64, timeout_ms: i32) {
         let until = now.plus_ms(timeout_ms.into());
         self.alive.insert(id, LiveSession { server: self.server, timeout_ms, until });
         self.due.insert((until, id));
     }
 
-    /// Tells whether a session is bound to another server than the requesting one. Such a request
-    /// is refused, so that it cannot take effect after those sent to the new server.
+    /// Tells whether the ZooKeeper session `id` has moved away from the server that forwarded the
+    /// current request. The request is then refused, so that it cannot take effect after requests
+    /// sent through the new server.
     fn has_moved(&self, id: i64) -> bool {
         self.alive.get(&id).is_some_and(|alive| ![-1, self.server].contains(&alive.server))
     }
@@ -230,7 +233,8 @@ impl Decisions {
         Draft::new(cx.tip, zxid, cx.now.wall)
     }
 
-    /// Closes a session that expired or was closed by its client. Returns `None` if it is unknown.
+    /// Builds the ZooKeeper transaction that ends session `id`, which expired or was closed by its
+    /// client. Returns `None` if the session is unknown.
     fn close(&mut self, cx: &DecideCx<'_, Tree>, id: i64) -> Option<Transaction> {
         self.alive.remove(&id);
         cx.tip.session(id)?;
@@ -239,8 +243,9 @@ impl Decisions {
         draft.finish()
     }
 
-    /// Tries out a ZooKeeper session's write operations, which succeed or fail together. Returns
-    /// the transaction to append to the log, if any, and the response.
+    /// Decides the outcome of a ZooKeeper session's write operations by running them on a copy of
+    /// the znode tree. They succeed or fail together. Returns the transaction to append to the log,
+    /// if any, and the response.
     fn write(
         &mut self,
         cx: &DecideCx<'_, Tree>,

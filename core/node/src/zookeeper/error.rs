@@ -55,8 +55,8 @@ impl Code {
         ALL.into_iter().find(|code| code.number() == number)
     }
 
-    /// Tells whether the client has to reconnect: a write's outcome is unknown, or its session is
-    /// on another server.
+    /// Tells whether this ZooKeeper error forces the client to reconnect. That holds for
+    /// `ConnectionLoss`, where a write's outcome is unknown, and for `SessionMoved`.
     pub const fn ends_connection(self) -> bool {
         matches!(self, Self::ConnectionLoss | Self::SessionMoved)
     }

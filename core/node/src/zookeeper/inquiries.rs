@@ -58,8 +58,8 @@ pub enum NextStep {
 }
 
 impl ControllerRequests {
-    /// Returns the token for a new controller request, and remembers the step that follows its
-    /// response.
+    /// Registers a pending request from the ZooKeeper service to the controller, and returns the
+    /// token that identifies its response. `then` is what to do when that response arrives.
     fn begin(&mut self, then: NextStep) -> Token {
         self.next = self.next.saturating_add(1);
         self.open.insert(self.next, then);
@@ -157,14 +157,14 @@ impl<S: LogStore> ZooKeeper<S> {
         self.route_outcome(cx, token, outcome);
     }
 
-    /// Tells whether this node is the active Kafka controller. If so, the ZooKeeper server sees the
-    /// metadata changes made by a controller request before it gets the response.
+    /// Tells whether this node is the active Kafka controller. If so, its ZooKeeper server need not
+    /// wait for the metadata to catch up after a controller request.
     fn has_active_controller(&self) -> bool {
         self.replica.metadata().leader_id == self.config.node_id
     }
 
-    /// Responds to the writes to Kafka's znodes that waited for this node's metadata to catch up,
-    /// once it has or the wait has timed out.
+    /// Sends the delayed responses to clients' writes to Kafka's znodes. Each is held until this
+    /// node's metadata reflects the write, or until a timeout.
     pub(super) fn complete_waiting_writes(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) {
         let (now, offset) = (cx.now.monotonic, self.replica.metadata().offset);
         let is_here = |(end_offset, until, _): &mut (i64, Instant, ClientWrite)| {
@@ -174,8 +174,9 @@ impl<S: LogStore> ZooKeeper<S> {
         here.into_iter().for_each(|(.., written)| self.complete_write(cx, written));
     }
 
-    /// Sends the controller the topic deletions and leader elections that clients requested through
-    /// znodes, if this server leads. Otherwise drops all pending controller requests.
+    /// Forwards to the controller the topic deletions and leader elections that clients requested
+    /// by writing znodes. Only the ZooKeeper leader does so; any other server forgets its pending
+    /// controller requests.
     pub(super) fn submit_admin_requests(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) {
         self.inquiries.again_at = None;
         if !self.replica.leads() {

@@ -41,6 +41,7 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
+    /// Reads a big-endian 32-bit integer.
     pub fn int(&mut self) -> Result<i32, Malformed> {
         self.array().map(i32::from_be_bytes)
     }
@@ -80,8 +81,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length-prefixed vector, decoding each element with `read`. A length of −1 gives
-    /// `None`, and a lower one an empty vector. The length needs no upper limit, since every
-    /// element consumes bytes of the frame.
+    /// `None`, and any other negative length an empty vector. A huge length is harmless, since
+    /// reading fails at the frame's end.
     pub fn nullable_vector<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, Malformed>,
@@ -109,11 +110,13 @@ impl Writer {
         self
     }
 
+    /// Appends a 64-bit integer in ZooKeeper's wire format, Jute.
     pub fn long(&mut self, number: i64) -> &mut Self {
         self.0.extend_from_slice(&number.to_be_bytes());
         self
     }
 
+    /// Writes a boolean as one byte, in ZooKeeper's Jute encoding.
     pub fn boolean(&mut self, is_true: bool) -> &mut Self {
         self.byte(is_true.into())
     }

@@ -13,9 +13,9 @@ use crate::controller::peers;
 use crate::quorum::raft::rpc::{Request, VERSIONS};
 use crate::quorum::raft::{Failure, Peer, QuorumEvent};
 
-/// A ZooKeeper server's connections to its peers. Its messages are wrapped in Envelope requests
-/// (KIP-590) and sent to the controller listeners. Apache Kafka's controllers refuse these
-/// messages.
+/// A ZooKeeper server's connections to the other servers of its ensemble. Messages travel in
+/// Envelope requests (KIP-590) to the peers' controller listeners. Only Ottla accepts them, not
+/// Apache Kafka's controllers.
 #[derive(Clone, Debug)]
 pub struct Links {
     network: Network,
@@ -66,8 +66,8 @@ impl Links {
         self.sent.insert(id, InFlightRequest::ByQuorum(correlation, api));
     }
 
-    /// Forwards a batch of client requests to the ZooKeeper leader `to`. `lane` selects the
-    /// connection, and `number` identifies the batch when the response arrives.
+    /// Forwards a batch of client requests to the ZooKeeper leader `to`. `lane` selects one of the
+    /// connections to that leader, and `number` identifies the batch when the response arrives.
     pub fn pass_on(
         &mut self,
         now: Instant,
@@ -82,13 +82,14 @@ impl Links {
         self.sent.insert(id, InFlightRequest::Batch(number));
     }
 
-    /// Sends the bytes to another server in an Envelope request.
+    /// Sends an encoded message to another server of the ZooKeeper ensemble, wrapped in a Kafka
+    /// Envelope request.
     fn send(&mut self, now: Instant, link: (&Target, Lane), data: Bytes, timeout_ms: i64) -> RequestId {
         let envelope = EnvelopeRequest { request_data: data, ..EnvelopeRequest::default() };
         self.network.send_on(now, link, (0, 0), envelope, timeout_ms, true)
     }
 
-    /// Passes an event on a connection to another ensemble server to the network client.
+    /// Handles a network event on one of this ZooKeeper server's connections to its peers.
     pub fn handle(&mut self, event: LinkEvent) {
         self.network.handle(event);
     }

@@ -13,9 +13,9 @@ use crate::effect::{Cx, Effect};
 use crate::quorum::OpenError;
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// Handles the ConnectRequest of a client that has yet to log in. A new session gets its id
-    /// now, but is opened only after the login. A session to be resumed is looked up after a sync
-    /// with the leader.
+    /// Handles the ConnectRequest of a ZooKeeper client that has yet to authenticate. A new session
+    /// gets its id now, but is created only after the login. To resume a session, the server first
+    /// syncs with the leader, so that stale state cannot make the session seem expired.
     pub(super) fn connect_without_login(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -42,9 +42,9 @@ impl<S: LogStore> ZooKeeper<S> {
         Ok(())
     }
 
-    /// Responds to a client that asks to resume a session and has not logged in yet. The client is
-    /// disconnected if the session no longer exists. Called once this server has caught up with the
-    /// leader.
+    /// Tells a reconnecting client, before it authenticates, whether its ZooKeeper session still
+    /// exists, and disconnects it if not. Called once this server has caught up with the leader, so
+    /// that the answer is current.
     pub(super) fn finish_session_lookup(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -71,8 +71,9 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
-    /// Handles the leader's response to opening or resuming a session, which was deferred until the
-    /// client logged in. Closes the connection unless the leader has confirmed the session.
+    /// Finishes opening or resuming a client's ZooKeeper session, or closes the connection if the
+    /// leader's `answer` does not confirm it. Applies to a session that was requested from the
+    /// leader only after the client logged in.
     pub(super) fn handle_session_confirmation(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,

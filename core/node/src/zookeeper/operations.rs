@@ -15,7 +15,8 @@ const TTL_MAX: i64 = 0xff_ffff_ffff;
 /// Znodes that are always there.
 const SPECIAL: [&str; 4] = ["/", "/zookeeper", "/zookeeper/config", quota::QUOTAS];
 
-/// The session and identities of the requesting client.
+/// The client behind a ZooKeeper request: its session id, and the authenticated identities that are
+/// checked against ACLs.
 #[derive(Clone, Copy, Debug)]
 pub struct Requester<'a> {
     pub session: i64,
@@ -38,7 +39,8 @@ pub enum Done {
     Failed(i32),
 }
 
-/// A transaction that is being built, with the tree as it is after the changes so far.
+/// A ZooKeeper transaction under construction, with a working copy of the znode tree that reflects
+/// its changes so far.
 #[derive(Clone, Debug)]
 pub struct Draft {
     transaction: Transaction,
@@ -58,8 +60,9 @@ impl Draft {
         self.transaction.changes.push(change);
     }
 
-    /// Adds the opening of a ZooKeeper session to the transaction being built. Returns the
-    /// session's id, which is the bitwise OR of `mark` and the transaction's zxid.
+    /// Adds the opening of a ZooKeeper session to the transaction being built, and returns the
+    /// session's id. `mark` supplies the id's top byte. The rest is the transaction's zxid, which
+    /// makes the id unique.
     pub fn open_session(&mut self, mark: i64, session: Session) -> i64 {
         let id = mark | self.transaction.zxid;
         self.change(Change::OpenSession { id, session });
@@ -114,7 +117,8 @@ impl Draft {
         self.remove(from);
     }
 
-    /// Deletes the znode at `path` and all its descendants, if it exists.
+    /// Adds the deletion of the znode at `path` and all its descendants to the transaction being
+    /// built. Does nothing if there is no such znode.
     pub fn remove(&mut self, path: &str) {
         let gone: Vec<String> = self.tree.below(path).collect();
         gone.into_iter().rev().for_each(|path| self.change(Change::Delete { path }));
@@ -130,7 +134,8 @@ impl Draft {
         &self.tree
     }
 
-    /// Returns the transaction to write, or `None` if nothing changes.
+    /// Returns the changes collected in this draft as one ZooKeeper transaction, or `None` if there
+    /// are none.
     pub fn finish(self) -> Option<Transaction> {
         Some(self.transaction).filter(|transaction| !transaction.changes.is_empty())
     }

@@ -43,7 +43,8 @@ struct Queue {
 }
 
 impl ForwardingQueues {
-    /// Notes that a session's client is alive, for the next report to the leader.
+    /// Records activity on a client's ZooKeeper session. The next heartbeat reports this to the
+    /// leader, so that the session does not expire.
     pub fn heard(&mut self, now: Instant, session: i64) {
         self.heard.insert(session);
         self.since.get_or_insert(now);
@@ -85,9 +86,9 @@ impl ForwardingQueues {
         }
     }
 
-    /// Completes the batch of requests that was forwarded to the leader as `number`, and returns
-    /// each request's token with its outcome. Without outcomes every request fails with
-    /// `ConnectionLoss`.
+    /// Handles the leader's answer to the forwarded batch of ZooKeeper requests with the id
+    /// `number`. Returns each request's reply token with its outcome. If `outcomes` is `None` or
+    /// has the wrong length, every request fails with `ConnectionLoss`.
     pub fn answered(&mut self, number: u64, outcomes: Option<Vec<Outcome>>) -> Vec<(Token, Outcome)> {
         let is_it = |queue: &&mut Queue| queue.sent.as_ref().is_some_and(|(sent, ..)| *sent == number);
         let Some(queue) = self.lanes.values_mut().find(is_it) else { return Vec::new() };
@@ -101,7 +102,8 @@ impl ForwardingQueues {
         }
     }
 
-    /// Fails all queued and sent requests after a leader change, since their outcome is unknown.
+    /// Fails every request that this follower has forwarded or queued for the leader, since a
+    /// leader change leaves the outcomes unknown. Returns a connection-loss error for each.
     pub fn give_up(&mut self) -> Vec<(Token, Outcome)> {
         let mut given_up = Vec::new();
         for queue in self.lanes.values_mut() {
@@ -120,8 +122,8 @@ impl ForwardingQueues {
         sent.chain(self.since).min().map(|since| since.plus_ms(SILENCE_MAX_MS))
     }
 
-    /// Tells whether the deadline for a response from the ZooKeeper leader has passed. If so, also
-    /// clears that deadline and drops the pending session heartbeats.
+    /// Detects that the ZooKeeper leader has not responded in time. On a timeout, returns `true`,
+    /// clears the deadline and drops the session heartbeats that await forwarding.
     pub fn is_cut_off(&mut self, now: Instant) -> bool {
         let is_cut_off = self.leader_response_deadline().is_some_and(|at| at <= now);
         if is_cut_off {
@@ -130,16 +132,18 @@ impl ForwardingQueues {
         is_cut_off
     }
 
-    /// Drops the pending session heartbeats, and stops timing how long the leader takes to respond.
-    /// Used when the clients have been disconnected, or this server has become the leader.
+    /// Discards the ZooKeeper session heartbeats that await forwarding to the leader, and cancels
+    /// the timeout for the leader's responses. Call it after disconnecting all clients, or on
+    /// becoming the leader.
     pub fn forget_clients(&mut self) {
         self.since = None;
         self.heard.clear();
         self.lanes.values_mut().filter_map(|queue| queue.sent.as_mut()).for_each(|sent| sent.2 = None);
     }
 
-    /// Returns the time at which session heartbeats are next due or the leader counts as
-    /// unreachable, whichever is earlier.
+    /// Returns when this ZooKeeper server's forwarding to the leader next needs a timer. That is
+    /// when client session heartbeats are due to be forwarded, or when the wait for the leader's
+    /// response times out.
     pub fn deadline(&self, has_leader: bool) -> Option<Instant> {
         let is_busy = self.lanes.get(&Lane::Coordination).is_some_and(|queue| queue.sent.is_some());
         let beat = (has_leader && !self.heard.is_empty() && !is_busy).then_some(self.next_beat);
@@ -171,8 +175,9 @@ struct PendingBatch {
 }
 
 impl Batches {
-    /// Registers a forwarded batch of `count` requests, whose response goes to `token`. The
-    /// requests get consecutive numbers, and the first is returned.
+    /// Starts tracking a batch of `count` ZooKeeper requests that another server has forwarded.
+    /// Assigns them consecutive ids, and returns the first. `token` says where to send the batch's
+    /// response.
     pub fn begin(&mut self, token: Token, count: usize) -> u64 {
         debug_assert!(count > 0, "only an outcome removes a batch, and an empty one would get none");
         let first = self.next.saturating_add(1);
@@ -181,8 +186,9 @@ impl Batches {
         first
     }
 
-    /// Records the outcome of one request in a batch that a follower has forwarded. Once all its
-    /// requests have outcomes, removes the batch and returns its token with them.
+    /// Records the outcome of request `number` in a batch that a follower has forwarded. If that
+    /// completes the batch, removes it and returns the token for replying to the follower, with all
+    /// the outcomes.
     pub fn answered(&mut self, number: u64, outcome: Outcome) -> Option<(Token, Vec<Outcome>)> {
         let (first, open) = self.open.range_mut(..=number).next_back()?;
         let (first, at) = (*first, usize::try_from(number.saturating_sub(*first)).ok()?);
@@ -191,8 +197,8 @@ impl Batches {
         self.open.remove(&first).map(|open| (open.token, all))
     }
 
-    /// Drops all unanswered batches of forwarded requests after a leader change, and returns their
-    /// reply tokens.
+    /// Abandons the batches of ZooKeeper requests that still await an answer, because the leader
+    /// has changed. Returns the token with which to reply to each batch.
     pub fn give_up(&mut self) -> Vec<Token> {
         std::mem::take(&mut self.open).into_values().map(|open| open.token).collect()
     }

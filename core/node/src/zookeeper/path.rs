@@ -4,8 +4,9 @@ use super::error::Code;
 
 pub const ROOT: &str = "/";
 
-/// Checks that a path is absolute and has no empty, `.` or `..` names, no control characters, and
-/// none that ZooKeeper considers unprintable.
+/// Checks that a znode path is valid. It must be absolute, without empty, `.` or `..` components.
+/// It must not contain control characters, or other characters that ZooKeeper considers
+/// unprintable.
 pub fn validate(path: &str) -> Result<(), Code> {
     let names = path.strip_prefix('/').ok_or(Code::BadArguments)?;
     let is_name = |name: &str| !matches!(name, "" | "." | "..") && !name.contains(is_forbidden);
@@ -45,8 +46,8 @@ pub fn children_prefix(path: &str) -> String {
     format!("{}\0", child_prefix(path))
 }
 
-/// Returns `path` with one trailing slash. This prefix finds the znode's grandchildren and deeper
-/// descendants in the tree's map, since the paths of their parents all begin with it.
+/// Returns `path` with one trailing slash, such as `/a/`. Znodes are keyed by their parent's path,
+/// so this prefix matches the grandchildren of `/a` and everything below them.
 pub fn descendants_prefix(path: &str) -> String {
     format!("{}/", child_prefix(path))
 }

@@ -71,8 +71,9 @@ pub enum ReplicaEvent {
 }
 
 impl<S: LogStore> Replica<S> {
-    /// Opens the replica of the znode log, which is stored beside the log of `metadata`. Also
-    /// returns the tree from the latest snapshot, or the initial tree if there is none.
+    /// Opens this node's Raft replica of the log of znode changes, which is stored beside the
+    /// cluster metadata log. Also returns the znode tree from the latest snapshot, or the initial
+    /// tree if there is none.
     pub fn open(
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         metadata: &Quorum<S>,
@@ -124,8 +125,8 @@ impl<S: LogStore> Replica<S> {
         self.execute_effects(cx, effects)
     }
 
-    /// Handles a message from another ZooKeeper server: a Raft request, or a batch of client
-    /// requests that it forwards to the leader.
+    /// Handles a request from another ZooKeeper server. It is either a Raft request, or a batch of
+    /// client requests forwarded to this server as the leader.
     pub fn asked(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -177,8 +178,8 @@ impl<S: LogStore> Replica<S> {
         }
     }
 
-    /// Records the outcome of one request in a batch that another ZooKeeper server has forwarded.
-    /// Responds to that server once all requests of the batch have an outcome.
+    /// Records the outcome of request `number`, part of a batch that another ZooKeeper server has
+    /// forwarded. Responds to that server once the whole batch is complete.
     pub fn answered(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>, number: u64, outcome: Outcome) {
         if let Some((token, outcomes)) = self.batches.answered(number, outcome) {
             reply(cx, token, Some(wire::encode_outcomes(&outcomes)));
@@ -257,9 +258,9 @@ impl<S: LogStore> Replica<S> {
         self.mirror(cx)
     }
 
-    /// Raises the `kraft.version` of the Raft log that stores znodes to that of the metadata log.
-    /// Each log must have recorded its own voters before `controller.quorum.voters` can be removed
-    /// from the configuration.
+    /// Upgrades the separate Raft log that stores znodes to the metadata log's `kraft.version`. An
+    /// upgraded log records its own voter set. Both logs must do so before
+    /// `controller.quorum.voters` can be removed from the configuration.
     fn follow_kraft_version(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
         let version = self.metadata.kraft_version;
         if version <= self.quorum().kraft_version() {
@@ -278,7 +279,8 @@ impl<S: LogStore> Replica<S> {
         self.mirror(cx)
     }
 
-    /// Writes all queued changes of Kafka's metadata to the znode log, if this replica leads.
+    /// Brings the znodes that mirror Kafka's metadata up to date, by appending the queued changes
+    /// to ZooKeeper's replicated log. Does nothing unless this replica is the leader.
     fn mirror(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
         while self.log.runtime().is_some_and(|runtime| runtime.coordinator().has_changes()) {
             self.submit(cx, NOBODY, Ask::Mirror)?;
@@ -291,7 +293,8 @@ impl<S: LogStore> Replica<S> {
         self.log.runtime().map(Runtime::tip)
     }
 
-    /// Submits a request to the leader. The outcome arrives as [`ReplicaEvent::Answered`].
+    /// Submits a ZooKeeper request to the ensemble's leader. The outcome arrives as
+    /// [`ReplicaEvent::Answered`], identified by `token`.
     pub fn submit(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -301,7 +304,9 @@ impl<S: LogStore> Replica<S> {
         self.submit_for(cx, self.quorum().config().node_id, token, ask)
     }
 
-    /// Executes a request from a client of `server`, or forwards it if this replica does not lead.
+    /// Executes the ZooKeeper request `ask` if this replica is the leader, and otherwise forwards
+    /// it to the leader. `server` is the id of the server to which the client is connected. `token`
+    /// identifies where to reply.
     fn submit_for(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -326,7 +331,8 @@ impl<S: LogStore> Replica<S> {
         })
     }
 
-    /// Notes that a session's client is alive.
+    /// Records that a ZooKeeper session's client is alive, postponing the session's expiry. A
+    /// follower forwards this to the leader.
     pub fn heard(&mut self, now: Instant, session: i64) {
         match self.log.runtime_mut() {
             Some(runtime) => runtime.coordinator_mut().heard(now, session),
@@ -368,7 +374,7 @@ impl<S: LogStore> Replica<S> {
         self.news.pop_front()
     }
 
-    /// Returns the Raft replica of the log.
+    /// Returns this node's Raft state machine for the log of znode changes.
     pub fn quorum(&self) -> &Quorum<S> {
         self.log.quorum()
     }
@@ -440,7 +446,8 @@ impl<S: LogStore> Replica<S> {
         Ok(())
     }
 
-    /// Fails the requests that depended on the old leader.
+    /// Handles a change of the ZooKeeper ensemble's leader, failing the requests that were waiting
+    /// on the old leader. If `leads` is set, this replica takes over for `epoch`.
     fn leader_changed(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>, leads: bool, epoch: i32) {
         self.batches.give_up().into_iter().for_each(|token| reply(cx, token, None));
         let refusals = self.passing_on.give_up().into_iter().chain(self.log.resign(cx.now));
@@ -466,10 +473,10 @@ impl<S: LogStore> Replica<S> {
     }
 }
 
-/// Initialises the Raft log that stores ZooKeeper's znodes with a snapshot of the metadata quorum's
-/// voters, and returns the files to sync. A power loss before that sync can leave the snapshot
-/// empty. It is therefore rewritten at every start until `quorum-state` exists, a file that becomes
-/// durable only after the sync.
+/// Writes the initial snapshot of the Raft log that stores ZooKeeper's znodes, giving it the
+/// metadata quorum's voters. Returns the files that the caller must sync. A power loss before that
+/// sync can leave the snapshot empty, so every start rewrites it until the file `quorum-state`
+/// exists, which proves that the sync happened.
 fn bootstrap_log<S: LogStore>(
     cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
     metadata: &Quorum<S>,
@@ -498,7 +505,8 @@ fn bootstrap_log<S: LogStore>(
     Ok(ToSync { files: vec![file], directories: vec![dir] })
 }
 
-/// Responds to another server. `None` says that this server cannot serve the request.
+/// Sends `answer` to the peer ZooKeeper server whose request `token` identifies. An `answer` of
+/// `None` means that this server cannot serve the request.
 pub fn reply<S: LogStore>(cx: &mut Cx<'_, S, impl ZooKeeperMessage>, token: Token, answer: Option<Bytes>) {
     cx.effects.tell(ZooKeeperNews::Answer(token, answer));
 }

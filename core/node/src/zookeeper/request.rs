@@ -193,7 +193,8 @@ impl Operation {
         read_operation(op, reader)?.ok_or(Malformed)
     }
 
-    /// Returns the operation as a write to one of Kafka's znodes, or `None` if it is not one.
+    /// Returns this operation if it creates, sets or deletes a znode that represents Kafka's
+    /// metadata. Returns `None` for any other operation.
     pub fn as_kafkas(&self) -> Option<kafka_tree::Write<'_>> {
         let write = match self {
             Self::Create { path, data, .. } => {
@@ -303,7 +304,7 @@ fn read_operation(op: i32, reader: &mut Reader<'_>) -> Result<Option<Operation>,
     }))
 }
 
-/// Parses a read or watch request; `None` for any other opcode.
+/// Parses a ZooKeeper read or watch request; `None` for any other opcode.
 fn read_read(op: i32, reader: &mut Reader<'_>) -> Result<Option<Read>, Malformed> {
     Ok(Some(match op {
         op::EXISTS => Read::Exists { path: read_path(reader)?, watch: reader.boolean()? },

@@ -23,8 +23,9 @@ pub const WORD_ANSWERED: &str = "a four letter word was answered";
 pub(super) const FRAME_BYTES_MAX: usize = 0xf_ffff;
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// Handles a client's frame: the first as a greeting, later ones by queueing their request.
-    /// Closes the connection if the frame is too long or has no header.
+    /// Handles a frame from a ZooKeeper client. The first frame is the session handshake, and later
+    /// frames are queued as requests. Closes the connection if a frame is too long or has no
+    /// header.
     pub(super) fn handle_frame(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -144,9 +145,9 @@ impl<S: LogStore> ZooKeeper<S> {
         self.ask_for_session(cx, connection, Phase::Connecting { knows_read_only }, ask)
     }
 
-    /// Asks the leader to open or resume a client's session, and moves the client to `phase`. If
-    /// the client resumes with the right password, the session's previous connection is closed
-    /// first.
+    /// Asks the leader to open or resume a client's session. The client waits in `phase`. Resuming
+    /// with the right password first closes the session's old connection, so that its requests
+    /// cannot follow the new connection's.
     fn ask_for_session(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
@@ -261,7 +262,8 @@ impl<S: LogStore> ZooKeeper<S> {
         cx.effects.push(Effect::Served(connection));
     }
 
-    /// Turns the leader's outcome of a request into the client's response.
+    /// Responds to a ZooKeeper client whose request was forwarded to the leader. `written` holds
+    /// the request and the leader's result.
     fn reply_with_outcome(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,

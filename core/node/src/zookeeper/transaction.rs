@@ -71,7 +71,8 @@ impl Transaction {
         })
     }
 
-    /// Tells whether the transaction creates a container or a znode with a time to live.
+    /// Tells whether the transaction creates a znode that the server may clean up by itself: a
+    /// container znode, or a znode with a time to live.
     pub fn has_fleeting(&self) -> bool {
         let is_fleeting = |change: &Change| {
             matches!(change, Change::Create { lifetime: Lifetime::Container | Lifetime::Ttl(_), .. })
@@ -79,7 +80,7 @@ impl Transaction {
         self.changes.iter().any(is_fleeting)
     }
 
-    /// Decodes a record of the log.
+    /// Decodes a ZooKeeper transaction from a record of the transaction log.
     pub fn decode(record: &[u8]) -> Result<Self, Malformed> {
         match read_record_header(record)? {
             (TRANSACTION, mut reader) => {
@@ -196,6 +197,7 @@ fn read_record_header(record: &[u8]) -> Result<(u8, Reader<'_>), Malformed> {
     }
 }
 
+/// Encodes a ZooKeeper session's id, timeout and password.
 fn write_session(writer: &mut Writer, id: i64, session: &Session) {
     writer.long(id).int(session.timeout_ms).buffer(Some(&session.password));
 }
@@ -221,8 +223,8 @@ fn read_acl(reader: &mut Reader<'_>) -> Result<Acls, Malformed> {
     reader.vector(Acl::read).map(Arc::from)
 }
 
-/// Encodes whether a znode is persistent, ephemeral, a container or has a TTL, followed by its
-/// session id, its TTL or 0.
+/// Encodes a znode's lifetime as a kind (persistent, ephemeral, container or TTL) and a number. The
+/// number is an ephemeral znode's session id, a TTL in milliseconds, or else 0.
 fn write_lifetime(writer: &mut Writer, lifetime: Lifetime) {
     let (kind, of) = match lifetime {
         Lifetime::Persistent => (0, 0),

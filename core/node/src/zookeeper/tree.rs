@@ -136,7 +136,8 @@ impl Tree {
         self.children(path).count().saturating_add(self.starting_with(path::descendants_prefix(path)).count())
     }
 
-    /// Returns the paths of a znode, if it exists, and of all its descendants, parents first.
+    /// Returns the path of the znode at `path`, if it exists, and the paths of all its descendants,
+    /// parents first.
     pub fn below(&self, path: &str) -> impl Iterator<Item = String> {
         let own = self.get(path).map(|_| path.to_owned());
         let children = self.starting_with(path::children_prefix(path));
@@ -144,7 +145,9 @@ impl Tree {
         own.into_iter().chain(children.chain(others).map(|(key, _)| path::from_key(key)))
     }
 
-    /// Returns the znodes whose keys begin with `prefix`, which must end in `\0` or `/`.
+    /// Iterates over the znodes whose keys begin with `prefix`. A key is the znode's path with its
+    /// last `/` replaced by `\0`. The prefix must end in `\0`, for direct children, or in `/`, for
+    /// deeper descendants.
     fn starting_with(&self, prefix: String) -> impl Iterator<Item = (&str, &Znode)> {
         let from = prefix.clone();
         // Every key that begins with it comes before the prefix with its last letter, `\0` or `/`,
@@ -160,6 +163,7 @@ impl Tree {
         self.sessions.get(&id)
     }
 
+    /// Iterates over the ZooKeeper client sessions, each with its id.
     pub fn sessions(&self) -> impl Iterator<Item = (i64, &Session)> {
         self.sessions.iter().map(|(id, session)| (*id, session))
     }
@@ -178,8 +182,9 @@ impl Tree {
         self.ephemerals.iter().map(|(session, path)| (*session, path.as_str()))
     }
 
-    /// Returns the paths of the childless znodes that have expired at `now`, in ms. These are
-    /// containers that once had a child, and znodes past their time to live.
+    /// Returns the paths of the znodes that are due for deletion at `now`, in milliseconds. A
+    /// container expires when its last child is gone. A TTL znode expires when it is childless and
+    /// past its time to live.
     pub fn outlived(&self, now: i64) -> impl Iterator<Item = &str> {
         self.fleeting.iter().map(String::as_str).filter(move |path| {
             self.get(path).is_some_and(|znode| {
@@ -193,7 +198,8 @@ impl Tree {
         })
     }
 
-    /// Tells whether there are any containers or znodes with a time to live.
+    /// Tells whether the tree has any container znodes or TTL znodes, which the server deletes
+    /// automatically.
     pub fn has_fleeting(&self) -> bool {
         !self.fleeting.is_empty()
     }
@@ -288,6 +294,8 @@ impl Tree {
 }
 
 impl Znode {
+    /// Creates a childless znode at version 0. `zxid` and `time` are those of the transaction that
+    /// creates it.
     pub fn new(zxid: i64, time: i64, data: Option<Bytes>, acl: Acls, lifetime: Lifetime) -> Self {
         Self {
             data,

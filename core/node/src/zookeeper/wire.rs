@@ -15,7 +15,8 @@ use crate::quorum::raft::rpc;
 /// The prefix of these messages inside a Kafka Envelope request. No client's request begins so.
 pub const MARK: &[u8] = b"ottla.zookeeper";
 
-/// A request from another server of the ensemble.
+/// A request from another server of the ZooKeeper ensemble: a Raft request, or client requests
+/// forwarded to the leader.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Asked {
     /// A Raft request between replicas of the log, with its API version.
@@ -50,8 +51,8 @@ impl Asked {
     }
 }
 
-/// Wraps an encoded Raft request as a message to another ZooKeeper server, behind the `MARK` prefix
-/// that identifies such messages.
+/// Wraps an encoded Raft request for sending to another ZooKeeper server. It is prefixed with the
+/// magic bytes `MARK`, which identify messages between servers.
 pub fn of_quorum(api: ApiKey, version: i16, body: &[u8]) -> Bytes {
     let mut writer = Writer::default();
     writer.boolean(false).int(api.key().into()).int(version.into());
@@ -60,7 +61,8 @@ pub fn of_quorum(api: ApiKey, version: i16, body: &[u8]) -> Bytes {
 
 impl Batch {
     /// Encodes this batch of forwarded client requests and active session ids for the ZooKeeper
-    /// leader, prefixed with [`MARK`].
+    /// leader. It travels in a Kafka Envelope request, where the prefix [`MARK`] tells it apart
+    /// from a client's request.
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
         writer.boolean(true).int(self.server);
@@ -69,8 +71,8 @@ impl Batch {
         [MARK, &writer.into_bytes()].concat().into()
     }
 
-    /// Decodes a batch of client requests that another ZooKeeper server has forwarded to the
-    /// leader, with the sessions that were active there.
+    /// Decodes a batch of client requests that a ZooKeeper follower has forwarded to the leader.
+    /// The batch also lists the sessions that the follower has heard from.
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(Self {
             server: reader.int()?,
@@ -184,7 +186,7 @@ fn write_done(writer: &mut Writer, done: &Done) {
     }
 }
 
-/// Decodes the result of one write operation.
+/// Decodes the result of one ZooKeeper write operation, such as creating or deleting a znode.
 fn read_done(reader: &mut Reader<'_>) -> Result<Done, Malformed> {
     Ok(match reader.int()? {
         0 => {

@@ -39,7 +39,8 @@ impl Translator<'_> {
         }
     }
 
-    /// Translates the next member of a class: a character, a range or an inner class.
+    /// Translates the next item of a regex character class such as `[a-z_]`: a character, a range
+    /// or a nested class.
     fn class_member(&mut self) -> Result<String, PatternError> {
         if self.is_java() && self.take("[") {
             return self.nested(Self::class);

@@ -67,8 +67,9 @@ impl Translator<'_> {
         })
     }
 
-    /// Returns the number of the group that `\k<name>` or `\12` refers to. A number takes as many
-    /// digits as still name a group seen so far.
+    /// Parses a regex back reference such as `\k<name>` or `\12`, and returns its group's number.
+    /// `first` is the character after the backslash. With fewer than 12 groups so far, `\12` means
+    /// group 1 followed by `2`.
     fn referenced_group(&mut self, first: char) -> Result<usize, PatternError> {
         let Some(mut number) = first.to_digit(10).map(|digit| digit as usize) else {
             let name = if self.take("<") { self.group_name()? } else { return Err(INVALID.into()) };
@@ -130,8 +131,8 @@ impl Translator<'_> {
     }
 }
 
-/// Wraps translated regex text as `Escape::Other`, the result for an escape sequence that is not a
-/// character, a class or an assertion.
+/// Builds the result of translating a regex escape sequence that is not a single character, a class
+/// or an assertion. `text` is the translated regex.
 fn other_escape(text: String) -> Escape {
     Escape::Other(Piece { text, size: 8, is_assertion: false })
 }

@@ -68,8 +68,8 @@ impl Translator<'_> {
         }
     }
 
-    /// Reads the property name after `\p` (`L` or `{name}`), and translates it to the text between
-    /// a character class's brackets.
+    /// Translates a regular expression's Unicode property, such as `\pL` or `\p{Greek}`, whose `\p`
+    /// has been read. Returns the contents of an equivalent character class, without the brackets.
     pub(super) fn property(&mut self, is_negated: bool) -> Result<String, PatternError> {
         let name = match self.take("{") {
             true => self.rest.split_once('}'),

@@ -64,7 +64,8 @@ fn partition(topic: &str, partition: &PartitionView) -> Detail {
     Detail { title: format!("{topic}-{index}"), facts, rows, commands, ..Detail::default() }
 }
 
-/// Builds the detail panel of a remote cluster's record; `None` if it is not in the view.
+/// Builds the playground's detail panel for the record at `offset` in partition `index` of a real
+/// cluster's topic. Returns `None` if `view` lacks that record.
 fn record(view: &View, topic: &str, index: i32, offset: i64) -> Option<Detail> {
     let cells = &find(view, topic, index)?.led()?.cells;
     let cell = cells.iter().find(|cell| cell.offset == offset)?;

@@ -104,9 +104,10 @@ impl Draft {
         Ok(())
     }
 
-    /// Stores the partitions' offset ranges, the replicas' end offsets and the group ids from
-    /// `replies`. These must hold the leaders' ListOffsets responses, all earliest and then all
-    /// latest, followed by each broker's DescribeLogDirs and ListGroups responses.
+    /// Updates the view of a real cluster with its partitions' and replicas' offsets, and its group
+    /// ids. `replies` must start with each leader's ListOffsets response for the earliest offsets,
+    /// then for the latest. Each broker's DescribeLogDirs and ListGroups responses follow as a
+    /// pair.
     pub fn take_offsets(&mut self, replies: &[Reply]) -> Result<(), Failure> {
         let (begins, rest) = replies.split_at(self.leaders.len().min(replies.len()));
         let (ends, of_brokers) = rest.split_at(self.leaders.len().min(rest.len()));
@@ -137,8 +138,9 @@ impl Draft {
         Ok(())
     }
 
-    /// Lists, by leader, the non-empty partitions whose end offset has changed since they were last
-    /// fetched. Each comes with the offset from which to fetch its newest records.
+    /// Plans the fetches that refresh the newest records shown for a real cluster. For each
+    /// leader's id, it returns the partitions and the offsets to fetch from. Partitions that are
+    /// empty, or whose end offset is unchanged, are skipped.
     pub fn unread(&self) -> Vec<(i32, FetchOffsets)> {
         let mut all = Vec::new();
         for (leader, partitions) in &self.leaders {
@@ -157,10 +159,9 @@ impl Draft {
         all
     }
 
-    /// Stores the partitions' newest records and the consumer groups' state, for the view of a real
-    /// cluster. `replies` begins with one Fetch response for each entry of
-    /// [`unread`](Self::unread). A DescribeGroups and an OffsetFetch response follow for each
-    /// group.
+    /// Adds a real cluster's newest records and consumer groups to the view being built. `replies`
+    /// must begin with one Fetch response for each entry of [`unread`](Self::unread). Then comes a
+    /// pair of DescribeGroups and OffsetFetch responses for each group.
     pub fn take_records(&mut self, replies: &[Reply]) -> Result<(), Failure> {
         let (tails, of_groups) = replies.split_at(self.unread().len().min(replies.len()));
         for reply in tails {
@@ -231,7 +232,8 @@ impl Draft {
         })
     }
 
-    /// Builds a view of the cluster from the responses collected so far.
+    /// Builds the playground's view of the attached real cluster from the responses collected so
+    /// far.
     pub fn draw(&self) -> View {
         let mut topics = self.topics.clone();
         for topic in &mut topics {

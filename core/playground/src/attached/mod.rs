@@ -53,8 +53,8 @@ pub struct Attached {
 }
 
 impl Attached {
-    /// Creates a playground for a real cluster. `node` is the id of the node that served the page,
-    /// and `wall_start` is the wall-clock start time in ms.
+    /// Creates a playground that shows a real cluster instead of a simulated one. `node` is the id
+    /// of the node that served the page, and `wall_start` is the wall-clock start time in ms.
     pub fn new(node: i32, wall_start: Timestamp) -> Self {
         Self {
             playground: Playground::for_remote_cluster(wall_start),
@@ -75,8 +75,8 @@ impl Attached {
         self.playground.input(input);
     }
 
-    /// Handles the trace events streamed by the node that served the page, and polls the cluster
-    /// again soon if there are any.
+    /// Handles the trace events streamed by the real cluster node to which the playground is
+    /// attached. Any event brings the next poll of the cluster's state forward.
     pub fn hear(&mut self, news: Vec<Feed>) {
         let now = Instant(self.playground.now_us());
         self.is_lost &= news.is_empty();
@@ -95,15 +95,16 @@ impl Attached {
         self.playground.watcher.hear(&self.playground.world, traces);
     }
 
-    /// Marks the node that served the page as down, since its event stream has ended. Other nodes
-    /// may still run.
+    /// Marks the node that served the playground's web page as down, since its event stream has
+    /// ended. Other nodes may still run.
     pub fn lose(&mut self) {
         self.is_lost = true;
         self.update_view(self.playground.elsewhere.clone().unwrap_or_default());
     }
 
-    /// Passes an event from a connection to a real node to the process `owner`. Without an owner,
-    /// it goes to the observer that polls the cluster.
+    /// Delivers a network event from the real cluster that the playground is attached to. It goes
+    /// to `owner`, the playground process that opened the connection. `None` stands for the
+    /// background client that polls the cluster's state.
     pub fn arrive(&mut self, (owner, link): Line, event: LinkEvent) {
         let Some(process) = owner else {
             return self.observer.handle(Instant(self.playground.now_us()), Some(event));
@@ -225,12 +226,14 @@ impl Attached {
         Annotations { verdicts: self.playground.verdicts.view(sheet), ..Annotations::default() }
     }
 
-    /// Returns the underlying playground, for details that the view lacks.
+    /// Returns the playground that is attached to the real cluster, for state that the cluster's
+    /// displayed summary leaves out.
     pub fn playground(&self) -> &Playground {
         &self.playground
     }
 
-    /// Returns a counter that grows whenever the timeline changes other than by time passing.
+    /// Returns a change counter for the recorded history of the attached cluster. The mere passing
+    /// of time does not increase it.
     pub fn revision(&self) -> u32 {
         self.revision
     }

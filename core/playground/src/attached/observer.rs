@@ -100,7 +100,8 @@ impl Observer {
         self.admin.proceed(now);
     }
 
-    /// Brings the next poll of the attached cluster's state forward, after a change in the cluster.
+    /// Schedules an early poll of the real cluster that the playground is attached to, so that a
+    /// change shows up quickly.
     pub fn hurry(&mut self, now: Instant) {
         self.admin.hurry(self.ended_at.plus_ms(BUSY_MS).max(now));
     }
@@ -191,7 +192,7 @@ impl Observer {
         self.admin.cluster().brokers.iter().map(|(id, target)| (*id, target))
     }
 
-    /// Returns the time of the next tick.
+    /// Returns when the observer, which polls a cluster's state, next needs to run.
     pub fn deadline(&self) -> Option<Instant> {
         self.admin.deadline()
     }

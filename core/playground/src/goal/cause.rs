@@ -11,8 +11,8 @@ use crate::Machines;
 use crate::program::is_container;
 use crate::removals::Removal;
 
-/// The way in which a lesson goal must be reached, written after `by`, as in `log-start logs 3 by
-/// retention`. It applies to the goal's topic or group.
+/// A condition on how the learner must reach a lesson's goal for a topic or group. For example, a
+/// goal that ends in `by retention` counts only if retention was the last to remove records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// `compaction`, `retention`, `delete-records`: the last to remove records.
@@ -68,8 +68,9 @@ impl Cause {
         Ok((Goal::parse_without_cause(goal)?, goal.split_whitespace().nth(1).unwrap_or_default(), cause))
     }
 
-    /// Tells whether a lesson's `goal` holds and this cause, such as a crash or an election, has
-    /// occurred. `name` is the goal's topic or group.
+    /// Tells whether a lesson's `goal` was reached in the required way: the goal holds, and this
+    /// cause, such as a crash, has occurred. `name` is the goal's topic or group, and `sight` is
+    /// the cluster's current state.
     pub fn has_led_to(&self, goal: &Goal, name: &str, sight: &Sight<'_>) -> bool {
         let Sight { causes, receipts, .. } = sight;
         let is_cause = match self {
@@ -125,8 +126,8 @@ pub struct Causes {
 }
 
 impl Causes {
-    /// Notes whether a trace event of the broker `host` shows a removal of records, a leader
-    /// election request or an offset commit. A lesson's goals are checked against these notes.
+    /// Collects evidence for checking a lesson's goals from a trace event of the broker `host`.
+    /// Remembers record removals, leader election requests and offset commits.
     pub fn hear(&mut self, world: &Machines, host: i32, event: &TraceEvent) {
         if let Some((removal, topic, _)) = Removal::of(world, host, event) {
             self.removals.insert(topic.to_owned(), removal);

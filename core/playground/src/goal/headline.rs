@@ -47,8 +47,8 @@ pub fn of(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     }
 }
 
-/// Returns the message to show when a lesson's `goal` is reached through this `cause`, or `None` if
-/// that pair has no message of its own.
+/// Returns the headline that explains how a lesson's `goal` was reached, such as a group becoming
+/// empty through a crash. Returns `None` if no headline is specific to this goal and `cause`.
 fn cause_headline(goal: &Goal, cause: &Cause, sight: &Sight<'_>) -> Option<Headline> {
     Some(match (goal, cause) {
         (Goal::Empty { group }, Cause::Crash) => Headline::new(
@@ -168,7 +168,8 @@ fn keys_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
-/// Returns the headline for a reached goal about a consumer group, such as its lag.
+/// Builds the announcement that a lesson's goal about a consumer group is met, such as "The lag of
+/// g is 0". Returns `None` for other goals.
 fn group_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     Some(match goal {
         Goal::Lag { group, .. } | Goal::CaughtUp { group } => {
@@ -292,8 +293,8 @@ fn write_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     })
 }
 
-/// Builds the announcement that a lesson's goal about consuming or copying records has been
-/// reached.
+/// Builds the message shown when the learner reaches a lesson goal about consuming or copying
+/// records. `sight` supplies the cluster's current state for the details.
 fn read_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     Some(match goal {
         Goal::Reordered { topic } => {

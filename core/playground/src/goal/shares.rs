@@ -19,7 +19,8 @@ pub struct ShareGoal {
     kind: Kind,
 }
 
-/// The condition that a lesson goal sets on a share group's records.
+/// What a share group must do to meet a playground lesson's goal, such as release a record or
+/// accept a redelivered record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// `shared GROUP COUNT`: COUNT running members have accepted records of one partition.
@@ -50,8 +51,8 @@ impl FromStr for ShareGoal {
 }
 
 impl ShareGoal {
-    /// Returns the newest record delivery that satisfies this goal; `None` if the goal is not
-    /// reached.
+    /// Finds the newest share group delivery that meets this lesson goal, such as a record being
+    /// released. Returns `None` if the goal is not reached.
     pub fn witness<'a>(&self, sight: &Sight<'a>) -> Option<&'a Delivery> {
         let all = sight.deliveries.iter().filter(|delivery| *delivery.group == *self.group);
         let is_accepted = |delivery: &Delivery| delivery.answer == Some(AcknowledgeType::Accept);
@@ -68,7 +69,8 @@ impl ShareGoal {
         })
     }
 
-    /// Builds the message announcing that this goal is reached; `None` if it is not.
+    /// Builds the message that tells the learner that this goal of a share group lesson is reached.
+    /// Returns `None` until it is.
     pub fn headline(&self, sight: &Sight<'_>) -> Option<Headline> {
         let &Delivery { topic, partition, offset, count, answer, .. } = self.witness(sight)?;
         let place = format!("offset {offset} · delivery count {count}");

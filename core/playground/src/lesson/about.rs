@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::read_index;
 use crate::PartitionView;
 
-/// The selection of records to highlight while a lesson's question is open.
+/// The records that a lesson's question refers to, which are highlighted while the question is
+/// open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
     /// The number of goals that are reached before the question is asked.
@@ -24,9 +25,9 @@ impl About {
         (topic == self.topic).then_some(if self.is_unreplicated { shared } else { 0 })
     }
 
-    /// Parses the part of a lesson's JSON that says which records to highlight during a question.
-    /// The question is placed before one of the lesson's goals, and that index is checked against
-    /// `goals`, the number of goals.
+    /// Parses the part of a lesson's JSON that selects the records to highlight during a question.
+    /// Its `before` field is the index of the goal that the question precedes. `goals` is the
+    /// lesson's number of goals, for validating that index.
     pub(super) fn read(json: &Json, goals: usize) -> Result<Self, String> {
         let is_unreplicated = match json.get("records") {
             None => false,

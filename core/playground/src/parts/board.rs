@@ -43,6 +43,7 @@ pub struct Phrase {
 }
 
 impl Phrase {
+    /// Creates a user interface text from its Korean and English versions.
     pub fn new(korean: impl Into<String>, english: impl Into<String>) -> Self {
         Self { korean: korean.into(), english: english.into() }
     }

@@ -81,8 +81,8 @@ impl Host<'_> {
         self.world.spawn(ToolProgram::new(Job::Part(PartJob::Running(process)), false))
     }
 
-    /// Takes a process's output since the last call, with its exit code if it has exited. Returns
-    /// `None` if the process was killed.
+    /// Takes a simulated process's output since the last call, with its exit code if it has exited.
+    /// Returns `None` if the process was killed.
     pub fn listen(&mut self, id: ProcessId) -> Option<(Output, Option<i32>)> {
         let program = self.world.program_mut(id)?;
         Some((std::mem::take(&mut program.output), program.exit_code()))
@@ -113,9 +113,9 @@ impl Host<'_> {
         })
     }
 
-    /// Makes the simulated program `id` run a newly started Connect or SQL process, and delivers
-    /// its queued `input`. If `started` is an early exit, the program ends with that output and
-    /// exit code.
+    /// Completes the launch of a Connect or SQL command as the simulated program `id`. On success,
+    /// the program runs the process in `started` and receives the queued `input`. Otherwise it ends
+    /// with the output and exit code in `started`.
     pub(super) fn install_process(
         &mut self,
         id: ProcessId,

@@ -29,8 +29,9 @@ pub struct Interpreters {
     allowed: Vec<u8>,
 }
 
-/// An instruction to the web page: start, message or end a Python interpreter, or keep an input for
-/// crash recovery.
+/// An instruction from the playground's engine to the web page, which hosts the Python
+/// interpreters. It starts an interpreter, sends it a message or ends it. It may also save an input
+/// in case the engine crashes.
 #[derive(Debug, PartialEq)]
 pub enum Order {
     Start(u32),
@@ -69,8 +70,8 @@ enum State {
 }
 
 impl Interpreters {
-    /// Inspects a user's input. If it is a command line that may run Python, its terminal is from
-    /// then on allowed to start Python interpreters.
+    /// Permits a terminal to start Python interpreters from now on, if `input` is a command typed
+    /// there that may run Python.
     pub fn note(&mut self, input: &Input) {
         if let Input::ShellLine { terminal, text } = input
             && may_start_python(text)
@@ -80,15 +81,16 @@ impl Interpreters {
         }
     }
 
-    /// Ends all running Python interpreters, since they cannot be rewound with the simulation. The
-    /// callback `order` is given an end command for each of them.
+    /// Ends all running Python interpreters, since they cannot be rewound with the simulation.
+    /// `order` is called with the command that ends each interpreter.
     pub fn forget(&mut self, order: &mut dyn FnMut(Order)) {
         self.allowed.clear();
         self.running.drain(..).for_each(|interpreter| order(Order::End(interpreter.id)));
     }
 
-    /// Handles a message line from a Python interpreter, which begins with the interpreter's id.
-    /// Returns true if the interpreter now waits for events.
+    /// Handles a message from one of the playground's Python interpreters. The line's first word is
+    /// the interpreter's id. Returns true if the message says that the interpreter is now waiting
+    /// for events.
     pub fn hear(&mut self, line: &str) -> bool {
         let words: Vec<_> = line.split(' ').collect();
         let Some(one) = self.running.iter_mut().find(|interpreter| words[0].parse() == Ok(interpreter.id))
@@ -108,10 +110,9 @@ impl Interpreters {
         false
     }
 
-    /// Applies the Python interpreters' actions to the playground session, and sends the
-    /// interpreters their new events through `order`. Returns the virtual time in µs up to which
-    /// the session may run before the next call. Returns `None` while the session has to wait for
-    /// an interpreter.
+    /// Keeps the Python interpreters in step with the simulation: applies their actions to
+    /// `session`, and sends them new events through the callback `order`. Returns the virtual time
+    /// in µs up to which the session may now run, or `None` if it must wait for an interpreter.
     pub fn serve(&mut self, session: &mut Session, now_ms: f64, order: &mut dyn FnMut(Order)) -> Option<u64> {
         if session.now_us() < session.ends_us() {
             return Some(session.ends_us());
@@ -137,9 +138,9 @@ impl Interpreters {
         Some(limit?.min(next_event.unwrap_or(u64::MAX)).max(session.now_us() + 1))
     }
 
-    /// Collects the actions that each Python program has taken since the last call, paired with its
-    /// terminal's id. Also starts an interpreter for each new program, if its terminal is allowed
-    /// to run one.
+    /// Polls the playground's Python programs, and returns each one's terminal id and its actions
+    /// since the last call. For a new program in a terminal that may run Python, asks the page
+    /// through `order` to start an interpreter.
     fn take_turns(
         &mut self,
         playground: &Playground,
@@ -214,9 +215,9 @@ impl Interpreter {
         })
     }
 
-    /// Takes the actions that the Python program has requested since the last call, or returns
-    /// `None` if there are none. If Ctrl-C was pressed while the interpreter is unresponsive, an
-    /// exit is added to them.
+    /// Takes the actions, such as printing, that the Python program has requested since the last
+    /// call, if any. If the interpreter is too busy to handle a pending Ctrl-C, adds an exit on the
+    /// program's behalf.
     fn take_turn(&mut self, process: &Process, now_ms: f64) -> Option<Turn> {
         let is_deaf = match self.state {
             State::Loading => true,
@@ -231,8 +232,9 @@ impl Interpreter {
             .then(|| Turn { seen: take(&mut self.seen), actions: take(&mut self.actions) })
     }
 
-    /// Wakes a waiting interpreter if it has new events or its wait is over. Returns the virtual
-    /// time in µs up to which the session may run, or `None` if it must wait for the interpreter.
+    /// Wakes a waiting Python interpreter if it has new events or its timeout has passed. The
+    /// wake-up message is sent through `order`. Returns the virtual time in µs up to which the
+    /// simulation may run, or `None` if it must wait for Python.
     fn resume(
         &mut self,
         playground: &Playground,
@@ -287,7 +289,8 @@ fn processes(playground: &Playground) -> impl Iterator<Item = (u8, u32, &Process
     })
 }
 
-/// Encodes text in base64url, as one word of the interpreter's protocol.
+/// Encodes text in base64url, so that it fits in one space-separated field of a message to the
+/// Python interpreter.
 fn encode_word(text: &str) -> String {
     to_base64url(text.as_bytes())
 }

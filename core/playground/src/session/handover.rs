@@ -8,8 +8,9 @@ use super::{Branch, Session};
 use crate::parts::Parts;
 use crate::{Recorded, Recording};
 
-/// A session's branches and current time, exported so that the larger engine with Connect and SQL
-/// can replay it.
+/// An export of a playground session: its recorded inputs, alternative timelines and current time.
+/// It is replayed when the page switches to the build of the simulator that includes Connect and
+/// SQL.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Handover {
     recording: Recording,
@@ -33,13 +34,14 @@ impl Session {
         self
     }
 
-    /// Counts the commands and lessons so far that needed Connect or SQL while these were not
-    /// loaded.
+    /// Counts the playground commands and lessons that needed Connect or SQL before that code was
+    /// loaded. A rising count tells the page to switch to the larger engine that includes both.
     pub fn missed_parts(&self) -> u32 {
         self.playground.parts.misses
     }
 
-    /// Exports the inputs and branches so that another engine can replay the session.
+    /// Exports the session's recorded inputs, including the alternative histories left by rewinds,
+    /// so that another simulation engine can replay it.
     pub fn hand_over(&self) -> Handover {
         let others = self.others.iter().map(|other| (other.inputs.clone(), other.forked_us, other.ends_us));
         Handover {

@@ -100,7 +100,7 @@ pub fn normalize(words: &mut Vec<String>, is_background: bool) {
     }
 }
 
-/// Whether a line begins with one of Kafka's scripts, or runs one through Docker.
+/// Tells whether a line begins with one of Kafka's scripts, `docker exec` or Docker Compose.
 pub fn is_about_kafka(line: &str) -> bool {
     let line = line.trim_start().trim_start_matches("sudo ");
     let docker = ["docker exec ", "docker compose ", "docker-compose "];
@@ -113,16 +113,16 @@ pub fn is_known(line: &str) -> bool {
     is_about_kafka(line) || WELL_KNOWN.split_whitespace().any(|known| known == first_word(line))
 }
 
-/// Tells whether a line begins with a known command. A command given as a path counts only if it
-/// starts with `.`, `/`, `~` or `bin/`. Other paths may start with a placeholder, as in
-/// `KAFKA_HOME/bin/…`.
+/// Tells whether the text after a leading `$` starts with a known command, so that the `$` is a
+/// pasted prompt rather than a variable. A path counts only if it starts with `.`, `/`, `~` or
+/// `bin/`, which rules out `$KAFKA_HOME/bin/…`.
 pub fn is_known_by_name(line: &str) -> bool {
     let is_path = first_word(line).contains('/');
     is_known(line) && (!is_path || line.starts_with(['.', '/', '~']) || line.starts_with("bin/"))
 }
 
-/// Tells whether a line looks like a shell command, and so is unlikely to be meant as a record for
-/// a console producer.
+/// Tells whether a line typed into a console producer looks like a shell command rather than a
+/// record.
 pub fn is_unlike_record(line: &str) -> bool {
     match Vec::from_iter(line.split_whitespace().take(3))[..] {
         ["exit" | "jps" | "ls" | "pwd"] | ["cd", _] | ["echo" | "sudo", _, ..] => true,
@@ -136,7 +136,8 @@ pub fn is_unlike_record(line: &str) -> bool {
     }
 }
 
-/// Whether a line runs one of Kafka's scripts, or is a step of its installation.
+/// Tells whether a line looks like a command from a Kafka tutorial: a Kafka script, `docker exec`,
+/// or an installation command such as `wget` or `tar`.
 pub fn is_tutorial_step(line: &str) -> bool {
     let name = bare_name(first_word(line));
     is_script(name)
@@ -144,7 +145,8 @@ pub fn is_tutorial_step(line: &str) -> bool {
         || ["apt", "apt-get", "dnf", "systemctl", "tar", "wget", "yum"].contains(&name)
 }
 
-/// Tells whether a line is a single command that can access only the files named in its arguments.
+/// Tells whether a shell line is one known command, without pipes, substitutions or output
+/// redirection. Such a line can access only the files that it names.
 pub fn is_plain(line: &str) -> bool {
     let words = Vec::from_iter(line.split_whitespace().take(2));
     let is_control = matches!(
@@ -177,9 +179,9 @@ fn is_assignment(word: &str) -> bool {
 }
 
 impl Terminal {
-    /// Runs a built-in shell command such as `cd`, `ls` or `cat`, and returns whether it was
-    /// handled. It handles only the commands that earlier playground releases lacked or ran
-    /// differently.
+    /// Runs a built-in shell command, such as `cd`, `ls` or `cat`, with this release's behaviour.
+    /// Sessions recorded by earlier playground releases use `legacy_command` instead. Returns false
+    /// for other commands, including built-ins that are the same in all releases.
     pub(super) fn run_dialect_command(
         &mut self,
         world: &mut Machines,
@@ -291,8 +293,8 @@ impl Terminal {
         }
     }
 
-    /// Runs the shell's `exit`, which ends the innermost script. Outside a script it leaves the
-    /// container's shell for the Docker host's.
+    /// Runs the shell's `exit`, which ends the innermost script. Outside a script, it returns from
+    /// the simulated Docker container to the host's shell.
     fn exit(&mut self, code: Option<i32>) {
         self.exit_code = Some(code.unwrap_or(0));
         if !self.leave_script() {

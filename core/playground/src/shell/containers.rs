@@ -15,7 +15,8 @@ const COMPANIONS: &str = "ui cat kcat manager drop registry rest connect exporte
     consumer client init db postgres mysql redis";
 
 impl Terminal {
-    /// Runs a `docker` command as tutorials write it, dispatching on its subcommand.
+    /// Simulates a `docker` command, such as `docker compose` or `docker exec`, so that commands
+    /// from Kafka tutorials work in the playground.
     pub(super) fn dispatch_docker(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let words = arguments.strip_prefix(&["container".to_owned()]).unwrap_or(arguments);
         let Some((verb, rest)) = words.split_first() else { return self.docker(world, files, arguments) };
@@ -228,7 +229,8 @@ impl Terminal {
         self.copy(world, files, "cp", &Vec::from_iter(paths.map(str::to_owned)));
     }
 
-    /// Tells the visitor that the command is unnecessary, since Kafka's containers already exist.
+    /// Prints a note that the user's Docker command is unnecessary, since the playground's Kafka
+    /// containers already exist.
     fn needs_no_docker(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. Kafka 컨테이너가 이미 있습니다: docker ps",
@@ -236,7 +238,8 @@ impl Terminal {
         );
     }
 
-    /// Tells the visitor that images other than Kafka's cannot run here.
+    /// Fails the command with a message that the playground can run no Docker images other than
+    /// Kafka's.
     fn has_no_image(&mut self) {
         self.fail_unsupported(
             "이 탭에는 Kafka 브로커의 컨테이너만 있고, 다른 이미지는 실행할 수 없습니다.",
@@ -290,8 +293,9 @@ pub fn option<'a>(arguments: &'a [String], names: &[&str]) -> Option<&'a str> {
     })
 }
 
-/// Returns the id of the broker that a container's name or id refers to, if any. It is the first
-/// number after `kafka` or `broker`, so 2 for `lab-kafka2-1`. Without a number it is 1.
+/// Maps a Docker container's name or id to a playground broker's id, if there is such a broker.
+/// The id is the first number after `kafka` or `broker`, so `lab-kafka2-1` gives 2. Plain `kafka`
+/// gives 1.
 fn broker_of(world: &Machines, files: &Files, name: &str) -> Option<i32> {
     let lower = name.to_lowercase();
     if lower.contains("zoo") {

@@ -54,6 +54,8 @@ impl Terminal {
         }
     }
 
+    /// Simulates `docker restart`: stops the broker in the container `name` if it is running, and
+    /// queues a `docker start`.
     fn docker_restart(&mut self, world: &mut Machines, files: &mut Files, name: &str) {
         let Some(broker) = self.broker_in(world, name) else { return };
         let words = ["docker", "start", name].map(str::to_owned).to_vec();
@@ -84,6 +86,7 @@ impl Terminal {
         }
     }
 
+    /// Simulates `docker logs [--tail N] kafka-N` by printing that broker's log messages.
     pub(super) fn docker_logs(&mut self, world: &Machines, files: &Files, options: &[&str]) {
         let (follows, others): (Vec<&str>, Vec<&str>) =
             options.iter().partition(|word| ["-f", "--follow"].contains(word));

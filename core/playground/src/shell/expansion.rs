@@ -139,8 +139,8 @@ impl Values<'_> {
         Ok(fields)
     }
 
-    /// Expands each part of a shell word, and returns its text with whether that is subject to
-    /// splitting at whitespace.
+    /// Expands the variables and substitutions in a shell word. Returns each part's text, and a
+    /// flag that is set if the text must then be split at whitespace, as for an unquoted `$VAR`.
     fn expand_parts(&self, Word(parts): &Word) -> Result<Vec<(String, bool)>, ExpansionError> {
         let (mut pieces, mut bytes) = (Vec::new(), 0);
         for (at, part) in parts.iter().enumerate() {
@@ -193,8 +193,8 @@ impl Values<'_> {
         done + rest
     }
 
-    /// Looks up a shell variable, preferring a value that the shell computes to one that was
-    /// assigned.
+    /// Looks up a shell variable. The built-in `$?`, `$PWD` and `$RANDOM` take precedence over
+    /// assigned variables.
     fn value(&self, name: &str) -> Option<&str> {
         let computed = self.computed.iter().find(|(own, _)| *own == name);
         computed.map(|(_, value)| value.as_str()).or_else(|| self.variables.value(name))
@@ -220,7 +220,8 @@ impl Values<'_> {
         Some(sum)
     }
 
-    /// Parses and evaluates factors joined by `*`, `/` or `%`.
+    /// Evaluates a term of shell arithmetic, such as `2 * x % 3`, consuming it from the start of
+    /// `rest`. Returns `None` on a syntax error, overflow or division by zero.
     fn product(&self, rest: &mut &str, depth: usize) -> Option<i64> {
         let mut product = self.factor(rest, depth)?;
         while let Some(sign) = take_sign(rest, "*/%") {

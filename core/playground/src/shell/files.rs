@@ -26,6 +26,7 @@ impl Terminal {
         }
     }
 
+    /// Runs `cat` in the playground's shell: prints each file, or an error if it is missing.
     pub(super) fn cat(&mut self, world: &Machines, files: &Files, paths: &[String]) {
         for path in paths {
             match self.read(world, files, path) {
@@ -35,6 +36,7 @@ impl Terminal {
         }
     }
 
+    /// Runs the playground shell's `ls` command. With `-l` it also prints the files' sizes.
     pub(super) fn ls(&mut self, world: &Machines, files: &Files, arguments: &[String]) {
         let (options, mut operands) = split_options(arguments);
         if operands.is_empty() {
@@ -101,7 +103,8 @@ impl Terminal {
         }
     }
 
-    /// Runs `cp`, `mv` or `ln` for one source path.
+    /// Copies, moves or links the path `from` to `to` in the playground's file system. `command` is
+    /// `cp`, `mv` or `ln`. `replaces` allows an existing file to be overwritten.
     fn copy_one(
         &mut self,
         world: &Machines,
@@ -239,6 +242,7 @@ impl Terminal {
         }
     }
 
+    /// Runs the shell's `touch` command, which creates each missing file empty.
     pub(super) fn touch(&mut self, world: &Machines, files: &mut Files, operands: &[&str]) {
         for operand in operands {
             let path = self.target(world, files, operand, false);
@@ -248,6 +252,8 @@ impl Terminal {
         }
     }
 
+    /// Runs the playground shell's `tee`, which prints its piped input and writes it to each named
+    /// file. With `-a` it appends.
     pub(super) fn tee(&mut self, world: &Machines, files: &mut Files, arguments: &[String]) {
         let (options, operands) = split_options(arguments);
         let Some(input) = self.pipe.input.take() else {

@@ -103,7 +103,8 @@ impl Filter {
         is_filter.then(|| Self::parse_command(name, arguments).map_err(|reason| format!("{name}: {reason}")))
     }
 
-    /// Parses the arguments of the filter `name`, and returns the filter with its file operands.
+    /// Parses the arguments of a text filter command, such as `grep`, `sort` or `head`. Returns the
+    /// filter and the files that it is to read.
     fn parse_command(name: &str, arguments: &[String]) -> Result<(Self, Vec<String>), String> {
         if matches!(name, "head" | "tail") {
             return Self::parse_head_or_tail(name, arguments);
@@ -153,7 +154,8 @@ impl Filter {
         Ok((filter, paths.to_vec()))
     }
 
-    /// Filters lines, and returns the output that is ready.
+    /// Passes more input lines through a shell filter such as `grep`, and returns the lines that it
+    /// can output before its input ends.
     pub fn feed(&mut self, lines: Vec<String>) -> Result<Vec<String>, PipeError> {
         let mut out = Vec::new();
         lines.into_iter().try_for_each(|line| self.feed_line(line, &mut out))?;
@@ -227,6 +229,8 @@ impl Filter {
         matches!(self, Self::Head { left: 0 })
     }
 
+    /// Returns the exit code of this pipeline command: 1 for a `grep` that matched nothing, and
+    /// otherwise 0.
     pub fn exit_code(&self) -> i32 {
         i32::from(matches!(self, Self::Grep { matched: 0, .. }))
     }
@@ -256,8 +260,8 @@ impl Flags {
 }
 
 impl Held {
-    /// Buffers a line, and drops the oldest if there are then more than `count`. Fails if the
-    /// buffer exceeds `HELD_BYTES_MAX`.
+    /// Buffers a line for a shell filter such as `tail`, keeping only the last `count` lines. Fails
+    /// if the buffer exceeds `HELD_BYTES_MAX`.
     fn push(&mut self, line: String, count: usize) -> Result<(), PipeError> {
         self.bytes += line.len() + 1;
         self.lines.push_back(line);

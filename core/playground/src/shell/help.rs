@@ -124,8 +124,8 @@ impl Terminal {
         self.print_help(lines);
     }
 
-    /// Prints a command's help. Then reports the arguments as an unsupported command, unless they
-    /// are empty or ask for help.
+    /// Responds to a missing or unknown subcommand of `name` by printing the help `lines`. Also
+    /// reports an "unsupported command" error, unless `arguments` is empty or asks for help.
     pub(super) fn usage(&mut self, name: &str, lines: &[HelpLine], arguments: &[String]) {
         self.print_help(lines);
         if arguments.first().is_some_and(|word| !["help", "--help", "-h"].contains(&word.as_str())) {
@@ -149,6 +149,7 @@ impl Terminal {
         self.print(LineKind::Err, &reason);
     }
 
+    /// Prints one line of shell help for each command, with the descriptions aligned.
     fn print_help(&mut self, lines: &[HelpLine]) {
         let width = lines.iter().map(|(command, ..)| command.chars().count()).max().unwrap_or(0);
         for (command, korean, english) in lines {
@@ -160,7 +161,8 @@ impl Terminal {
         }
     }
 
-    /// Reports an unknown command, and suggests a similar one if there is any.
+    /// Prints `command not found` for `command` as it was typed, and suggests the known command
+    /// closest to `name`, if any is similar.
     pub(super) fn not_found(&mut self, command: &str, name: &str) {
         self.fail(127, &format!("{command}: command not found"));
         if command.split_once('=').is_some_and(|(key, _)| key.contains('.')) {

@@ -108,7 +108,7 @@ fn path(mut rest: &str) -> Option<Vec<Step>> {
 }
 
 /// Pretty-prints a JSON value. `margin` is a line break followed by the value's indentation. The
-/// parser bounds the depth.
+/// recursion is safe because the JSON parser limits nesting.
 fn pretty_print(value: &Json, margin: &str) -> String {
     let inner = format!("{margin}  ");
     let (open, close, parts): (_, _, Vec<String>) = match value {

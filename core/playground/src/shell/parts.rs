@@ -7,7 +7,8 @@ use crate::job::Job;
 use crate::parts::{Command, PROGRAMS, PartJob, SCRIPTS};
 
 impl Terminal {
-    /// Starts a Connect or SQL command, or `curl`. Returns false if `name` is none of these.
+    /// Starts a command that uses the playground's Connect or SQL service, including `curl`.
+    /// Returns false if `name` is no such command.
     pub(super) fn start_part_command(
         &mut self,
         world: &mut Machines,

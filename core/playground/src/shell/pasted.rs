@@ -24,7 +24,8 @@ pub struct Line {
     pub origin: Origin,
 }
 
-/// The way in which an input line reached the terminal.
+/// The source of a line of terminal input: typed, pasted among other commands, or pasted in a
+/// transcript with prompts and output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Origin {
@@ -67,14 +68,14 @@ impl Line {
         }
     }
 
-    /// Tells whether this pasted line looks like a general shell command, such as `ls` or `cd`,
-    /// even without a copied prompt.
+    /// Tells whether this pasted line looks like a shell command, such as `ls` or `cd`, rather than
+    /// a record for a running producer. It need not begin with a prompt such as `$`.
     fn is_plain_command(&self) -> bool {
         self.origin == Origin::Commands && commands::is_unlike_record(&self.text)
     }
 
-    /// Tells whether the line starts with `#` directly followed by a letter or digit, so that it
-    /// may be a record rather than a comment.
+    /// Tells whether a pasted line starts like `#kafka`, with a letter or digit right after the
+    /// `#`. Such a line may be input for a console producer rather than a shell comment.
     fn is_hashtag(&self) -> bool {
         self.text.strip_prefix('#').is_some_and(|rest| rest.starts_with(char::is_alphanumeric))
     }
@@ -144,7 +145,8 @@ impl Terminal {
         line.map(|line| (line.text, line.dialect))
     }
 
-    /// Takes the next queued line for the shell, skipping pasted comments and sample output.
+    /// Takes the next line of input for the shell to run. In text pasted from a tutorial, comments
+    /// and sample output are skipped.
     fn line_for_shell(&mut self) -> Option<Line> {
         let mut has_skipped = false;
         while let Some(line) = self.ahead.pop_front() {
@@ -171,8 +173,9 @@ impl Terminal {
         None
     }
 
-    /// Takes the next queued line if it is input for the running program. Signals the end of input
-    /// when pasted data is followed by a command.
+    /// Takes the next typed or pasted line, if it is input for the running program rather than a
+    /// shell command. When pasted input is followed by a command, ends the program's input so that
+    /// the command can run.
     fn line_for_program(&mut self, world: &mut Machines) -> Option<Line> {
         let listens = self.is_reading_input(world);
         let is_producer = self.running() == Some("kafka-console-producer");
@@ -219,8 +222,9 @@ impl Terminal {
         None
     }
 
-    /// Discards the queued input lines after Ctrl-C. Pasted shell commands are kept if the
-    /// interrupted program is one that runs until it is stopped, such as a console consumer.
+    /// Discards the queued input after Ctrl-C. Pasted commands are kept if Ctrl-C is the normal way
+    /// to end the running program, as for a console consumer, so that a pasted tutorial can
+    /// continue.
     pub(super) fn discard_typeahead(&mut self, world: &Machines) {
         let next = self
             .ahead
@@ -237,7 +241,7 @@ impl Terminal {
         next.is_some_and(|line| line.origin != Origin::Keyboard && syntax::continues(&line.text))
     }
 
-    /// Returns whether the running program goes on until the visitor ends it.
+    /// Tells whether the terminal's current program keeps running until the user stops it.
     fn is_endless(&self, world: &Machines) -> bool {
         let is_named =
             |name| ENDLESS.contains(&name) && !self.arguments.iter().any(|argument| is_limit(argument));
@@ -289,8 +293,8 @@ pub fn without_prompt(line: &str) -> &str {
     if is_prompt { command.trim_start() } else { line }
 }
 
-/// Tells whether `name` looks like the working directory in a BusyBox prompt, such as
-/// `/opt/kafka/bin $`.
+/// Tells whether `name` looks like the directory in a pasted BusyBox prompt, such as
+/// `/opt/kafka/bin` in `/opt/kafka/bin $`.
 fn is_directory(name: &str) -> bool {
     name.starts_with(['/', '~']) && !name.trim_end().contains([' ', '.']) && !name.contains("kafka-")
 }

@@ -69,14 +69,16 @@ impl Terminal {
         absolute("/", &map_installation_path(&files.follow_link(self.make_absolute(path)), |_| true))
     }
 
-    /// Returns the path of the symbolic link itself, if `path` names one.
+    /// Returns the absolute path of the symbolic link that `path` names, without following that
+    /// link. Returns `None` if `path` is not a link.
     pub(super) fn link_at(&self, files: &Files, path: &str) -> Option<String> {
         let path = self.make_absolute(path);
         let (parent, name) = path.rsplit_once('/')?;
         Some(absolute(&self.resolve(files, &format!("{parent}/")), name)).filter(|path| files.is_link(path))
     }
 
-    /// Makes a path of Unix or Windows absolute.
+    /// Resolves `path` against the terminal's working directory. In a Windows path, backslashes
+    /// become slashes and the drive letter is dropped.
     fn make_absolute(&self, path: &str) -> String {
         let path = path.replace('\\', "/");
         let without_drive =
@@ -98,10 +100,10 @@ impl Terminal {
         self.find(world, files, path).map(|(_, text)| text)
     }
 
-    /// Resolves `path` to the file that a command overwrites, or edits if `modifies` is set. For
-    /// convenience, the result may be an existing file in Kafka's directories instead of one in the
-    /// current directory. Outside the terminal's starting directory only configuration files are
-    /// found that way, so that a program of the same name is not overwritten.
+    /// Resolves `path` to the file that a shell command is to overwrite, or to edit if `modifies`
+    /// is set. A path copied from a tutorial may match an existing file elsewhere in the Kafka
+    /// installation. Away from the starting directory this is generally limited to configuration
+    /// files, so that a program of the same name is not overwritten.
     pub(super) fn target(&self, world: &Machines, files: &Files, path: &str, modifies: bool) -> String {
         let own = self.resolve(files, path);
         let is_meant = |found: &String| match below(CONFIG, found) {
@@ -189,9 +191,9 @@ pub fn below<'a>(directory: &str, path: &'a str) -> Option<&'a str> {
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
 }
 
-/// Rewrites a path inside any directory named like a Kafka installation to the same place under the
-/// playground's `/opt/kafka`. `is_own` tells whether the user created that directory. If so, only
-/// paths in Kafka's usual subdirectories are rewritten.
+/// Redirects a path in any Kafka installation to the playground's `/opt/kafka`, so that commands
+/// from tutorials work. An installation is recognised by its directory's name. If `is_own` says
+/// that the user created that directory, only Kafka's usual subdirectories are redirected.
 fn map_installation_path(path: &str, is_own: impl Fn(&str) -> bool) -> String {
     if let Some(rest) = [DATA].iter().chain(&OTHER_DATA).find_map(|data| below(data, path)) {
         return format!("{DATA}/{rest}");
@@ -262,8 +264,9 @@ pub fn entries(world: &Machines, files: &Files, directory: &str) -> Option<Small
     found
 }
 
-/// Lists the names and lengths of a directory's entries across all brokers' disks; `None` if no
-/// disk has it. If several disks have an entry, the first broker's length is used.
+/// Lists the directory `path`, merged from all brokers' disks, as entry names with their sizes in
+/// bytes. An entry on several disks has the first broker's size. Returns `None` if no disk has the
+/// directory.
 pub fn on_disks(world: &Machines, path: &str) -> Option<SmallMap<String, u64>> {
     let mut found = None::<SmallMap<_, _>>;
     for entries in world.hosts().filter_map(|(_, host)| host.store.clone().list(path).ok()) {

@@ -219,9 +219,8 @@ impl Pipe {
         if self.sink == Sink::Errors { LineKind::Err } else { LineKind::Out }
     }
 
-    /// Runs `lines` through the pipeline's filter commands, starting with the one at index `first`.
-    /// Returns the lines to display, which are none if the output is redirected away from the
-    /// screen.
+    /// Runs `lines` through the shell pipeline's commands, from index `first` on. Returns the lines
+    /// to display, or nothing if the output is redirected.
     fn pass(&mut self, first: usize, lines: Vec<String>) -> Vec<String> {
         if self.error.is_some() {
             return Vec::new();
@@ -238,8 +237,8 @@ impl Pipe {
         Vec::new()
     }
 
-    /// Tells whether the pipe has newly stopped accepting output, because `head` is done or a stage
-    /// failed; true only once. A real program would get SIGPIPE.
+    /// Tells whether the pipe has just broken, at which point a real program would get SIGPIPE. A
+    /// pipe breaks when `head` has read enough or a stage fails. Returns true only once.
     fn take_broken(&mut self) -> bool {
         let is_broken = self.error.is_some() || self.filters.iter().any(Filter::is_done);
         is_broken && !std::mem::replace(&mut self.is_interrupted, true)
@@ -247,13 +246,13 @@ impl Pipe {
 }
 
 impl Terminal {
-    /// Whether standard output goes straight to the screen.
+    /// Tells whether standard output goes straight to the screen, without a pipe or redirection.
     pub(super) fn is_direct(&self) -> bool {
         self.pipe.is_direct() && self.calls.iter().all(|call| call.pipe.is_direct())
     }
 
-    /// Tells whether the running program's pipe has stopped accepting output. It returns true only
-    /// once.
+    /// Returns and clears the flag that says that the running program's output pipe no longer
+    /// accepts data.
     pub(super) fn has_broken_pipe(&mut self) -> bool {
         self.pipe.take_broken() || self.calls.iter_mut().any(|call| call.pipe.take_broken())
     }
@@ -305,8 +304,8 @@ impl Terminal {
         }
     }
 
-    /// Prints a hint that this terminal runs a pipeline's programs one after another, so that a
-    /// consumer needs `--max-messages`.
+    /// Prints a hint that a consumer in a shell pipeline needs `--max-messages`, since this
+    /// terminal starts each program only after the previous program has exited.
     pub(super) fn explain_sequence(&mut self) {
         self.explain(
             "이 터미널에서는 앞 프로그램이 끝나야 다음 프로그램이 시작합니다. 컨슈머에는 --max-messages를 붙입니다.",
@@ -425,7 +424,8 @@ impl Terminal {
             };
     }
 
-    /// Chooses the destination of a command's output from its redirection and its place in the
+    /// Chooses where a shell command's standard output goes. `file` is its redirection, if any: the
+    /// path, and whether to append. `has_next` tells whether another command follows in the
     /// pipeline.
     fn sink(&self, world: &Machines, files: &Files, file: Option<&(String, bool)>, has_next: bool) -> Sink {
         let is_current = self.dialect == Dialect::Current;
@@ -442,6 +442,7 @@ impl Terminal {
         }
     }
 
+    /// Tells whether `path` discards the output redirected to it, as `/dev/null` does.
     fn is_null_device(&self, path: &str) -> bool {
         path == NULL_DEVICE || (self.dialect == Dialect::Current && path.eq_ignore_ascii_case("nul"))
     }

@@ -174,6 +174,7 @@ fn listening_ports(world: &Machines) -> impl Iterator<Item = (u16, u32)> {
     })
 }
 
+/// Tells whether the simulated broker with this node id has a running process.
 pub(super) fn is_running(world: &Machines, broker: i32) -> bool {
     processes(world).any(|(config, _)| config.node_id == broker)
 }

@@ -181,7 +181,7 @@ impl Terminal {
         });
     }
 
-    /// Prints why the program was stopped, and returns its exit code.
+    /// Prints why the playground has stopped a Python program, and returns the program's exit code.
     fn explain_stop(&mut self, why: Stop) -> i32 {
         let (korean, english) = match why {
             Stop::Replayed => (

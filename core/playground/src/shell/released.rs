@@ -18,9 +18,9 @@ const NEWER: [&str; 7] = ["connect-", "curl", "docker restart", "ksql", "ottla",
 const DIRECTORIES: [&str; 7] = ["/", "/opt", "/opt/kafka", BIN, CONFIG, "/bin", "/tmp"];
 
 impl Input {
-    /// Prepares an input for a session recording by turning `Input::Line` into `Input::ShellLine`,
-    /// which distinguishes it from lines recorded by earlier releases. `undo` and `clear` stay as
-    /// they are, since they mean the same in every release and cannot themselves be undone.
+    /// Tags a typed line for a session recording, so that a replay uses the current shell rather
+    /// than an earlier release's. `undo` and `clear` stay untagged, since they mean the same in
+    /// every release and cannot be undone.
     #[doc(hidden)]
     #[must_use]
     pub fn recorded(self) -> Self {
@@ -33,15 +33,15 @@ impl Input {
     }
 }
 
-/// Tells whether the pipelines use a command that was added after the playground's first release. A
-/// session shared from that release must replay as it did then.
+/// Tells whether the pipelines use a shell command that the playground's first release lacked. When
+/// a session recorded by that release is replayed, such a command must still fail as not found.
 pub fn has_newer_command(pipelines: &VecDeque<Pipeline>) -> bool {
     pipelines.iter().flat_map(|pipeline| &pipeline.commands).any(|command| is_newer_command(&command.words))
 }
 
-/// Rewrites a bootstrap address without a host, such as `:9092`, to the invalid `://:9092`. Earlier
-/// releases rejected such addresses. A session recorded by one of them must replay with the same
-/// failure and message.
+/// Makes bootstrap addresses without a host fail as they did in earlier playground releases, so
+/// that sessions recorded then replay with the same error message. It rewrites an address such as
+/// `:9092` in `arguments` to the invalid `://:9092`.
 pub fn without_default_host(arguments: &[String]) -> Vec<String> {
     let mut arguments = arguments.to_vec();
     let mut follows_option = false;
@@ -68,8 +68,9 @@ fn is_newer_command(words: &[String]) -> bool {
 }
 
 impl Terminal {
-    /// Runs a built-in command as earlier releases did, to replay their sessions. Returns false if
-    /// the command is the same in all releases, or unknown.
+    /// Runs a shell built-in with its behaviour in earlier releases, so that sessions recorded then
+    /// replay unchanged. Returns false, without running it, if the command is unknown or has never
+    /// changed.
     pub(super) fn legacy_command(
         &mut self,
         world: &mut Machines,

@@ -155,8 +155,9 @@ impl Terminal {
         }
     }
 
-    /// Expands and runs a shell statement, unless its `&&` or `||` condition fails. Its `$(…)`
-    /// substitutions run first, one per call, and `outputs` holds their results so far.
+    /// Runs a shell statement, unless a preceding `&&` or `||` skips it. If one of its `$(…)`
+    /// substitutions has yet to run, starts that instead and queues the statement again. `outputs`
+    /// holds the results of those already run.
     fn run_statement(
         &mut self,
         world: &mut Machines,
@@ -267,9 +268,10 @@ impl Terminal {
         Ok(commands)
     }
 
-    /// Applies the `NAME=VALUE` assignments in front of a command to the subshell that the command
-    /// has started. Does nothing without a subshell, since the simulated Kafka tools do not read
-    /// such variables. `outer_calls` is the call stack's depth before the command.
+    /// Passes the variables of a command such as `NAME=VALUE ./script` to the subshell that it has
+    /// just started. `outer_calls` is the call stack's depth before the command, which locates that
+    /// subshell. Does nothing if there is no subshell, since the simulated Kafka tools ignore such
+    /// variables.
     pub(super) fn pass_environment(&mut self, outer_calls: usize, environment: &[(String, String)]) {
         if self.calls.get(outer_calls).is_some_and(|call| call.scope.is_some()) {
             environment.iter().for_each(|(name, value)| self.assign(name, value));
@@ -306,8 +308,8 @@ impl Terminal {
         }
     }
 
-    /// Parses `text` as shell commands and queues them to run next. With `shell`, they run in a
-    /// subshell with those options and positional arguments.
+    /// Parses `text` as shell commands and queues them to run next. If `shell` is given, they run
+    /// in a subshell, and `shell` holds its options and positional arguments.
     pub(super) fn call_text(&mut self, text: &str, shell: Option<(Options, &[String])>) {
         let script = match syntax::parse(text) {
             Ok(script) => script,
@@ -384,8 +386,8 @@ impl Terminal {
         true
     }
 
-    /// Discards the next `count` queued shell steps, and returns how many of them were a
-    /// `Step::Return`.
+    /// Discards the next `count` queued shell steps. Returns how many nested calls that abandons,
+    /// by counting their `Step::Return` markers.
     fn drop_steps(&mut self, count: usize) -> usize {
         self.pending.drain(..count).filter(|step| matches!(step, Step::Return)).count()
     }

@@ -28,7 +28,8 @@ const COMPOSE_PORTS: [u16; 14] = [
 ];
 
 impl Terminal {
-    /// Applies an operation to a broker. On a failure it prints the error and returns false.
+    /// Applies an operation such as kill, start or pause to a simulated broker. On a failure it
+    /// prints the error and returns false.
     pub(super) fn operate(
         &mut self,
         world: &mut Machines,
@@ -97,8 +98,8 @@ impl Terminal {
         }
     }
 
-    /// Checks whether `arguments` ask `kafka-storage` to format a broker that is already running.
-    /// If so, prints that formatting is not needed, and returns `true`.
+    /// Handles `kafka-storage format` for a simulated broker that is already running, by printing
+    /// that it is not needed. Returns `true` if it did so, in which case the tool must not run.
     pub(super) fn skips_format(&mut self, world: &Machines, files: &Files, arguments: &[String]) -> bool {
         let file = option(arguments, &["-c", "--config"])
             .filter(|_| arguments.iter().any(|argument| argument == "format"));
@@ -112,8 +113,9 @@ impl Terminal {
         is_needless
     }
 
-    /// Reads a broker id from a properties file and the overrides in `arguments`. Returns it only
-    /// if that broker is stopped, or can be added to the cluster.
+    /// Returns the id of the broker that a start command names, in its properties `file` or in
+    /// `arguments`. Returns `None` if that broker is already running, or the playground has no
+    /// place for it.
     fn stopped_broker(
         &self,
         world: &Machines,
@@ -128,8 +130,9 @@ impl Terminal {
         ((broker_ids(world).contains(&id) || ADDED_IDS.contains(&id)) && !is_running(world, id)).then_some(id)
     }
 
-    /// Returns a tool's arguments with the server addresses copied from a tutorial's Docker Compose
-    /// setup replaced by the playground's. Tells the user about each replacement.
+    /// Makes a command pasted from a Docker Compose tutorial work in the playground. Returns
+    /// `arguments` with the playground's server addresses in place of the tutorial's, and tells the
+    /// user about each replacement.
     pub(super) fn with_own_ports(
         &mut self,
         world: &Machines,
@@ -152,9 +155,9 @@ impl Terminal {
         arguments
     }
 
-    /// Rewrites a tool's arguments from a tutorial to fit the playground. For `kafka-configs`,
-    /// broker id 0 becomes 1. For the console consumer, `--zookeeper`, which Kafka 2.0 removed,
-    /// becomes `--bootstrap-server`.
+    /// Rewrites a tool's arguments from a tutorial to work in the playground. For `kafka-configs`,
+    /// broker 0 becomes 1, the playground's first id. For the console consumer, `--zookeeper`,
+    /// which Kafka 2.0 removed, becomes `--bootstrap-server`.
     pub(super) fn with_own_cluster(&mut self, tool: &str, mut arguments: Vec<String>) -> Vec<String> {
         let is_of_brokers =
             matches!(option(&arguments, &["--entity-type"]), Some("brokers" | "broker-loggers"));
@@ -180,7 +183,8 @@ impl Terminal {
         arguments
     }
 
-    /// Tells the visitor that the playground's address `own` is used in place of `typed`.
+    /// Prints a notice that the command connects to the simulated server at `own`, instead of the
+    /// address that the user `typed`.
     pub(super) fn explain_address(&mut self, typed: &str, own: &str) {
         self.explain(
             &format!("{typed} 대신 이 탭의 주소 {own}에 연결합니다."),

@@ -234,7 +234,8 @@ impl Terminal {
         );
     }
 
-    /// Tells the visitor that Kafka is already installed.
+    /// Prints a note that an installation command is unnecessary, since the playground already has
+    /// Kafka in `/opt/kafka`.
     pub(super) fn explain_already_installed(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. Kafka가 /opt/kafka에 이미 설치되어 있습니다.",
@@ -276,7 +277,8 @@ impl Terminal {
     }
 }
 
-/// Skips the options of `ssh` or `wsl`, with their values.
+/// Returns the arguments of an `ssh` or `wsl` command that follow its leading options and their
+/// values.
 fn after_options(mut words: &[String]) -> &[String] {
     while let Some(option) = words.first().filter(|word| word.starts_with('-')) {
         let count = match option.as_str() {
@@ -291,6 +293,7 @@ fn after_options(mut words: &[String]) -> &[String] {
     words
 }
 
+/// Returns the ids of all the playground's simulated nodes.
 pub fn broker_ids(world: &Machines) -> Vec<i32> {
     world.hosts().map(|(id, _)| id).collect()
 }

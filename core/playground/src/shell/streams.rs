@@ -40,8 +40,8 @@ impl Terminal {
         self.launch(world, examples::launch(&words[2..]), words);
     }
 
-    /// Starts a Streams instance in this terminal, with the lowest instance number that is free in
-    /// its application.
+    /// Starts a Streams instance in this terminal, or prints the error if `launch` holds one. The
+    /// instance gets its application's lowest free instance number. `words` is the command line.
     fn launch(&mut self, world: &mut Machines, launch: Result<Launch, String>, words: &[String]) {
         let process_id = *self.streams_process_id.get_or_insert_with(|| world.rng().uuid());
         let mut instance = match launch

@@ -77,7 +77,8 @@ pub fn parse(text: &str) -> Result<Script, SyntaxError> {
 }
 
 impl Stage {
-    /// Sets the destination of the command's standard error, and its target file if there is one.
+    /// Sets the destination of a shell command's standard error. For a redirection to a file,
+    /// `file` holds the path and whether to append.
     fn redirect_errors(&mut self, stderr: Stderr, file: Option<(Word, bool)>) {
         self.stderr = stderr;
         self.error_file = file;
@@ -128,7 +129,8 @@ impl Parser {
         Ok((script, end))
     }
 
-    /// Parses one pipeline, with an optional leading `!`.
+    /// Parses one shell pipeline, which a leading `!` may negate. `condition` says when it runs, as
+    /// set by a preceding `&&` or `||`.
     fn statement(&mut self, condition: Condition) -> Result<Statement, SyntaxError> {
         let outer = take(&mut self.substitutions);
         // PowerShell's call operator.
@@ -241,6 +243,8 @@ impl Parser {
         }))
     }
 
+    /// Parses the rest of a shell loop `for NAME in WORDS; do …; done`, and appends the words to
+    /// `values`.
     fn for_loop(&mut self, values: &mut Vec<Word>) -> Result<Compound, SyntaxError> {
         self.skip_blanks()?;
         let other_form = SyntaxError::Unsupported("for without `NAME in`");
@@ -330,7 +334,9 @@ impl Parser {
         }
     }
 
-    /// Cuts a here-document out of the lines that follow the command.
+    /// Parses a shell here-document after its `<<`, and returns the body. The body's lines are
+    /// removed from the input, so that they are not parsed as commands. `strips_tabs` drops leading
+    /// tabs, as `<<-` does.
     fn here_document(&mut self, strips_tabs: bool) -> Result<Word, SyntaxError> {
         let Word(name) = self.operand()?;
         let end: String = name.iter().filter_map(Part::text).collect();
@@ -407,7 +413,8 @@ impl Parser {
     }
 }
 
-/// Whether a line begins with an option, and so continues the line before it.
+/// Tells whether a line begins with an option such as `--topic`, and so continues the command on
+/// the previous line.
 pub fn continues(line: &str) -> bool {
     words::is_option(line.trim_start())
 }
@@ -423,8 +430,8 @@ pub fn is_name(text: &str) -> bool {
     words::split_name(text).is_some_and(|(_, rest)| rest.is_empty())
 }
 
-/// Builds the shell's syntax error for the unexpected operator `sign`. Any other character is
-/// reported as `newline`.
+/// Builds the shell's "unexpected token" error for the operator `sign`, such as `|`. If `sign` is
+/// not an operator, the error names the token `newline`.
 fn unexpected(sign: char) -> SyntaxError {
     let signs = ["|", "&", ";", "(", ")", "<", ">"];
     SyntaxError::Unexpected(signs.into_iter().find(|token| token.starts_with(sign)).unwrap_or("newline"))

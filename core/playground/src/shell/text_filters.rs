@@ -221,7 +221,7 @@ fn parse_awk_print(program: &str) -> Option<Vec<Piece>> {
     Some(if pieces.is_empty() { vec![Piece::Field(0)] } else { pieces })
 }
 
-/// Whether the command is `sed -i`, which changes files and so is no filter.
+/// Tells whether the command is `sed -i`, which edits files instead of filtering a pipeline's text.
 pub fn is_in_place(words: &[String]) -> bool {
     words.first().is_some_and(|name| name == "sed") && words.iter().any(|word| word.starts_with("-i"))
 }

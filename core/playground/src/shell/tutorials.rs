@@ -6,8 +6,8 @@
 
 use crate::{Input, LineKind, Playground};
 
-/// Pastes a tutorial block by block, and asserts that each shows its expected output without
-/// errors.
+/// Tests a tutorial by running each block of its commands in a playground terminal. Asserts that
+/// every block prints its expected output and no errors.
 fn follow(tutorial: &str) {
     let playground = &mut Playground::new(7);
     for block in tutorial.split("\n---\n") {

@@ -22,8 +22,8 @@ impl Terminal {
         self.print(LineKind::Out, &(if has_escapes { unescaped(&text) } else { text } + "\n"));
     }
 
-    /// Runs `printf`, which supports `%s` and `%d` with a width. The format is used again while
-    /// arguments are left.
+    /// Runs the shell's `printf`, supporting `%s` and `%d` with an optional width. As in Bash, the
+    /// format repeats until all arguments are used.
     pub(super) fn printf(&mut self, arguments: &[String]) {
         let Some((format, mut values)) = arguments.split_first() else {
             return self.fail(2, "printf: usage: printf FORMAT [ARGUMENT]…");

@@ -93,8 +93,8 @@ fn address(listener: &Listener) -> String {
     format!("{}:{}", truncate_text(&listener.host), listener.port)
 }
 
-/// Describes the producer or consumer running in the terminal, if there is one with a bootstrap
-/// address.
+/// Describes the terminal's running producer or consumer for the network diagram. Returns `None` if
+/// neither is running with a `--bootstrap-server` address.
 fn client(world: &Machines, terminal: &Terminal) -> Option<Client> {
     let name = ["consumer", "producer"]
         .into_iter()
@@ -105,8 +105,8 @@ fn client(world: &Machines, terminal: &Terminal) -> Option<Client> {
     Some(Client { name, is_on_host, host: host.to_owned(), port: port.parse().ok()? })
 }
 
-/// Draws a labelled arrow at height `y` from the client on Docker's host to the x position `end`.
-/// With `None`, draws a failed connection that stops outside Docker's network.
+/// Draws a client's connection in the Docker networking diagram, as a labelled arrow whose tip is
+/// at (`end`, `y`). If `end` is `None`, the connection is shown failing outside Docker's network.
 fn draw_connection(sketch: &mut Sketch, [number, purpose, address]: [&str; 3], y: i64, end: Option<i64>) {
     let (x, edge) = (sketch.width - 8, sketch.width / 2);
     let text =

@@ -15,13 +15,13 @@ const HEARTBEATS_MAX: usize = 60;
 const TOP: i64 = 22;
 const ROW: i64 = 46;
 
-/// The data for a diagram that compares processing times with `max.poll.interval.ms`. It holds, for
-/// each `sim consumer`, the timeline of processing its first record.
+/// The data for a playground diagram that shows how long each simulated consumer took to process
+/// its first record, against its `max.poll.interval.ms`.
 #[derive(Clone, Debug, Default)]
 pub struct Polls(Vec<Poll>);
 
-/// The data for drawing how a consumer processes the first record that it polled: the time spent,
-/// the heartbeats sent, and whether it committed.
+/// The playground's timeline of a consumer processing its first polled record: the time spent, the
+/// heartbeats sent, and whether it committed.
 #[derive(Clone, Debug)]
 struct Poll {
     process: ProcessId,
@@ -35,9 +35,9 @@ struct Poll {
 }
 
 impl Polls {
-    /// Begins to record the timing of the first poll of each simulated consumer (`sim consumer`)
-    /// that has just received a record. Call it after every event, so that each poll gets its exact
-    /// time.
+    /// Starts timing each `sim consumer` that has just received its first record, for the diagram
+    /// of `max.poll.interval.ms`. Call it after every simulation event, so that the start times are
+    /// exact.
     pub fn notice(&mut self, world: &Machines) {
         let now_us = world.now().monotonic.0;
         for (process, program) in world.programs().filter(|(_, program)| program.has_polled()) {
@@ -58,15 +58,15 @@ impl Polls {
         self.0.drain(..self.0.len().saturating_sub(POLLS_MAX));
     }
 
-    /// Updates the recorded progress of each `sim consumer`, for the diagram that compares its
-    /// processing time with `max.poll.interval.ms`. Skips consumers whose commit has already
-    /// succeeded or failed.
+    /// Updates the playground's diagram of each simulated consumer's processing time against
+    /// `max.poll.interval.ms`. A consumer is no longer updated once its commit has succeeded or
+    /// failed.
     pub fn look(&mut self, world: &Machines) {
         self.0.iter_mut().filter(|poll| poll.is_committed.is_none()).for_each(|poll| poll.look(world));
     }
 
-    /// Records, for the playground's diagram, that the records polled by the group's running
-    /// consumers are now committed. Called after the coordinator has accepted an offset commit.
+    /// Marks the records that the group's running consumers have polled as committed, in the
+    /// playground's diagram. Called after the coordinator accepts an offset commit.
     pub fn commit(&mut self, world: &Machines, group: &str) {
         let running = self.0.iter_mut().filter(|poll| world.program(poll.process).is_some());
         for poll in running.filter(|poll| *poll.group == *group && poll.is_committed.is_none()) {

@@ -78,8 +78,8 @@ pub fn draw(world: &Machines, view: &View, sheet: Sheet) -> Option<Sketch> {
     Some(sketch)
 }
 
-/// Returns the name of a Streams application's window store, such as `tumbling`, and its first
-/// `WINDOWS_MAX` rows.
+/// Reads a Streams application's window store for the playground's diagram. Returns the store's
+/// name and at most `WINDOWS_MAX` of its rows.
 fn window_store_rows(world: &Machines, application: &str) -> (String, Vec<Row>) {
     let instances = world.programs().filter_map(|(_, program)| program.job.instance());
     let threads = instances

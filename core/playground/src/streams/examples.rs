@@ -57,8 +57,9 @@ pub fn launch(words: &[String]) -> Result<Launch, String> {
     }
 }
 
-/// Builds the word count example's topology, and returns the example's name. Lines are split at
-/// whitespace, so Korean words are counted too, unlike in the Kafka Streams quickstart.
+/// Adds the word count example to `builder`, reading lines from the topic `from`, and returns the
+/// example's name. Unlike the Kafka Streams quickstart, it splits at whitespace, so that Korean
+/// words are counted too.
 fn count(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     builder
         .stream::<(), String>(from)
@@ -73,13 +74,15 @@ fn count(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Res
     Ok("count".into())
 }
 
-/// Builds the topology that copies one topic to another, and returns the example's name.
+/// Builds the playground's example topology that copies the topic `from` to the topic given by
+/// `--to`. Returns the example's name, `copy`.
 fn copy(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     builder.stream::<Option<Bytes>, Option<Bytes>>(from).to(options.required("--to")?);
     Ok("copy".into())
 }
 
-/// Builds the topology that joins a stream with a table, and returns the example's name.
+/// Adds the playground's stream-table join example to `builder`, reading the topic `from`. Returns
+/// the name of the variant that `options` select, such as `join` or `join-global`.
 fn join(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     let (table, to) = (options.required("--table")?, options.required("--to")?);
     let (stream, tables) = (builder.stream::<Option<String>, String>(from), builder.materialized(table));
@@ -96,8 +99,9 @@ fn join(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Resu
     Ok(name)
 }
 
-/// Builds the topology that counts records by key and window, in a store named after the kind of
-/// window. Returns the example's name.
+/// Builds the example topology that counts the records of topic `from` by key and window. `options`
+/// selects the window's kind and size, and the store is named after that kind. Returns the
+/// example's name, such as `tumbling-10`.
 fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     let kinds = ["--tumbling", "--hopping", "--sliding", "--session"];
     let option = kinds.into_iter().find(|kind| options.0.contains(kind)).ok_or(USAGE)?;
@@ -128,9 +132,9 @@ fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> R
     Ok(name)
 }
 
-/// Returns a record's event time in ms, reading `value` as seconds since midnight on the day of
-/// `timestamp`. Falls back to `timestamp` if it does not parse. Counting from 1970 instead would
-/// make retention delete the record at once.
+/// Derives a record's event time in ms for the playground's examples. `value` is a number of
+/// seconds after midnight on the day of `timestamp`, since a time near 1970 would make retention
+/// delete the record at once. Returns `timestamp` if `value` does not parse.
 pub fn event_time(timestamp: i64, value: &str) -> i64 {
     let midnight = timestamp - timestamp % DAY_MS;
     value.parse::<u16>().map_or(timestamp, |second| midnight + i64::from(second) * 1_000)

@@ -97,8 +97,9 @@ impl Instance {
         }
     }
 
-    /// Starts closing each stream thread that is not closing yet. Closing one again would request
-    /// an immediate tick, and so stall the virtual clock.
+    /// Starts closing the simulated Streams instance's threads. A thread that is already closing is
+    /// skipped: each close requests an immediate tick, so repeating it would stop virtual time from
+    /// advancing.
     fn close(&mut self) {
         let open = self.threads.iter_mut().filter(|thread| thread.state() != State::Closing);
         open.for_each(StreamThread::close);

@@ -27,9 +27,9 @@ impl From<UnregisterControllerRecord> for MetadataRecord {
 }
 
 impl MetadataRecord {
-    /// Returns the `UnregisterControllerRecord` that this record stands for, if any. An
-    /// unregistration is represented as a `RegisterController` record whose incarnation id is
-    /// `UNREGISTERED` and whose `zk_migration_ready` is set.
+    /// Returns this record as an `UnregisterControllerRecord`, if it is one. This released enum
+    /// cannot gain a variant for it, so in memory it is a `RegisterController` marked by the
+    /// incarnation id `UNREGISTERED` and by `zk_migration_ready`.
     #[doc(hidden)]
     pub fn unregistration(&self) -> Option<UnregisterControllerRecord> {
         let Self::RegisterController(record) = self else { return None };
@@ -52,8 +52,8 @@ impl MetadataRecord {
         name
     }
 
-    /// Decodes the value of a metadata record, including its frame, into the record and its
-    /// version. Trailing bytes are an error, because nothing in the metadata may be skipped.
+    /// Decodes a value from the metadata log, and returns the record and its version. Trailing
+    /// bytes are an error, because nothing in the metadata may be skipped.
     pub fn decode(value: Bytes) -> Result<(Self, i16), DecodeError> {
         let mut decoder = Decoder::new(value);
         let frame_version = decoder.varint()?;

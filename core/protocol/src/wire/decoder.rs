@@ -17,6 +17,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
+    /// Creates a decoder of Kafka's wire format, positioned at the start of `frame`.
     pub fn new(frame: impl Into<Bytes>) -> Self {
         let frame = frame.into();
         let end = frame.len();
@@ -30,7 +31,8 @@ impl Decoder {
         Self { elements_left: elements_max, ..self }
     }
 
-    /// Counts an array's elements against the limit, and fails if it is exceeded.
+    /// Adds `count` to the total of array elements in the message being decoded. Fails if the total
+    /// exceeds the decoder's limit.
     pub(crate) fn count_elements(&mut self, count: usize) -> Result<(), DecodeError> {
         let left = self.elements_left.checked_sub(count);
         self.elements_left = left.ok_or_else(|| {

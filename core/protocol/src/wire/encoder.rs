@@ -19,7 +19,8 @@ pub struct Encoder {
     counting: bool,
 }
 
-/// A contiguous part of an encoded frame.
+/// A part of an encoded frame: either bytes in memory, or a placeholder for record data that is
+/// sent straight from a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
     Bytes(Bytes),
@@ -128,7 +129,8 @@ impl Encoder {
         }
     }
 
-    /// Appends records, which are copied only if they are shorter than [`COPY_MAX`].
+    /// Appends encoded record batches to the message. Data of `COPY_MAX` bytes or more is shared by
+    /// reference instead of being copied.
     pub(crate) fn put_records(&mut self, bytes: &Bytes) {
         if self.counting || bytes.len() < COPY_MAX {
             self.put(bytes);
@@ -137,7 +139,8 @@ impl Encoder {
         }
     }
 
-    /// Leaves a gap of `len` bytes, to be filled from a log when the frame is sent.
+    /// Reserves `len` bytes of the frame for records that are not copied now, but are sent directly
+    /// from a log file.
     pub(crate) fn put_hole(&mut self, len: u32) {
         if self.counting {
             self.inserted += len as usize;
@@ -146,8 +149,8 @@ impl Encoder {
         }
     }
 
-    /// Adds `len` bytes to the output at the current position. They stay in `piece`, and are not
-    /// copied into the encoder's buffer.
+    /// Splices `piece`, which is `len` bytes long, into the output at the current position without
+    /// copying it.
     fn insert(&mut self, piece: Piece, len: usize) {
         self.inserts.push((self.buffer.len(), piece));
         self.inserted += len;

@@ -63,6 +63,7 @@ pub enum EncodeErrorKind {
 }
 
 impl DecodeError {
+    /// Creates an error for a Kafka message that failed to decode at byte `position`.
     pub(crate) fn new(kind: DecodeErrorKind, position: usize) -> Self {
         Self(Box::new(Detail { kind, path: String::new(), position }))
     }

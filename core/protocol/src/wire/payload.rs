@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-/// Record batches inside a message.
+/// The `records` field of a protocol message such as Produce or Fetch. It holds the encoded
+/// batches, a placeholder for batches sent straight from a log, or null.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Records {
     #[default]

@@ -10,14 +10,16 @@ use crate::tree::Builder;
 /// The maximum length of a string, which is the same in the compact encoding as in the old one.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The optional recorder of each decoded field's name, byte range and value, as a tree.
+/// A recorder that, when switched on, builds a tree of a message's wire layout during decoding:
+/// each field's name, byte range and value.
 #[derive(Debug)]
 pub(crate) enum Trace {
     Off,
     Tree(Builder),
 }
 
-/// Reads one message of `spec` at `version` into `target`, or only checks it.
+/// Decodes one Kafka message of the type `spec` at `version` into `target`. If `target` is `None`,
+/// the bytes are only validated.
 pub(crate) fn read(
     decoder: &mut Decoder,
     spec: &MessageSpec,
@@ -255,9 +257,9 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads the length prefix of a variable-length field, and returns it with `slot`, the
-    /// destination of the field's value. If the prefix means null, sets `slot` to null and returns
-    /// `None`.
+    /// Reads a field's length prefix. For a null, it sets the destination `slot` to null and
+    /// returns `None`, or fails unless `nullable`. Otherwise it returns the length, and hands
+    /// `slot` back for the caller to fill.
     fn length<'a>(
         &mut self,
         prefix: Prefix,
@@ -293,8 +295,8 @@ fn prefix(flexible: bool) -> Prefix {
     if flexible { Prefix::Compact } else { Prefix::Int32 }
 }
 
-/// Sets a nullable field to a non-null default, and returns the inner value to decode into. Any
-/// other field is returned unchanged.
+/// Prepares a message field to receive a decoded non-null value. An `Option` field is set to `Some`
+/// default, and its inner value is returned. Any other field is returned unchanged.
 fn make_non_null(slot: Mut<'_>) -> Mut<'_> {
     if let Mut::Optional(slot) = slot { slot.fill() } else { slot }
 }

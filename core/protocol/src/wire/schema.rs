@@ -79,6 +79,7 @@ impl Field {
         self.versions.contains(version) && !self.is_tagged_at(version)
     }
 
+    /// Tells whether this is a tagged field (KIP-482) in the given version of its message.
     pub(crate) const fn is_tagged_at(&self, version: i16) -> bool {
         self.tag >= 0 && self.tagged.contains(version)
     }
@@ -142,8 +143,8 @@ pub struct MessageSpec {
 }
 
 impl MessageSpec {
-    /// Finds a field's position in the frame, reading from the decoder's position. This allows
-    /// patching a number in bytes that are already encoded.
+    /// Returns the byte position of the field `name` in an encoded message, so that the field can
+    /// be patched in place. `decoder` must be at the start of the message.
     pub fn find(&self, decoder: &mut Decoder, version: i16, name: &str) -> Option<usize> {
         find(decoder, self, version, name)
     }

@@ -11,8 +11,10 @@ use super::{
 };
 use crate::{ApiKey, Str, Uuid};
 
-/// A generated structure, whose fields are addressed by their index in the schema.
+/// A struct generated from a Kafka message schema. The encoder and decoder access its fields by
+/// their index in that schema.
 pub trait Struct {
+    /// Returns the description of this Kafka protocol structure's fields.
     fn schema(&self) -> &'static Schema;
     /// Returns the field at this index, or [`Ref::Null`] past the last.
     fn get(&self, at: usize) -> Ref<'_>;
@@ -33,8 +35,8 @@ pub trait Message: Struct + fmt::Debug + Clone + Default + PartialEq + Sized + '
         Ok(message)
     }
 
-    /// Appends the message. A field that `version` lacks must hold its default, unless Kafka calls
-    /// it ignorable.
+    /// Encodes the message at `version`. Fails if a field that does not exist in that version has a
+    /// non-default value, unless Kafka's message definition marks the field `ignorable`.
     fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
         write(encoder, Self::SPEC, version, self)
     }

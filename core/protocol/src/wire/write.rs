@@ -168,7 +168,8 @@ impl Writer<'_> {
     }
 }
 
-/// Checks that a length fits an `i32`, so that the length plus one fits an unsigned varint.
+/// Converts a length for encoding, and fails above `i32::MAX`. The compact encoding writes the
+/// length plus one, which then cannot overflow.
 fn length(count: usize) -> Result<u32, EncodeError> {
     i32::try_from(count).map(|count| count as u32).map_err(|_| too_long(count))
 }

@@ -13,8 +13,9 @@ use crate::world::Astray;
 const ACCIDENT_US: u64 = 400_000;
 
 impl Scenario {
-    /// Makes a healthy broker briefly unreachable, and checks that it is not fenced and its
-    /// partitions do not change. This happens at the end of a run that has such a fault enabled.
+    /// Checks that a healthy broker is not fenced, and its partitions do not change, when new
+    /// connections briefly cannot reach it. Runs at the end of a simulation that has this fault
+    /// enabled.
     pub(super) fn lead_one_astray(&mut self) {
         // The sessions and heartbeat estimates of earlier faults have to run out first.
         self.advance(5_000_000);

@@ -102,8 +102,9 @@ impl Scenario {
         Some(Attempt { operation, request, is_node_current, is_leader_current, partition })
     }
 
-    /// Chooses the broker to send an admin operation to, and returns it with the partition that it
-    /// must lead, if any. Any broker that believes itself the leader will do.
+    /// Picks a random broker that can handle the admin `operation`. If the operation needs a
+    /// partition's leader, any broker that believes itself the leader qualifies, and that partition
+    /// is returned too.
     fn choose_target_broker(&mut self, operation: &Operation) -> Option<(i32, Option<TopicIdPartition>)> {
         let needed = match operation {
             Operation::DeleteRecords(name, _) => Some(name.clone()),

@@ -39,7 +39,8 @@ pub(super) struct Observations {
     journaled: BTreeMap<TopicIdPartition, i32>,
 }
 
-/// Returns whether the metadata has the registration of this incarnation of a broker.
+/// Tells whether the broker has registered since its last start, according to the `published`
+/// metadata.
 pub fn is_registered(node: &Node<SimDisk>, published: &Published) -> bool {
     node.lifecycle.identity().is_registered(&published.image)
 }
@@ -98,8 +99,9 @@ impl Scenario {
         }
     }
 
-    /// Updates the simulation's reference model from the high watermarks and log start offsets of a
-    /// node's replicas, and checks them. `is_wanted` selects the replicas.
+    /// Records what a node's replicas have newly committed in the simulation's reference model.
+    /// Also checks their high watermarks and log start offsets against that model. `is_wanted`
+    /// selects the replicas.
     fn observe_offsets(&mut self, node: i32, is_wanted: impl Fn(&Partition<SimDisk>) -> bool) {
         let Some((_, host)) = self.world.hosts().find(|(id, _)| *id == node) else { return };
         self.model.learn_clock(self.world.now().wall, host.wall_off_ms);
@@ -114,8 +116,9 @@ impl Scenario {
         grown.into_iter().for_each(|id| self.check_in_sync(id));
     }
 
-    /// Updates the model from all nodes, and checks the invariants on leaders, offsets and
-    /// ownership.
+    /// Updates the simulation's reference model from the nodes' current state. Then checks the
+    /// invariants on leaders and offsets, and that no two members of a group own the same
+    /// partition.
     pub(super) fn observe_cluster(&mut self) {
         self.handle_traces();
         for node in self.shape.nodes() {
@@ -190,9 +193,9 @@ impl Scenario {
         }
     }
 
-    /// Checks that a leader waits for a replica that is joining its ISR before it commits records.
-    /// The check applies when the controller has already expanded the ISR, but the leader has not
-    /// learnt of it yet.
+    /// Checks the invariant that a leader commits no records without a replica that it has proposed
+    /// for the ISR. This matters while the controller has accepted the proposal but the leader does
+    /// not know yet.
     fn check_joiner_awaited(&mut self, id: TopicIdPartition) {
         let Some((leader, known)) = self.leader(id).zip(self.registration(id)) else { return };
         let is_behind = leader.partition_epoch() + 1 == known.partition_epoch;
@@ -239,8 +242,8 @@ impl Scenario {
         });
     }
 
-    /// Checks that the leader keeps committed records and acknowledged deletions, and that its last
-    /// stable offset is not stuck.
+    /// Checks that a partition's leader has lost no committed records, and has not undone an
+    /// acknowledged DeleteRecords. Also checks that its last stable offset is not stuck.
     fn check_leaders_offsets(&mut self, id: TopicIdPartition) {
         let Some((leader, known)) = self.leader(id).zip(self.registration(id)) else { return };
         let node = known.leader;

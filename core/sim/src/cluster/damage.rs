@@ -94,8 +94,9 @@ impl Scenario {
         Some(())
     }
 
-    /// Tells whether every replica has this record in its local log, below the high watermark. It
-    /// is false unless the ISR has several members and no disk is faulty.
+    /// Tells whether a record is replicated well enough for the simulation to destroy one copy.
+    /// Every replica must have it locally below the high watermark, the ISR must have several
+    /// members, and no disk may be faulty.
     fn is_on_all_replicas(&self, (id, offset): RecordLocation) -> bool {
         let Some(registration) = self.registration(id) else { return false };
         let has_record = |node: &i32| {
@@ -112,10 +113,10 @@ impl Scenario {
         self.host(node).is_some_and(|host| flips.any(|flip| flip.is_on(&host.store)))
     }
 
-    /// Undoes the bit flips injected into segment files, as an operator would after consumers have
-    /// failed. A broker might never notice them, since a fetch sends file bytes unchecked. A flip
-    /// is left in place if the broker has found it, or has yet to upload that segment to remote
-    /// storage.
+    /// Undoes the injected bit flips in segment files that no broker has detected, as an operator
+    /// would after consumers have failed. A broker might never detect them, since a fetch sends
+    /// file bytes unchecked. A flip in a segment that awaits upload to remote storage is left in
+    /// place.
     pub(super) fn restore_unread_damage(&mut self) {
         if self.damage.flips.is_empty() {
             return;
@@ -141,10 +142,10 @@ impl Scenario {
         }
     }
 
-    /// Corrupts or deletes a random remote segment. If there is none, or if the chosen segment's
-    /// local copy may be deleted, the next upload is damaged instead. Such a segment is spared
-    /// because a broker cannot notice damage done between its last check of the remote copy and its
-    /// deletion of the local one.
+    /// Corrupts or deletes a random segment in tiered storage. The fault is deferred to the next
+    /// upload if there is no segment, or if local retention applies to the chosen one. In that case
+    /// the broker may already have verified the remote copy, and would delete its local copy
+    /// without noticing the damage.
     pub(super) fn harm_some_object(&mut self, rng: &mut Rng, fault: Fault) {
         let objects: Vec<Uuid> = self.objects().collect();
         let stays_local = |object: &Uuid| {
@@ -166,12 +167,12 @@ impl Scenario {
         self.damage.next_upload = None;
     }
 
-    /// Returns the ids of the segments whose files are in the remote store.
+    /// Returns the ids of the segments whose files are in the simulated tiered storage.
     fn objects(&self) -> impl Iterator<Item = Uuid> {
         self.world.remote.segments.iter().filter(|(_, files)| files.is_some()).map(|(id, _)| *id)
     }
 
-    /// Returns the partitions and offsets of the records in a remote segment.
+    /// Returns the partition and offset of each record in the remote segment whose id is `object`.
     fn places_in_object(&self, object: Uuid) -> Vec<RecordLocation> {
         let files = self.world.remote.segments[&object].as_ref();
         files.map(|files| record_locations(&self.model, &files.records)).unwrap_or_default()

@@ -70,8 +70,9 @@ impl Scenario {
         self.world.host_mut(id).map_or(0, |host| host.store.devices())
     }
 
-    /// Makes a broker's disk fail or fill up. Returns `false` and does nothing if the simulation
-    /// cannot allow that fault now, for example because another disk is already impaired.
+    /// Injects the fault `trouble`, a failed or full disk, into broker `id`. `bad` identifies the
+    /// device. Returns `false` and does nothing if the simulation cannot allow the fault now, for
+    /// example because another disk is already impaired.
     fn impair_disk(&mut self, id: i32, trouble: Trouble, bad: BadDisk) -> bool {
         let may = self.shape.brokers.contains(&id)
             && self.is_up(id)
@@ -102,10 +103,10 @@ impl Scenario {
         }
     }
 
-    /// Replaces one of a broker's log directories with an empty one, and checks that the broker
-    /// refuses to start and changes no file. The broker then gets its real directories back, either
-    /// in reverse order or without the second one. In the latter case it must replicate that
-    /// directory's partitions again.
+    /// Simulates mistakes in mounting a broker's disks. First one log directory is empty, and the
+    /// broker must refuse to start without changing any file. For its next start, the directories
+    /// are either swapped, or the second is left out so that its partitions must be replicated
+    /// again.
     pub(super) fn mix_up_disks(&mut self) {
         let brokers = self.shape.brokers.clone();
         let Some(id) = brokers.into_iter().find(|id| self.device_count(*id) > 1 && self.may_die(*id, true))
@@ -175,8 +176,8 @@ impl Scenario {
         }
     }
 
-    /// Tells whether a replica on node `id` has failed because its disk filled up partway through
-    /// an update that takes two writes.
+    /// Tells whether a replica on node `id` has failed because a full disk left an update to its
+    /// log half written.
     fn has_half_done_write(&self, id: i32) -> bool {
         let shards = self.node(id).into_iter().flat_map(|node| &node.shards);
         let mut failures =
@@ -184,7 +185,8 @@ impl Scenario {
         failures.any(|reason| reason.starts_with("half done"))
     }
 
-    /// Makes all failed and full disks due for repair at once.
+    /// Makes every injected disk fault expire now, so that the simulation repairs all failed and
+    /// full disks at its next check.
     pub(super) fn mend_all_disks(&mut self) {
         self.bad_disks.values_mut().for_each(|bad| bad.until_us = 0);
     }

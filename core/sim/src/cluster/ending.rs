@@ -44,8 +44,8 @@ impl Scenario {
         }
     }
 
-    /// Stops the load and the faults, and waits until the planned changes to the cluster's size
-    /// have finished and the cluster is healthy.
+    /// Stops the simulation's client load and repairs all injected faults. Then waits for planned
+    /// additions and removals of nodes to finish, and for the cluster to become healthy.
     fn heal(&mut self) {
         self.is_loaded = false;
         self.heal_network();
@@ -65,8 +65,8 @@ impl Scenario {
         self.await_health();
     }
 
-    /// Injects the run's final faults one at a time, waiting for the cluster to recover after each.
-    /// Their effects can be checked only on an otherwise healthy cluster.
+    /// Injects, at the end of a simulation run, the faults whose effects can be checked only on an
+    /// otherwise healthy cluster. It waits for the cluster to recover after each.
     fn strike_healthy_cluster(&mut self) {
         let last_faults: [(&[Fault], fn(&mut Self)); 6] = [
             (&[Fault::DirectoryFailed], Self::lose_a_directory),
@@ -97,8 +97,8 @@ impl Scenario {
         self.advance(HANG_US);
     }
 
-    /// Advances the simulation by `microseconds` with the clients' workloads running, and then
-    /// switches the workloads off.
+    /// Advances the simulation by `microseconds`, running the clients' workloads only during that
+    /// time.
     pub(super) fn pass_under_load(&mut self, microseconds: u64) {
         self.is_loaded = true;
         self.advance(microseconds);
@@ -137,8 +137,8 @@ impl Scenario {
             || log.is_tiered() && exceeds(log.size(), "local.retention.bytes")
     }
 
-    /// Deletes the workloads' topics while the remote store fails now and then, and checks that all
-    /// their remote segments are eventually removed.
+    /// Checks that deleting the workloads' topics eventually removes all their remote segments,
+    /// even while the remote store fails intermittently.
     fn empty_store(&mut self) {
         self.needs_topics = false;
         self.world.remote.failures_in_100 = 30;

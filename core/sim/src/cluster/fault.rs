@@ -156,15 +156,15 @@ impl Fault {
         Self::DiskStalled,
     ];
 
-    /// Iterates over every kind of fault that the simulation can inject. The list `ALL` alone omits
-    /// the kinds in `MISTAKES` and `OF_DATA`.
+    /// Iterates over every kind of fault that the simulation can inject. Unlike `ALL`, it includes
+    /// operator mistakes and the faults of time, clients and stored data.
     #[doc(hidden)]
     pub fn every() -> impl Iterator<Item = Self> {
         [&Self::ALL, Self::MISTAKES, Self::OF_DATA].concat().into_iter()
     }
 
-    /// Picks a random, non-empty set of fault kinds from `Fault::ALL`, leaving out those that need
-    /// a healthy cluster.
+    /// Picks a random, non-empty set of fault kinds from `Fault::ALL` for a simulation run. Omits
+    /// the kinds that are reserved for the run's end because they need a healthy cluster.
     #[doc(hidden)]
     pub fn some(rng: &mut Rng) -> Vec<Self> {
         let some: Vec<Self> =
@@ -182,8 +182,8 @@ impl Fault {
         )
     }
 
-    /// Returns the percentage of runs that have the fault, at the lowest fault density. Faults that
-    /// take long are rare.
+    /// Returns the base chance, in per cent, that a simulation run includes this fault. Harsher
+    /// runs multiply it. Faults that take long to simulate get a low chance.
     pub(super) fn weight(self) -> u64 {
         use Fault::*;
         match self {

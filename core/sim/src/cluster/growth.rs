@@ -123,8 +123,8 @@ impl Scenario {
         self.growth.copies = 0;
     }
 
-    /// Advances the current stage of the plan that grows and shrinks the cluster, such as adding a
-    /// node or waiting for the balancer.
+    /// Advances the simulation's plan for adding and removing nodes. Moves on to the plan's next
+    /// stage once the current stage is done.
     pub(super) fn grow(&mut self) {
         let Some(stage) = self.growth.stages.front().copied() else { return };
         let Some(goals) = self.model.image().map(Goals::stored) else { return };
@@ -202,9 +202,9 @@ impl Scenario {
         self.node(self.active_controller()?)?.published.balance.clone()
     }
 
-    /// Tells, without waiting, whether the balancer has reported a balanced cluster for at least
-    /// `SETTLED_US`. Once it has, this also checks the number of voters and the spread of the
-    /// replicas. Those checks are skipped if the run has had a fault or a dead node.
+    /// Tells whether the balancer has reported a balanced cluster for at least `SETTLED_US`. In a
+    /// run without faults or dead nodes, it then verifies that report by checking the number of
+    /// voters and the spread of replicas.
     fn await_balance(&mut self) -> bool {
         let members: Vec<i32> =
             self.shape.brokers.iter().copied().filter(|id| Some(*id) != self.growth.removed).collect();
@@ -229,8 +229,9 @@ impl Scenario {
         true
     }
 
-    /// Checks that the brokers' replica counts differ by at most one. With four brokers, also
-    /// checks that balancing copied at most one replica more than the fourth broker now holds.
+    /// Checks that the brokers' replica counts differ by at most one. If the cluster has grown to
+    /// four brokers, also checks for needless moves: the copies made may exceed the new broker's
+    /// replicas by at most one.
     fn check_balance(&mut self, members: &[i32]) {
         let Growth { layout, copies, .. } = &self.growth;
         let count = |id: &i32| layout.values().filter(|replicas| replicas.contains(id)).count();
@@ -247,8 +248,8 @@ impl Scenario {
         }
     }
 
-    /// Records the replica assignments in new metadata and counts the added replicas. In a run
-    /// without faults, checks that the balancer's moves keep enough replicas in sync.
+    /// Tracks the balancer's replica moves in the latest metadata. In a run without faults, checks
+    /// that they keep enough replicas in sync, and that leaders move only to improve the balance.
     pub(super) fn check_moves(&mut self) {
         let growth = &mut self.growth;
         let Some(image) = self.model.image().filter(|_| !growth.stages.is_empty()) else { return };

@@ -15,8 +15,8 @@ use crate::SimDisk;
 use crate::checkers::Checker;
 
 impl Scenario {
-    /// Checks the metadata, the workloads and every replica's local and remote records against the
-    /// model.
+    /// Checks the simulated cluster against its expected state: the metadata, the workloads'
+    /// results, and every replica's local and remote records.
     pub(super) fn inspect(&mut self) {
         if self.promises.is_broken() {
             return;
@@ -119,9 +119,9 @@ impl Inspection<'_> {
         });
     }
 
-    /// Checks that a replica's record equals the one committed at its offset. Also checks that the
-    /// replica still has any tombstone or transaction marker that belongs to the record.
-    /// `is_dropped` tells whether the replica has removed an offset.
+    /// Checks that a replica's record equals the record committed at its offset. While the replica
+    /// keeps the record, it must also keep any later tombstone for its key, and the marker that
+    /// ends its transaction. `is_dropped` tells whether the replica has removed an offset.
     fn check_record(&mut self, record: &Entry, is_dropped: impl Fn(i64) -> bool) {
         let name = &self.name;
         let known = &self.history.entries[record.offset as usize];
@@ -140,7 +140,9 @@ impl Inspection<'_> {
         }
     }
 
-    /// Checks that each committed record that the replica lacks was allowed to be removed.
+    /// Checks that the replica has not lost committed data. `held` is the set of offsets that the
+    /// replica has. Retention, deletion or compaction must explain every record in `committed` that
+    /// is missing.
     fn check_gaps(&mut self, committed: Range<i64>, held: &BTreeSet<i64>) {
         let history = self.history;
         for missing in history.between(committed).iter().filter(|entry| !held.contains(&entry.offset)) {

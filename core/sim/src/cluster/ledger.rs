@@ -128,8 +128,8 @@ impl Scenario {
         self.plan.has(Feature::ShortExpiries) && age_ms >= OFFSET_EXPIRY_MS
     }
 
-    /// Reads the cluster's actual value of a partition count, topic setting, user credential or
-    /// committed offset; `None` while it is unavailable.
+    /// Reads what the simulated cluster currently holds for `subject`: a partition count, topic
+    /// setting, user credential or committed offset. Returns `None` while that cannot be read.
     fn value_of(&self, subject: &Subject) -> Option<Value> {
         let image = self.model.image()?;
         Some(match subject {

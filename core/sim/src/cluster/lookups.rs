@@ -11,6 +11,7 @@ use super::scenario::Scenario;
 use crate::{Host, SimDisk};
 
 impl Scenario {
+    /// Returns the simulation's monotonic time, in µs.
     pub(super) fn now_us(&self) -> u64 {
         self.world.now().monotonic.0
     }
@@ -25,11 +26,13 @@ impl Scenario {
         self.host(id)?.node()
     }
 
+    /// Tells whether the simulated node `id` is running.
     pub(super) fn is_up(&self, id: i32) -> bool {
         self.node(id).is_some()
     }
 
-    /// Tells whether a broker runs, and the newest metadata knows this incarnation of it.
+    /// Tells whether the broker `id` is running, and the latest cluster metadata has the
+    /// registration of its current process rather than an earlier one.
     pub(super) fn is_registered(&self, id: i32) -> bool {
         let known = self.node(id).zip(self.model.metadata.as_ref());
         known.is_some_and(|(node, newest)| is_registered(node, newest))
@@ -63,6 +66,7 @@ impl Scenario {
         nodes.flat_map(|(id, node)| partitions(node).map(move |replica| (id, replica)))
     }
 
+    /// Returns the replica of partition `id` on the simulated broker `node`, if there is one.
     pub(super) fn replica(&self, node: i32, id: TopicIdPartition) -> Option<&Partition<SimDisk>> {
         partitions(self.node(node)?).find(|replica| replica.id() == id)
     }
@@ -74,7 +78,8 @@ impl Scenario {
         (replica.is_leader() && replica.leader_epoch() == known.leader_epoch).then_some(replica)
     }
 
-    /// Describes why the cluster is not healthy, if it is not.
+    /// Returns the first reason why the simulated cluster is unhealthy, such as a fenced broker, or
+    /// `None` if it is healthy.
     pub(super) fn trouble(&self) -> Option<String> {
         let Some(newest) = &self.model.metadata else { return Some("there is no metadata".into()) };
         for id in self.shape.nodes().into_iter().filter(|id| !self.is_marked_for_removal(*id)) {

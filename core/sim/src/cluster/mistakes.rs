@@ -46,9 +46,10 @@ impl Scenario {
         self.world.host_mut(id).into_iter().for_each(|host| host.config = own.clone());
     }
 
-    /// Gives a controller an empty disk, checks that it refuses to start, and then formats the
-    /// disk. It must rejoin the existing cluster, since starting a new one would violate the
-    /// invariants on leaders and metadata.
+    /// Simulates an operator replacing the disk of controller `id`. Checks that the controller
+    /// refuses to start on the empty disk, and then formats the disk. The controller must later
+    /// rejoin the existing cluster, since founding a new one would break the invariants on leaders
+    /// and metadata.
     fn replace_disk(&mut self, id: i32) {
         let Some(host) = self.world.host_mut(id) else { return };
         let config = host.config.clone();
@@ -63,7 +64,8 @@ impl Scenario {
         self.allow_unsynced_loss(id);
     }
 
-    /// Checks that the node refuses to start after the fault, and leaves its files unchanged.
+    /// Tries to start the simulated node `id`, on which `fault` has been injected. Checks that the
+    /// node refuses to start and changes none of its files.
     fn expect_refusal(&mut self, id: i32, fault: Fault) {
         let files = |run: &Self| run.host(id).map(|host| host.files(&host.config.log_dirs));
         let before = files(self);

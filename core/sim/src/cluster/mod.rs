@@ -53,8 +53,9 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trim: Trim) -> Report {
     run_with(seed, mutation, trim, Protocols::Classic)
 }
 
-/// Runs the cluster simulation ([`Preset::Cluster`]) for `seed` with the given group protocols, and
-/// returns its report.
+/// Runs the cluster simulation ([`Preset::Cluster`]) for `seed` with the given group protocols.
+/// `mutation` is a deliberate bug to enable. `trim` leaves out steps and faults, to minimise a
+/// failing run.
 #[doc(hidden)]
 pub fn run_with(seed: u64, mutation: Option<Mutation>, trim: Trim, protocols: Protocols) -> Report {
     play(Preset::Cluster(protocols), seed, mutation, trim)

@@ -57,7 +57,8 @@ pub(super) struct Model {
     producers: BTreeMap<i64, ProcessId>,
 }
 
-/// A record that was given to a producer.
+/// The simulator's note of a produced record: who sent it, and the offsets at which it was
+/// committed.
 #[derive(Clone, Debug)]
 pub(super) struct SentRecord {
     pub producer: ProcessId,
@@ -85,7 +86,7 @@ impl Model {
         TOPICS.iter().flat_map(|name| self.partitions_of(name))
     }
 
-    /// Counts the records that were ever committed to a topic.
+    /// Counts the records that were ever committed to the topic `name`.
     pub fn length_of(&self, name: &str) -> i64 {
         self.partitions_of(name).map(History::end).sum()
     }
@@ -97,8 +98,8 @@ impl Model {
         named.any(|history| self.deleted_topics.contains(&history.id.topic_id))
     }
 
-    /// Returns the highest end offset that this partition had in deleted topics of the same name,
-    /// or 0. A consumer may carry such a position over to the recreated topic.
+    /// Returns the highest position that a consumer could have carried over from a deleted topic of
+    /// the same name. That is the partition's highest end offset in any such topic, or 0.
     pub fn inherited_position_max(&self, history: &History) -> i64 {
         let earlier =
             self.histories.values().filter(|other| other.name == history.name && other.id != history.id);
@@ -111,17 +112,17 @@ impl Model {
         &self.histories[&id].entries[offset as usize]
     }
 
-    /// Finds the topic in which the simulated record `number` was committed at this partition index
-    /// and offset, and returns its full location. If there are several such topics, the newest
-    /// counts. Returns `None` if there is none.
+    /// Resolves a consumed record to its topic id, partition and offset in the simulation's model.
+    /// `number` is the record's serial number. Returns `None` if it was not committed at this
+    /// `partition` and `offset`. If it matches in several topics, the newest wins.
     pub fn place_of(&self, number: usize, partition: i32, offset: i64) -> Option<RecordLocation> {
         let places = &self.records.get(number)?.places;
         places.iter().rfind(|place| place.0.partition == partition && place.1 == offset).copied()
     }
 
-    /// Records that a node's wall clock is `off_ms` ahead of the true time `now`, or behind it if
-    /// negative. To allow for clock skew, raises the model's upper bound on time, `latest_time`, to
-    /// at least `now` plus the largest lead and the largest lag of any clock so far.
+    /// Records that a node's wall clock is `off_ms` ahead of the true time `now`, or behind if
+    /// negative. The model's upper bound on the current time then allows for the full spread
+    /// between the fastest and slowest clocks seen.
     pub fn learn_clock(&mut self, now: Timestamp, off_ms: i64) {
         self.clock_lag_ms = self.clock_lag_ms.max(-off_ms);
         self.clock_lead_ms = self.clock_lead_ms.max(off_ms);
@@ -156,7 +157,7 @@ impl Model {
     }
 
     /// Adds a replica's newly committed records to the simulation's reference model. Returns false
-    /// if the replica's high watermark is not past the end of the model's history.
+    /// if the replica has committed nothing new, or the model does not track the partition.
     pub fn learn_commits(
         &mut self,
         replica: &Partition<SimDisk>,
@@ -182,8 +183,9 @@ impl Model {
         true
     }
 
-    /// Updates the model with the commit and abort markers in a replica's log. The log is read only
-    /// if its last stable offset has passed a transaction whose outcome the model lacks.
+    /// Tells the simulation's reference model which transactions committed or aborted, by reading
+    /// the markers in a replica's log. Skips the read unless a transaction of unknown outcome lies
+    /// below the last stable offset.
     pub fn learn_verdicts(&mut self, replica: &Partition<SimDisk>, disk: &SimDisk) {
         let Some(history) = self.histories.get_mut(&replica.id()) else { return };
         if let Some(first) =
@@ -230,8 +232,9 @@ impl Model {
         }
     }
 
-    /// Tells whether a leader may have forgotten a record's sequence number. As in Apache Kafka,
-    /// it may once the record is deleted or its producer id has expired.
+    /// Tells whether a leader may have dropped the producer state that deduplicates retries of the
+    /// record at `place`. As in Apache Kafka, that can happen once the record is deleted or its
+    /// producer id has expired.
     pub fn may_forget_producer(&self, place: RecordLocation) -> bool {
         let age_ms = self.latest_time - self.entry(place).timestamp;
         place.1 < self.histories[&place.0].removable_below

@@ -38,7 +38,8 @@ impl Scenario {
         }
     }
 
-    /// Injects the fault, and returns whether the caller should count it as having happened.
+    /// Tries to inject `fault`, on `node` if it affects a single node. Returns whether to log and
+    /// count it; a fault that was skipped, such as pausing a node that is down, gives false.
     fn inject_fault(&mut self, rng: &mut Rng, fault: Fault, node: i32) -> bool {
         use Fault::*;
         // Half of the faults end before any time-out notices them.
@@ -247,10 +248,10 @@ impl Scenario {
         }
     }
 
-    /// Tells whether node `id` can die now without any partition losing committed records.
-    /// `acks=all` guarantees that only while fewer than `min.insync.replicas` ISR or ELR members
-    /// stop uncleanly. So after one broker's power loss, no other may die until it has registered
-    /// again.
+    /// Tells whether the simulation may kill node `id` now and still expect no committed record to
+    /// be lost. `acks=all` only tolerates unclean stops of fewer than `min.insync.replicas` in-sync
+    /// or eligible leader replicas. So after a broker's power loss, further kills wait until that
+    /// broker has registered again.
     pub(super) fn may_die(&self, id: i32, is_power_loss: bool) -> bool {
         let is_all_synced = self.shape.syncs_first && !self.faults.contains_key(&Fault::SegmentDamaged);
         if is_all_synced || !self.shape.brokers.contains(&id) {

@@ -22,7 +22,8 @@ const DIRECTORIES: [&str; 2] = ["./data", "./data-2"];
 const FIRST_CONTROLLER: i32 = 101;
 pub(super) const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";
 
-/// The nodes of a cluster and its durability settings.
+/// The set-up of a simulated cluster: which nodes are brokers and controllers, and settings such as
+/// `min.insync.replicas`.
 #[derive(Clone, Debug)]
 pub struct Shape {
     /// The node ids of the brokers.
@@ -61,7 +62,7 @@ impl Shape {
         }
     }
 
-    /// Returns the ids of all nodes.
+    /// Returns the ids of the simulated cluster's brokers and controllers, each once.
     pub fn nodes(&self) -> Vec<i32> {
         let alone = self.controllers.iter().filter(|id| !self.brokers.contains(id));
         self.brokers.iter().chain(alone).copied().collect()
@@ -78,8 +79,8 @@ impl Shape {
         self.build_with(MetadataVersion::LATEST, rng, planted, &[])
     }
 
-    /// Creates each node's configuration and formatted disk, with `settings` overriding the
-    /// generated ones.
+    /// Creates the configuration and formatted disk of each simulated node. `settings` override the
+    /// generated settings. `planted` selects deliberate bugs, which test the simulation's checks.
     pub(crate) fn build_with(
         &self,
         version: MetadataVersion,

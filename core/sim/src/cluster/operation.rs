@@ -155,9 +155,9 @@ impl Operation {
         expected.contains(&error)
     }
 
-    /// Tells whether the operation may have succeeded despite this error, such as
-    /// `TopicAlreadyExists` for a topic creation. The error may come from a duplicate: as in Apache
-    /// Kafka, a broker forwards a request again if its connection to the controller closes.
+    /// Tells whether the operation may have succeeded despite `error`, such as `TopicAlreadyExists`
+    /// for a topic creation. As in Apache Kafka, a broker resends a request if its connection to
+    /// the controller closes, so the error may come from a second attempt.
     pub fn may_be_refused_after_its_effect(&self, error: ErrorCode) -> bool {
         use ErrorCode::*;
         matches!(
@@ -219,6 +219,7 @@ fn delete_records(name: TopicPartition, offset: i64) -> DeleteRecordsRequest {
     DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS }
 }
 
+/// Builds the request that reassigns one partition to the brokers `replicas`.
 fn reassign(name: TopicPartition, replicas: Vec<i32>) -> AlterPartitionReassignmentsRequest {
     let partitions =
         vec![ReassignablePartition { partition_index: name.partition, replicas: Some(replicas) }];
@@ -239,6 +240,7 @@ fn set_user(name: &str, iterations: i32) -> AlterUserScramCredentialsRequest {
     AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() }
 }
 
+/// Builds the request that deletes a user's SCRAM-SHA-256 credential.
 fn delete_user(name: &str) -> AlterUserScramCredentialsRequest {
     let deletion = ScramCredentialDeletion { name: name.into(), mechanism: SCRAM_SHA_256 };
     AlterUserScramCredentialsRequest { upsertions: Vec::new(), deletions: vec![deletion] }

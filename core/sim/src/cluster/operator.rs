@@ -132,7 +132,8 @@ impl Scenario {
         settings
     }
 
-    /// Picks a random change of a topic setting, according to the run's features.
+    /// Picks a random topic setting and a new value for it. The choices depend on the features that
+    /// this simulation exercises, such as compaction or tiered storage.
     fn draw_change(&self, rng: &mut Rng) -> Setting {
         let mut changes =
             vec![("segment.ms", "1000"), ("internal.segment.bytes", "2000"), ("retention.ms", "-1")];

@@ -14,9 +14,10 @@ const WAITING: usize = 0;
 const OVERTAKING: usize = 1;
 
 impl Scenario {
-    /// Simulates a slow controlled shutdown of a leader that holds a record which its followers may
-    /// lack. The new leader writes another record at that offset, which is then deleted. The old
-    /// leader learns of this only afterwards.
+    /// Injects a slow controlled shutdown in which a leader's log may diverge from its successor's.
+    /// The leader is cut off from other brokers and appends a record. Its successor writes a
+    /// different record at that offset, which DeleteRecords then removes. Only then does the
+    /// network heal.
     pub(super) fn stop_leader_slowly(&mut self) {
         let Some(controller) = self.active_controller() else { return };
         let led = self

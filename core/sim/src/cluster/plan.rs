@@ -172,7 +172,7 @@ impl Plan {
         self.features.contains(&feature)
     }
 
-    /// Returns whether the fault is enabled for this run.
+    /// Tells whether this simulation run may inject `fault`.
     pub fn may_meet(&self, fault: Fault) -> bool {
         self.faults.contains(&fault)
     }

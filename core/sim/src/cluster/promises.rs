@@ -127,7 +127,8 @@ pub(super) struct InvariantChecks {
 }
 
 impl InvariantChecks {
-    /// Counts a check, and records a violation if it fails.
+    /// Records one check of the simulation invariant `guarantee`. If `is_kept` is false, records a
+    /// violation with the message that `sentence` builds.
     pub fn check<G: Guarantee>(&mut self, guarantee: G, is_kept: bool, sentence: impl FnOnce() -> String) {
         G::checks(self).check(guarantee, is_kept, sentence);
     }
@@ -138,11 +139,12 @@ impl InvariantChecks {
     }
 }
 
-/// An invariant whose checks and violations a simulation run records. `Promise` lists the cluster's
-/// invariants, and `Checker` those shared with the single-broker simulation.
+/// An enum of invariants for which a simulation counts checks and violations. The enum `Promise`
+/// has the cluster's invariants, and the enum `Checker` has those that also apply to a single
+/// broker.
 pub(super) trait Guarantee: Copy + Ord {
-    /// Returns the tally of checks and violations for this kind of invariant. `promises` holds the
-    /// simulation's tallies for all kinds.
+    /// Selects this kind of invariant's counts of checks and violations from `promises`, which
+    /// holds the counts for all kinds.
     fn checks(promises: &mut InvariantChecks) -> &mut Checks<Self>;
 }
 

@@ -38,7 +38,8 @@ const INSPECT_STEPS: u32 = 7;
 /// The time allowed for anything that must eventually happen, in µs.
 const PATIENCE_US: u64 = 120_000_000;
 
-/// Selects the steps and faults of a run, so that a failing seed can be minimized.
+/// A reduction of a simulation run, used to minimise a failure. It says how many steps to run, and
+/// which of them skip their fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
     /// The number of steps.
@@ -119,15 +120,16 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Starts a simulation of `Preset::Cluster` whose groups use the classic protocol. `mutation`
-    /// injects a deliberate bug. `trim` limits the steps and faults, to minimise a failing seed.
+    /// Starts a cluster simulation whose consumer groups use the classic protocol. `mutation`
+    /// injects a deliberate bug. `trim` limits the steps and faults, to shrink a failing run.
     #[doc(hidden)]
     pub fn new(seed: u64, mutation: Option<Mutation>, trim: Trim) -> Self {
         Self::with(seed, mutation, trim, Protocols::Classic)
     }
 
-    /// Starts a simulation run of [`Preset::Cluster`] with the given group protocols. `mutation`
-    /// switches on a deliberate bug, and `trim` selects the run's steps and faults.
+    /// Starts a cluster simulation whose consumers use the given group `protocols`. `mutation`
+    /// switches on a deliberate bug. `trim` can shorten the run and omit faults, to minimise a
+    /// failing seed.
     #[doc(hidden)]
     pub fn with(seed: u64, mutation: Option<Mutation>, trim: Trim, protocols: Protocols) -> Self {
         Self::start(Preset::Cluster(protocols), seed, mutation, trim)
@@ -274,8 +276,8 @@ impl Scenario {
         self.pass_while_up(microseconds, None);
     }
 
-    /// Advances the simulation, and stops early if an invariant is violated or right after the
-    /// event in which `node` dies.
+    /// Runs the simulation for `microseconds`. Stops early if an invariant is violated, or as soon
+    /// as `node` dies.
     pub(super) fn pass_while_up(&mut self, microseconds: u64, node: Option<i32>) {
         let end_us = self.now_us() + microseconds;
         while self.now_us() < end_us && !self.promises.is_broken() {
@@ -322,8 +324,9 @@ impl Scenario {
         self.with_workloads(Workloads::poll);
     }
 
-    /// Advances the simulation until `obstacle` returns `None`. After `PATIENCE_US` it records a
-    /// violation of the invariant `promise`, with the text that `obstacle` returned.
+    /// Runs the simulation until a condition holds. `obstacle` says why it does not hold yet, or
+    /// returns `None` once it does. A timeout after `PATIENCE_US` is recorded, with that reason, as
+    /// a violation of the invariant `promise`.
     pub(super) fn wait_for(
         &mut self,
         promise: Promise,
@@ -370,8 +373,8 @@ impl Scenario {
         session_config(&self.plan)
     }
 
-    /// Counts an injected fault for the report. It also turns off the cluster growth checks that
-    /// hold only in a run without faults.
+    /// Records that a fault was injected, for the run's report. From then on, the checks of cluster
+    /// scaling that assume a fault-free run are skipped.
     pub(super) fn count_fault(&mut self, fault: Fault) {
         *self.faults.entry(fault).or_default() += 1;
         self.growth.is_calm = false;

@@ -68,8 +68,9 @@ impl Workloads {
         self.groups.iter_mut().for_each(|group| group.maybe_replace_member(run));
     }
 
-    /// Kills or pauses one exactly-once copy worker and one share consumer, and starts
-    /// replacements. Returns `false` if the run has neither workload.
+    /// Kills one worker in each of two workloads, or pauses it unless `is_killed`, and starts a
+    /// replacement. The workloads are exactly-once copying between topics, and share consumption.
+    /// Returns `false` if the run has neither.
     pub fn replace_workers(&mut self, run: &mut Scenario, is_killed: bool) -> bool {
         self.copiers.iter_mut().for_each(|copiers| copiers.replace_worker(run, is_killed));
         self.queue.iter_mut().for_each(|queue| queue.replace_worker(run, is_killed));

@@ -6,8 +6,8 @@ use ottla_protocol::ApiKey;
 use crate::world::Party;
 use crate::{Program, SimDisk, World};
 
-/// A fault that delays one API's requests or responses past the client's time-out. The simulation
-/// must be recording its in-flight frames.
+/// A simulated fault that delays one API's requests or responses until the client has timed out. To
+/// find them, it needs the simulation's recording of network frames to be on.
 #[derive(Clone, Copy, Debug)]
 pub struct LateFrames {
     pub api: ApiKey,
@@ -19,8 +19,9 @@ pub struct LateFrames {
 }
 
 impl LateFrames {
-    /// Delays clients' requests or responses of the chosen API past their time-out. Each one sent
-    /// since the last call is delayed with a probability of one half.
+    /// Makes clients' calls to one API time out in the simulation, by delaying either the requests
+    /// or the responses. Each such frame sent since this method last ran is delayed with a
+    /// probability of one half.
     pub fn hold_back(&mut self, world: &mut World<SimDisk, impl Program>, rng: &mut Rng) {
         let seen = std::mem::replace(&mut self.seen, world.tally().frames);
         let new = world.flights().rev().take_while(|(number, _)| *number > seen);

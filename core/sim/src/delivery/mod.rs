@@ -106,15 +106,17 @@ pub trait Application {
 
     /// Starts the application under test in the simulated cluster `stage`.
     fn start(stage: &mut Stage<Self::Program>) -> Self;
-    /// Handles the clients' events and gives them work. `is_loaded` is true while the simulation
-    /// generates load; only then may new work start.
+    /// Advances the simulated application: handles its Kafka clients' events and gives the clients
+    /// more work. New work may start only while `is_loaded`, that is, while the simulation
+    /// generates load.
     fn poll(&mut self, stage: &mut Stage<Self::Program>, is_loaded: bool);
     /// Starts a new simulated worker in place of an old one. The old worker is killed if
     /// `is_killed` is set, and otherwise only paused.
     fn replace_worker(&mut self, stage: &mut Stage<Self::Program>, is_killed: bool);
     /// Tells whether the simulated application has finished its work, so that the run can end.
     fn is_done(&self, stage: &Stage<Self::Program>) -> bool;
-    /// Checks the application's guarantees at the end of the run.
+    /// Checks the simulated application's delivery guarantees at the end of the run, and returns
+    /// the results.
     fn judge(self, stage: &Stage<Self::Program>) -> Checks<Self::Promise>;
 }
 
@@ -292,9 +294,9 @@ impl<P: Program> Stage<P> {
         self.advance(application, rest_ms, true, None);
     }
 
-    /// Runs the simulation for `ms`, polling the application every `POLL_MS`. `is_loaded` tells the
-    /// application whether to start new work. `late` delays some requests or responses past their
-    /// time-out.
+    /// Runs the simulation for `ms`, polling the application every `POLL_MS`. `is_loaded` means
+    /// that the application is under load, and so should start new work. `late` delays some
+    /// requests or responses past their time-out.
     fn advance(
         &mut self,
         application: &mut impl Application<Program = P>,

@@ -58,9 +58,9 @@ pub mod transactions {
         AbortedUnseen, CommittedWhole, NothingTwice, NothingLost, NoneHangs, StableOffsetsMove);
 }
 
-/// Runs a cluster simulation preset, and converts its report to the types of an earlier release's
-/// API. Faults and invariants are matched by variant name. `promises` lists that API's invariants;
-/// a violation that matches none is reported under the first.
+/// Runs a cluster simulation for the scenario API that earlier releases published. `promises` are
+/// the invariants that the older API knows. Faults and invariants are converted by variant name,
+/// and an unknown violation is reported under `promises[0]`.
 fn play<P: Copy + Debug + Ord>(
     preset: Preset,
     seed: u64,
@@ -83,8 +83,8 @@ fn play<P: Copy + Debug + Ord>(
     }
 }
 
-/// Converts the keys of `counts` to the type `T`: each becomes the element of `all` with the same
-/// `Debug` name. Keys without a match are dropped.
+/// Converts the keys of `counts` from one enum to another, `T`, by matching their variants' `Debug`
+/// names. `all` lists the variants of `T`. Keys without a match are dropped.
 fn rekey_by_name<T: Copy + Debug + Ord>(counts: &BTreeMap<impl Debug, u64>, all: &[T]) -> BTreeMap<T, u64> {
     counts.iter().filter_map(|(key, count)| Some((find_by_name(all, &format!("{key:?}"))?, *count))).collect()
 }

@@ -26,8 +26,8 @@ const NO_NODE: i32 = -101;
 const PERSISTENT: i32 = 0;
 const EPHEMERAL: i32 = 1;
 
-/// An acknowledged write: the version that it created, its value, and the times of its request and
-/// response.
+/// A simulated client's acknowledged write to a znode: the resulting version, the value, and the
+/// times of request and response.
 #[derive(Clone, Copy, Debug)]
 pub struct Written {
     pub version: i32,
@@ -36,7 +36,7 @@ pub struct Written {
     pub until: Instant,
 }
 
-/// The request whose response the client awaits.
+/// The ZooKeeper request whose response the simulated client awaits.
 #[derive(Clone, Copy, Debug)]
 enum PendingRequest {
     Create,
@@ -161,8 +161,9 @@ impl Client {
         self.send(frame);
     }
 
-    /// Sends a request to create a znode with an open ACL and the number 0 as its data. `mode` is
-    /// ZooKeeper's create mode, and `asked` is kept for handling the response.
+    /// Sends a request to create a znode that anyone may access, holding the number 0. `mode` is
+    /// ZooKeeper's create mode, such as ephemeral. `asked` tells the response handler what the
+    /// request was for.
     fn create(&mut self, path: &str, mode: i32, asked: PendingRequest) {
         let open = |frame: &mut Writer, perms| _ = frame.int(perms).string("world").string("anyone");
         self.send_request(op::CREATE, asked, |frame| {

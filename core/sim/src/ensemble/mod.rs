@@ -182,8 +182,9 @@ fn run_random_fault(world: &mut World<SimDisk, Client>, rng: &mut Rng, clients: 
     fault
 }
 
-/// Merges the clients' check results, and checks the invariants that span all clients, such as the
-/// order of writes. Each client must have been served after `healed`.
+/// Checks the invariants that span all simulated ZooKeeper clients, such as the order of writes.
+/// Adds the results, and those of each client's own checks, to `promises`. Each client must have
+/// been served after `healed`, the time when the faults ended.
 fn check_invariants(promises: &mut Promises, clients: &[&Client], healed: Instant) {
     for client in clients {
         let own = &client.promises;

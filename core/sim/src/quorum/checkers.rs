@@ -10,7 +10,7 @@ use super::node::{Asker, Node};
 use super::world::vote_asked;
 use crate::agenda::Digest;
 
-/// An invariant of a quorum.
+/// An invariant that the Raft simulation checks, such as one leader per epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Checker {
     /// An epoch has at most one leader.
@@ -113,7 +113,8 @@ fn is_same_replica(one: ReplicaKey, other: ReplicaKey) -> bool {
 }
 
 impl Checkers {
-    /// Counts a check, and records a violation if it fails.
+    /// Records one check of the Raft invariant `checker`. If `is_kept` is false, also records a
+    /// violation with the message from `sentence`.
     pub fn check(&mut self, checker: Checker, is_kept: bool, sentence: impl FnOnce() -> String) {
         *self.exercised.entry(checker).or_default() += 1;
         if !is_kept {
@@ -128,7 +129,8 @@ impl Checkers {
     }
 
     /// Checks that replica `id`, if it leads, is the only leader of its epoch and has at most one
-    /// uncommitted voter change. Adds one to `elections` for each newly seen leader.
+    /// uncommitted voter change. Increments the `elections` counter the first time that an epoch's
+    /// leader is seen.
     pub fn look(&mut self, nodes: &BTreeMap<i32, Node>, id: i32, elections: &mut u64) {
         let Some(node) = nodes.get(&id) else { return };
         let Some(quorum) = &node.quorum else { return };
@@ -156,9 +158,9 @@ impl Checkers {
         }
     }
 
-    /// Checks a request that Raft replica `id` sends. A Vote request is recorded as the sender's
-    /// vote for itself in that epoch. A Fetch must not start beyond the offset that the sender has
-    /// synced to disk.
+    /// Checks Raft's invariants on a request that replica `id` sends. A Vote request counts as the
+    /// sender's vote for itself in that epoch. A Fetch must not start beyond the offset that the
+    /// sender has synced to disk.
     pub fn sent(&mut self, nodes: &BTreeMap<i32, Node>, id: i32, request: &Request) {
         let Some(node) = nodes.get(&id) else { return };
         if let Some((candidate, epoch)) = vote_asked(request) {
@@ -174,7 +176,8 @@ impl Checkers {
         }
     }
 
-    /// Records the vote that a replica's response grants, if any.
+    /// Records, for the election checks, the vote that replica `key` grants to the candidate
+    /// `asker` in `response`. Other responses are ignored.
     pub fn replied(&mut self, _: i32, key: Option<ReplicaKey>, asker: &Asker, response: &Response) {
         let (Response::Vote(response), Asker::Replica { vote: Some((candidate, epoch)), .. }) =
             (response, asker)
@@ -198,8 +201,8 @@ impl Checkers {
         });
     }
 
-    /// Records the offset up to which replica `id` has synced its log to disk. Call it just before
-    /// the replica stops.
+    /// Records the offset up to which replica `id` has synced its log to disk, for later checks.
+    /// Call it just before the replica stops.
     pub fn stopped(&mut self, nodes: &BTreeMap<i32, Node>, id: i32) {
         let Some(node) = nodes.get(&id) else { return };
         if let Some(quorum) = &node.quorum {
@@ -207,7 +210,7 @@ impl Checkers {
         }
     }
 
-    /// Checks that a restarted replica has kept its synced log and its last vote.
+    /// Checks that a restarted Raft replica has kept its synced log and its last vote.
     pub fn started(&mut self, nodes: &BTreeMap<i32, Node>, id: i32) {
         let Some(node) = nodes.get(&id) else { return };
         let Some(quorum) = &node.quorum else { return };
@@ -320,8 +323,8 @@ impl Checkers {
         }
     }
 
-    /// Checks the state `ledger` that replica `id` has loaded from a snapshot. It must equal the
-    /// state that the checkers recorded earlier for the same offset.
+    /// Checks that `ledger`, the state that replica `id` has loaded from a Raft snapshot, equals
+    /// the state recorded earlier for the same offset.
     pub fn installed(&mut self, id: i32, ledger: &Ledger) {
         let (offset, state) = (ledger.next_offset, ledger.digest());
         let known = self.states.get(&offset).copied();
@@ -338,7 +341,8 @@ impl Checkers {
         });
     }
 
-    /// Checks that a log's batches are identical to the committed ones.
+    /// Checks that `bytes`, the log of Raft replica `id`, holds the same batches as the quorum has
+    /// committed at those offsets.
     pub fn log_is(&mut self, id: i32, bytes: &Bytes) {
         for batch in batches(bytes).map_while(Result::ok) {
             let found = self.committed.get(&batch.base_offset).map(|committed| committed.digest);

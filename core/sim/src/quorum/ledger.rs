@@ -50,8 +50,8 @@ impl Ledger {
         }
     }
 
-    /// Stores one record's key and value in the simulated quorum's key-value state, and updates
-    /// that state's digest. Ignores a record whose key or value is missing or too short.
+    /// Applies a record to the key-value map that the simulated quorum replicates, and updates the
+    /// map's hash. Ignores the record unless its key holds a `u32` and its value a `u64`.
     fn set(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let key = key.and_then(|key| Some(u32::from_be_bytes(*key.first_chunk()?)));
         let value = value.and_then(|value| Some(u64::from_be_bytes(*value.first_chunk()?)));
@@ -62,7 +62,8 @@ impl Ledger {
         self.digest ^= hash_entry(key, value);
     }
 
-    /// Encodes a snapshot file of the current state.
+    /// Encodes this simulated Raft state machine as a KRaft snapshot file. `wall` is the timestamp
+    /// for its records.
     pub fn snapshot(
         &self,
         id: SnapshotId,

@@ -4,7 +4,8 @@
 use ottla_base::rng::Rng;
 use ottla_base::tree::BTreeSet;
 
-/// The delay, loss and duplication of messages. Their order is not preserved.
+/// The simulated network between KRaft nodes, which delays, loses, duplicates and reorders
+/// messages.
 #[derive(Clone, Debug)]
 pub struct Network {
     /// The shortest delay, in µs.

@@ -47,7 +47,8 @@ impl Clock {
         Now { monotonic: Instant(self.scale(world_us)), wall }
     }
 
-    /// Returns the microseconds that this clock counts in one second of the world's time.
+    /// Returns how many microseconds this drifting clock counts per simulated second; an exact
+    /// clock counts 1,000,000.
     fn rate(&self) -> u128 {
         u128::try_from(1_000_000 + self.drift_ppm).unwrap_or(1_000_000)
     }

@@ -96,7 +96,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Returns all faults.
+    /// Lists every kind of fault that the Raft quorum simulation can inject.
     pub fn all() -> Vec<Self> {
         let ops = DiskOp::ALL.into_iter().flat_map(|op| [Self::CrashAt(op), Self::PowerLossAt(op)]);
         let others = [
@@ -270,7 +270,8 @@ impl Scenario {
         }
     }
 
-    /// Runs the whole scenario.
+    /// Runs the Raft quorum simulation: injects random faults, heals them, and checks that the
+    /// replicas' logs converge.
     pub fn run(&mut self) {
         for id in self.ids() {
             self.world.start(id);
@@ -438,8 +439,9 @@ impl Scenario {
         }
     }
 
-    /// Counts the injected faults that have now stopped a replica. Records a violation for a
-    /// replica that failed without a disk fault.
+    /// Accounts for the Raft replicas that have just died. A death caused by an injected fault is
+    /// counted in the run's statistics. A replica that failed on its own, without a disk fault, is
+    /// a violation.
     fn record_node_failures(&mut self) {
         for id in self.ids() {
             let Some(node) = self.world.nodes.get_mut(&id) else { continue };
@@ -667,7 +669,8 @@ impl Scenario {
         }
     }
 
-    /// Restarts a replica with an empty disk, or on another port.
+    /// Injects a fault: restarts the replica `victim` with either an empty disk or another port,
+    /// chosen at random. Does nothing unless the quorum's voters are dynamic.
     fn come_back_changed(&mut self, victim: i32) {
         if !self.is_dynamic() {
             return;
@@ -688,8 +691,9 @@ impl Scenario {
         self.count_fault(if is_replaced { Fault::DiskReplaced } else { Fault::PortChanged });
     }
 
-    /// Returns whether a majority of voters would still have all committed records without this
-    /// disk. Returns `false` without a leader, because the committed offset is then unknown.
+    /// Tells whether the simulation can safely wipe the disk of node `victim`: a majority of voters
+    /// must still have all committed records. Returns `false` without a leader, because the
+    /// committed offset is then unknown.
     fn may_lose_disk(&self, victim: i32) -> bool {
         let Some(voters) = self.voters() else { return false };
         // Every replica's newest voter set counts, since it may be the one that is finally
@@ -778,8 +782,9 @@ impl Scenario {
         }
     }
 
-    /// Returns whether all nodes are in the leader's epoch and have committed and applied its whole
-    /// log, with no outdated voter entry.
+    /// Tells whether the simulated quorum has settled. Every node must be in the leader's epoch,
+    /// and have committed and applied the leader's whole log. A dynamic voter set must also list
+    /// each voter's current endpoints and versions.
     fn is_converged(&self) -> bool {
         let Some(leader) = self.leader().and_then(|id| self.world.nodes.get(&id)?.quorum.as_ref()) else {
             return false;
@@ -825,8 +830,8 @@ impl Scenario {
         states.collect::<Vec<_>>().join("; ")
     }
 
-    /// Cuts off, pauses or kills one follower while all others are healthy, and checks that the
-    /// leader keeps its leadership and epoch.
+    /// Checks that one faulty follower cannot cost a healthy quorum's leader its leadership or
+    /// epoch. To do so, it cuts off, pauses or kills a random follower.
     fn leave_in_peace(&mut self) {
         let (Some(leader), Some(voters)) = (self.leader(), self.voters()) else { return };
         let live = |id: &i32| {

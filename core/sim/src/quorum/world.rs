@@ -141,7 +141,8 @@ impl World {
         }
     }
 
-    /// Returns a digest of everything that happened.
+    /// Returns a hash of the simulation's events so far, which shows whether two runs were
+    /// identical.
     pub fn hash(&self) -> u64 {
         self.hash.0
     }
@@ -165,7 +166,7 @@ impl World {
         self.hash.add(&what.to_be_bytes());
     }
 
-    /// Schedules an event, and returns its number in the queue.
+    /// Schedules a simulation event, and returns the sequence number that identifies it.
     fn schedule_at(&mut self, at_us: u64, happening: ScheduledEvent) -> u64 {
         self.queue.plan(Instant(at_us), happening).1
     }
@@ -268,8 +269,9 @@ impl World {
         self.handle_in_incarnation(to, life, event);
     }
 
-    /// Passes an event to a node and carries out its effects, unless the node is down or no longer
-    /// in the incarnation `life`.
+    /// Delivers an event to a simulated node, and carries out the effects. `life` numbers the run
+    /// of the node that the event was meant for. The event is dropped if the node is down or has
+    /// restarted since.
     fn handle_in_incarnation(&mut self, id: i32, life: u64, event: QuorumEvent) {
         let (now_us, planted) = (self.now_us, self.planted);
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.life == life) else { return };
@@ -496,8 +498,8 @@ impl World {
         }
     }
 
-    /// Sends a replica's response over the simulated network. A response to the administrator only
-    /// updates the counts of added and removed voters.
+    /// Sends the response of replica `from` over the simulated network. A response to the simulated
+    /// admin client is not sent, and is only used to count added and removed voters.
     fn send_response(&mut self, from: i32, asker: Asker, response: Response) {
         let Asker::Replica { id, life, correlation, api_key, version, .. } = asker else {
             match response {

@@ -7,8 +7,8 @@ use ottla_base::tree::BTreeMap;
 use super::{CLIENTS, Event, Program, World};
 use crate::{Disk, Host, Network};
 
-/// A simulated fault that keeps new connections from reaching a healthy host: its name does not
-/// resolve, or each connection is accepted and closed at once.
+/// A simulated fault that keeps new connections from reaching a healthy host. Either its name does
+/// not resolve, or each connection is accepted and closed at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Astray {
     /// The node's name cannot be resolved.
@@ -102,8 +102,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Returns whether a host is partitioned from the network. Only its links to and from clients
-    /// are checked.
+    /// Returns whether a simulated host is cut off from the clients in both directions. Its links
+    /// to other hosts are not checked.
     pub fn is_cut_off(&self, id: i32) -> bool {
         self.is_cut(id, CLIENTS) && self.is_cut(CLIENTS, id)
     }
@@ -139,7 +139,8 @@ impl<S: Disk, P: Program> World<S, P> {
         std::mem::take(&mut self.halts)
     }
 
-    /// Returns the arrival time of the last response that a host has sent.
+    /// Returns the simulated time at which the last response sent by host `id` reaches its
+    /// receiver, or the current time if there is none.
     pub fn last_arrival(&self, id: i32) -> Instant {
         self.links.last_from(id).unwrap_or(self.now)
     }
@@ -155,8 +156,9 @@ impl<S: Disk, P: Program> World<S, P> {
         self.slow.insert((from, to), network);
     }
 
-    /// Breaks a host's incoming and outgoing connections, and makes new ones to it fail until
-    /// [`World::join`].
+    /// Breaks all of a host's connections, and makes it unreachable until [`World::join`] heals the
+    /// network. `astray` selects how new connections fail: the host's name does not resolve, or
+    /// they are closed at once.
     pub fn lead_astray(&mut self, id: i32, astray: Astray) {
         self.astray.insert(id, astray);
         for connection in self.links.of(|link| link.host == id || link.opener.place() == id) {
@@ -175,8 +177,8 @@ impl<S: Disk, P: Program> World<S, P> {
         self.cut.contains(&(from, to))
     }
 
-    /// Restores all cut or slowed network links and unreachable addresses, and delivers the traffic
-    /// that was held back.
+    /// Ends the simulated network faults: cut links, slowed links and unreachable addresses. The
+    /// traffic that was held back is then delivered.
     pub fn join(&mut self) {
         self.cut.clear();
         self.slow.clear();
@@ -212,8 +214,9 @@ impl<S: Disk, P: Program> World<S, P> {
         self.in_flight_connection(number).is_some_and(|connection| self.break_connection(connection))
     }
 
-    /// Delays a frame in flight, and all frames sent behind it. Returns `false` if it is not in
-    /// flight.
+    /// Delays the frame with this `number` on the simulated network. Later frames on its connection
+    /// and in its direction are delayed too, to keep their order. Returns `false` if the frame is
+    /// not in flight.
     pub fn delay_flight(&mut self, number: u64, delay_us: u64) -> bool {
         let Some(connection) = self.in_flight_connection(number) else { return false };
         let flight_of = |event: &Event<S::Pending>| match event {

@@ -128,7 +128,8 @@ impl PendingRequests {
         Some(question)
     }
 
-    /// Removes and returns the request that a response answers, by the correlation id at its start.
+    /// Removes and returns the pending request with the same correlation id as the response in
+    /// `frame`.
     pub fn answered(&mut self, frame: &[u8]) -> Option<Question> {
         let correlation_id = i32::from_be_bytes(frame.get(..4)?.try_into().ok()?);
         let at = self.0.iter().position(|asked| asked.correlation_id == correlation_id)?;
@@ -143,13 +144,14 @@ impl<S: Disk, P: Program> World<S, P> {
         self.flights.is_watched = true;
     }
 
-    /// Returns the frames that are in flight or were recently, with their numbers, the oldest
-    /// first.
+    /// Iterates over the frames that are crossing the simulated network or recently did, oldest
+    /// first. Each comes with its sequence number.
     pub fn flights(&self) -> impl DoubleEndedIterator<Item = (u64, &Flight)> {
         self.flights.by_number.iter().map(|(number, flight)| (*number, flight))
     }
 
-    /// Returns the frames that are in flight or have only just arrived.
+    /// Returns the requests and responses that are crossing the simulated network or have only just
+    /// arrived, each with its serial number.
     pub fn present_flights(&self) -> impl DoubleEndedIterator<Item = (u64, &Flight)> {
         let since = self.now.0.saturating_sub(LINGER_US);
         self.flights().filter(move |(_, flight)| !flight.is_over || flight.arrives.0 >= since)

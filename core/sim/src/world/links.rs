@@ -31,8 +31,8 @@ pub(super) enum Opener {
 }
 
 impl Opener {
-    /// Returns the simulated network's id for the end that opened a connection: its host's id, or
-    /// the shared id `CLIENTS` for a client process.
+    /// Returns the id by which the simulated network knows a connection's initiator. A host has its
+    /// own id, and all client processes share the id `CLIENTS`.
     pub fn place(self) -> i32 {
         match self {
             Self::Process(_) => CLIENTS,
@@ -40,7 +40,7 @@ impl Opener {
         }
     }
 
-    /// Returns the broker or client process at this end of the connection.
+    /// Returns the simulated host or client process that opened the connection.
     fn party(self) -> Party {
         match self {
             Self::Process(id) => Party::Process(id),
@@ -89,6 +89,8 @@ impl Links {
         self.all.get(&connection)
     }
 
+    /// Removes a connection from the simulated network, and returns its state. Neither end is
+    /// notified.
     pub fn remove(&mut self, connection: ConnectionId) -> Option<Link> {
         let link = self.all.remove(&connection)?;
         self.by_opener.remove(&(link.opener, link.link));
@@ -104,14 +106,14 @@ impl Links {
         self.all.len() as u64
     }
 
-    /// Returns the connections that match a predicate.
+    /// Returns the ids of the simulated connections that satisfy the predicate `is_one`.
     pub fn of(&self, is_one: impl Fn(&Link) -> bool) -> Vec<ConnectionId> {
         self.all.iter().filter(|(_, link)| is_one(link)).map(|(id, _)| *id).collect()
     }
 
-    /// Delays later frames in one direction of a connection until at least `at`, which keeps frames
-    /// in order. The direction is towards the accepting host if `to` is that host's id. Otherwise
-    /// it is towards the end that opened the connection.
+    /// Ensures that frames sent from now on in one direction of a simulated connection arrive no
+    /// earlier than `at`, so that they cannot overtake an earlier frame. `to` selects the receiver:
+    /// the accepting host's id for that host, or anything else for the side that connected.
     pub fn not_before(&mut self, connection: ConnectionId, to: Option<i32>, at: Instant) {
         if let Some(link) = self.all.get_mut(&connection) {
             let last = if to == Some(link.host) { &mut link.last_to_host } else { &mut link.last_to_opener };
@@ -119,7 +121,8 @@ impl Links {
         }
     }
 
-    /// Returns the arrival time of the last frame that a host has sent on its incoming connections.
+    /// Returns the simulated time by which everything that `host` has sent back to its clients will
+    /// have arrived. Returns `None` if nobody is connected to it.
     pub fn last_from(&self, host: i32) -> Option<Instant> {
         self.all.values().filter(|link| link.host == host).map(|link| link.last_to_opener).max()
     }
@@ -170,7 +173,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Returns the host of a connection, if the process that accepted it is still running.
+    /// Returns the id of the simulated node that accepted the connection, unless that node has
+    /// since stopped or restarted.
     pub(super) fn host_of(&self, connection: ConnectionId) -> Option<i32> {
         let link = self.links.get(connection)?;
         let host = self.hosts.get(&link.host)?;
@@ -229,7 +233,8 @@ impl<S: Disk, P: Program> World<S, P> {
         self.notify_opener(opener, LinkEvent::Closed(link, "connection refused".to_owned()));
     }
 
-    /// Schedules the event that tells the opening end that the host has closed the connection.
+    /// Tells the side that opened a simulated connection, after the network's delay, that the host
+    /// at the other end has closed it.
     pub(super) fn closed_by_host(&mut self, connection: ConnectionId, reason: &str) {
         let Some(at) = self.draw_arrival_time(connection, false) else { return };
         let Some(link) = self.links.get(connection) else { return };
@@ -245,7 +250,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Breaks a connection. Its opener is notified, and its frames in flight are lost.
+    /// Simulates a connection reset: frames in flight are lost, and the side that opened the
+    /// connection is notified. Returns the removed connection, if it existed.
     pub(super) fn reset(&mut self, connection: ConnectionId) -> Option<Link> {
         let gone = self.links.remove(connection)?;
         let at = Instant(self.now.0 + self.config.network.delay_max_us);

@@ -259,7 +259,8 @@ impl<S: Disk, P: Program> World<S, P> {
         now
     }
 
-    /// Returns the random generator, for decisions made outside the event queue.
+    /// Returns the simulation's seeded random number generator, so that a caller's own random
+    /// choices are reproducible too.
     pub fn rng(&mut self) -> &mut Rng {
         &mut self.rng
     }
@@ -376,7 +377,7 @@ impl<S: Disk, P: Program> World<S, P> {
         self.processes.get_mut(&id).map(|process| &mut process.program)
     }
 
-    /// Delivers an input to a program.
+    /// Passes `input` directly to the program that runs in the simulated client process `id`.
     pub fn tell(&mut self, id: ProcessId, input: P::Input) {
         self.deliver_to_process(id, ProgramEvent::Input(input));
     }
@@ -606,9 +607,9 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Tells whether an injected crash hit the host in the middle of a disk write. If so, it resets
-    /// the disk to that moment, crashes the host and discards its trace events. The caller must
-    /// then discard the host's effects.
+    /// Crashes the host if fault injection interrupted one of its disk writes, and returns whether
+    /// it did. The disk reverts to the moment of that write, and the host's trace events are
+    /// dropped. The caller must then drop the host's pending effects, such as messages to send.
     fn apply_injected_crash(&mut self, host_id: i32) -> bool {
         let remains = self.hosts.get_mut(&host_id).and_then(|host| Some((host.store.take_remains()?, host)));
         let Some((remains, host)) = remains else { return false };
@@ -618,7 +619,8 @@ impl<S: Disk, P: Program> World<S, P> {
         true
     }
 
-    /// Carries out a process's link effects, and schedules its next tick.
+    /// Carries out a simulated process's pending network actions (open, send, close), and schedules
+    /// its next tick.
     fn execute_process_effects(&mut self, id: ProcessId) {
         let Some(process) = self.processes.get_mut(&id) else { return };
         let effects = process.program.take_effects();

@@ -26,8 +26,9 @@ pub(super) struct ExternalLinks {
 }
 
 impl ExternalLinks {
-    /// Queues a program's network effect for a real cluster, if the simulation is attached to one.
-    /// Otherwise returns the effect, for the simulated network to carry out.
+    /// Diverts a simulated program's network action (open, send or close) to the attached real
+    /// cluster. If no real cluster is attached, returns the action for the simulated network to
+    /// carry out.
     pub fn take(&mut self, process: ProcessId, effect: LinkEffect) -> Option<LinkEffect> {
         if !self.is_open {
             return Some(effect);
@@ -43,7 +44,8 @@ impl ExternalLinks {
         None
     }
 
-    /// Closes the connections to a real cluster that a simulated process has left open.
+    /// Closes all of a simulated process's connections to the real cluster that the simulation is
+    /// attached to.
     pub fn leave(&mut self, process: ProcessId) {
         let left: Vec<LinkId> =
             self.links.keys().filter(|(own, _)| *own == process).map(|(_, link)| *link).collect();
@@ -54,8 +56,8 @@ impl ExternalLinks {
 }
 
 impl<S: Disk, P: Program> World<S, P> {
-    /// Routes all programs' connections to real nodes from now on, instead of simulated hosts. The
-    /// caller performs their I/O.
+    /// Makes the simulated client programs connect to a real cluster from now on, instead of to
+    /// simulated hosts. The caller must perform the actual network I/O.
     pub fn open_outside(&mut self) {
         self.outside.is_open = true;
     }
@@ -66,8 +68,8 @@ impl<S: Disk, P: Program> World<S, P> {
         std::mem::take(&mut self.outside.effects)
     }
 
-    /// Delivers an event from a connection to a real node to its program. Events of closed
-    /// connections are dropped.
+    /// Passes a network event from a real, unsimulated node to the client program `process`. Events
+    /// of closed connections are dropped.
     pub fn arrive(&mut self, process: ProcessId, event: LinkEvent) {
         let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) = &event;
         let key = (process, *link);
@@ -80,8 +82,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Records a frame (without its length prefix) between a program and a real node, so that the
-    /// page can draw it.
+    /// Records a request or response between a playground client and a real node, so that the page
+    /// can draw it. `frame` has no length prefix.
     pub fn see(&mut self, (process, link): (ProcessId, LinkId), node: i32, frame: &Bytes, is_response: bool) {
         let Some(asked) = self.outside.links.get_mut(&(process, link)) else { return };
         self.tally.frames += 1;

@@ -29,9 +29,9 @@ pub(crate) struct RemoteStore {
 }
 
 impl RemoteStore {
-    /// Counts the overlaps among a partition's segments in the simulated remote store, including
-    /// unfinished uploads. An overlap is a distinct segment end offset, at or above `start`, that
-    /// lies inside another segment.
+    /// Counts the places, from offset `start` on, where one of a partition's remote segments ends
+    /// in the middle of another. Unfinished uploads are included. The simulation's retention check
+    /// allows extra bytes for each such overlap.
     pub(crate) fn overlaps(&self, partition: TopicIdPartition, start: i64) -> u64 {
         let copies = || self.begun.iter().filter(|(of, _)| *of == partition).map(|(_, offsets)| offsets);
         let ends = BTreeSet::from_iter(copies().map(|copy| copy.end));

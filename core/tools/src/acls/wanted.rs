@@ -45,7 +45,7 @@ const RESOURCES: [(&str, i8); 5] = [
     ("user-principal", USER),
 ];
 
-/// An error in the arguments.
+/// An error in the command-line arguments of `kafka-acls`.
 #[derive(Debug)]
 pub enum Fault {
     /// A usage error, which is printed with the help.
@@ -110,8 +110,7 @@ impl fmt::Display for Entry {
     }
 }
 
-/// The resource patterns named on the `kafka-acls` command line, each with the ACL entries to add
-/// or remove.
+/// The ACL entries that a `kafka-acls` command is to add or remove, grouped by resource pattern.
 #[derive(Debug)]
 pub struct Wanted(SmallMap<Pattern, Vec<Entry>>);
 
@@ -129,7 +128,8 @@ impl IntoIterator for Wanted {
 }
 
 impl Wanted {
-    /// Reads the options of `--add` and `--remove`.
+    /// Works out which ACLs `kafka-acls --add` or `--remove` refers to. Expands shorthand options
+    /// such as `--producer` into the ACLs that they stand for.
     pub fn read(options: &Options) -> Result<Self, Fault> {
         let is_added = options.has("add");
         if is_added && ![LITERAL, PREFIXED].contains(&pattern_type(options)?) {
@@ -177,7 +177,8 @@ impl Wanted {
         }
     }
 
-    /// Adds ACL entries to those wanted for this resource pattern.
+    /// Adds `entries` to the ACLs that the `kafka-acls` command line specifies for the resource
+    /// `pattern`, skipping duplicates.
     fn add(&mut self, pattern: &Pattern, entries: &[Entry]) {
         let own = self.0.or_default(pattern.clone());
         own.extend(entries.iter().filter(|entry| !own.contains(entry)).cloned().collect::<Vec<_>>());
@@ -228,7 +229,8 @@ fn pattern_type(options: &Options) -> Result<i8, Fault> {
     })
 }
 
-/// Returns the resources that the options name. An empty list means all resources.
+/// Builds the ACL resource patterns from options such as `--topic` and `--cluster`. An empty list
+/// means all resources.
 pub fn patterns(options: &Options) -> Result<Vec<Pattern>, Fault> {
     let pattern_type = pattern_type(options)?;
     let mut patterns = Vec::new();

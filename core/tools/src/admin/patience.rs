@@ -21,7 +21,8 @@ pub enum Trouble {
     NoBroker,
 }
 
-/// Tracks failed attempts, and decides when to warn the user and when to give up.
+/// A tracker of how long a tool has been failing to reach the cluster. It decides when to warn the
+/// user and when to give up.
 #[derive(Clone, Debug)]
 pub struct Patience {
     connect: String,
@@ -33,7 +34,9 @@ pub struct Patience {
 }
 
 impl Trouble {
-    /// Classifies a failed request: the server was unreachable, or it refused the tool.
+    /// Classifies a tool's failed request: the server was either unreachable or refused it. `reach`
+    /// says how far the connection got, since a disconnect counts as a refusal only after the
+    /// server accepted the connection.
     pub fn of(failure: &Failure, reach: Reach) -> Self {
         match failure {
             Failure::TimedOut => Self::Unreachable("no answer".to_owned()),
@@ -42,8 +45,9 @@ impl Trouble {
         }
     }
 
-    /// Chooses which of two servers' failures to report, preferring the more informative. A missing
-    /// leader takes precedence over any other failure, and a refusal over an unreachable server.
+    /// Returns the more informative of two failures to reach the cluster. A missing leader outranks
+    /// all other failures, and a refused connection outranks an unreachable server. Otherwise
+    /// returns `self`.
     pub fn or(self, other: &Self) -> Self {
         match (&self, other) {
             (_, Self::NoLeader) | (Self::Unreachable(_), Self::Refused) => other.clone(),
@@ -86,9 +90,9 @@ impl Patience {
         }
     }
 
-    /// Records that an attempt to reach the cluster, begun at `since`, has failed. Once failures
-    /// have lasted `QUIET_MS`, a refusal makes the tool give up, and any other failure causes one
-    /// warning. After `RETRIES_MS` the tool always gives up.
+    /// Records a failed attempt, begun at `since`, to reach the cluster. The tool warns once after
+    /// `QUIET_MS` of failures, and gives up after `RETRIES_MS`. If the server closed the connection
+    /// without responding, the tool gives up after only `QUIET_MS`.
     pub fn failed(&mut self, since: Instant, now: Instant, trouble: &Trouble) {
         let failing_ms = now.ms_since(*self.failing_since.get_or_insert(since));
         if failing_ms < QUIET_MS {

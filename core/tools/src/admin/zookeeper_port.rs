@@ -30,8 +30,8 @@ pub struct ZooKeeperPort {
     stage: Stage,
 }
 
-/// The progress of a tool's search for a server to send its requests to, when it was given
-/// ZooKeeper addresses.
+/// The stage that a command-line tool has reached in finding a server for its admin requests,
+/// starting from `--zookeeper` addresses.
 #[derive(Clone, Debug)]
 enum Stage {
     Due(Instant),
@@ -45,8 +45,8 @@ enum Stage {
     Found(Target),
 }
 
-/// The reason why probing the `--zookeeper` addresses found no ZooKeeper server to use: a broker
-/// answered, or the attempt failed.
+/// The reason why a tool found no ZooKeeper server at its `--zookeeper` addresses: a Kafka broker
+/// answered instead, or the attempt failed.
 #[derive(Clone, Debug)]
 pub enum Missed {
     /// A broker responded, so the tool continues as with `--bootstrap-server`.
@@ -56,8 +56,9 @@ pub enum Missed {
 }
 
 impl ZooKeeperPort {
-    /// Creates the client through which a tool sends all its requests to the ZooKeeper address
-    /// `connect`. With `waits_for_broker`, it does not accept metadata that lists no broker.
+    /// Creates the client for a tool run with `--zookeeper`, which sends its Kafka requests to a
+    /// server listed in `connect`. With `waits_for_broker`, it keeps trying until the metadata
+    /// lists a broker.
     pub fn new(connect: &str, waits_for_broker: bool) -> Self {
         Self {
             network: Network::new(TOOLS_CLIENT_ID),
@@ -68,12 +69,13 @@ impl ZooKeeperPort {
         }
     }
 
-    /// Returns the `zookeeper.connect` that the tool was given.
+    /// Returns the ZooKeeper connection string that the tool was given.
     pub fn connect(&self) -> &str {
         &self.connect
     }
 
-    /// Returns the server to send requests to, or `None` while the search goes on.
+    /// Returns the server from `--zookeeper` that has been found to accept Kafka requests, or
+    /// `None` until one is found.
     pub fn server(&self) -> Option<&Target> {
         if let Stage::Found(target) = &self.stage { Some(target) } else { None }
     }
@@ -88,8 +90,8 @@ impl ZooKeeperPort {
         }
     }
 
-    /// Drops the current server, and schedules a new probe of the `--zookeeper` addresses after the
-    /// backoff.
+    /// Gives up on the current server, and schedules a new search for a reachable one among the
+    /// `--zookeeper` addresses after a backoff.
     pub fn search_again(&mut self, now: Instant) {
         self.stage = Stage::Due(now.plus_ms(BACKOFF_MS));
     }
@@ -100,8 +102,9 @@ impl ZooKeeperPort {
         due.into_iter().chain(self.network.deadline()).min()
     }
 
-    /// Handles a reply to a probe or Metadata request that was sent to find the brokers behind a
-    /// ZooKeeper address. Other replies are ignored. After a failure, the search starts again.
+    /// Advances the discovery of brokers from a ZooKeeper address, with the reply to a probe or
+    /// Metadata request. Unrelated replies are ignored. After a failure, the discovery starts
+    /// again.
     pub fn answered(&mut self, now: Instant, reply: &Reply) -> Result<(), Missed> {
         let outcome = match &self.stage {
             Stage::Probing { .. } => self.handle_probe_reply(now, reply),
@@ -113,9 +116,9 @@ impl ZooKeeperPort {
         outcome.inspect_err(|_| self.search_again(now))
     }
 
-    /// Sends `DescribeCluster` to each target, to find a controller that knows the quorum's leader.
-    /// If they all fail, the `fallback` addresses are probed next. `trouble` carries over any
-    /// earlier failure.
+    /// Sends `DescribeCluster` to each of `targets`, to find a controller that knows the quorum's
+    /// leader. If all fail, the `fallback` addresses are probed next. `trouble` is an earlier
+    /// attempt's failure, kept for the error message.
     fn probe(&mut self, now: Instant, targets: Vec<Target>, fallback: Vec<Target>, trouble: Option<Trouble>) {
         let probes = targets.into_iter().map(|target| {
             let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
@@ -125,9 +128,9 @@ impl ZooKeeperPort {
         self.stage = Stage::Probing { probes, fallback, trouble };
     }
 
-    /// Handles the response to the DescribeCluster request that probes a `--zookeeper` address. If
-    /// that server knows the quorum's leader, it is asked for metadata. Once all probes have
-    /// failed, the fallback addresses are tried.
+    /// Continues the search for a usable server among the `--zookeeper` addresses, given one
+    /// server's DescribeCluster response. A server that knows the quorum's leader is next asked for
+    /// metadata. Once all have failed, the fallback addresses are tried.
     fn handle_probe_reply(&mut self, now: Instant, reply: &Reply) -> Result<(), Missed> {
         let Stage::Probing { probes, fallback, trouble } = &mut self.stage else { return Ok(()) };
         let Some((_, target)) = probes.extract_if(.., |(id, _)| *id == reply.id).next() else {
@@ -176,9 +179,9 @@ impl ZooKeeperPort {
     }
 }
 
-/// Parses a `zookeeper.connect` string. Returns its servers, and fallback broker addresses in case
-/// their hosts run Kafka without ZooKeeper. Each server on ZooKeeper's default port gives a
-/// fallback on port 9092.
+/// Parses a `zookeeper.connect` string into its servers, and the brokers to try if no ZooKeeper
+/// runs there. The brokers are guesses: port 9092 on each host that is listed with ZooKeeper's
+/// default port.
 pub fn addresses(connect: &str) -> (Vec<Target>, Vec<Target>) {
     let target = |(host, port): (&str, u16)| Target { host: host.into(), port };
     let servers: Vec<Target> = servers(connect).into_iter().map(target).collect();

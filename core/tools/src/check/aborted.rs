@@ -64,8 +64,9 @@ impl AbortedTransactions {
         read
     }
 
-    /// Checks the segment's next batch against the index of aborted transactions. An abort marker
-    /// must have an entry if records of its transaction were seen.
+    /// Checks the segment's next batch against its `.txnindex` file, and reports mismatches to
+    /// `run`. An abort marker needs an index entry if the scan has seen records of its transaction.
+    /// `walk` tracks the open transactions.
     pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, batch: &Batch, walk: &mut ScanState) {
         let header = batch.header();
         if !header.is_transactional() {
@@ -106,8 +107,8 @@ impl AbortedTransactions {
         }
     }
 
-    /// Reports the problem `what` at byte `at` of the `.txnindex` file. It counts as a fault, or
-    /// only as a note if the broker's next start repairs the file.
+    /// Reports the problem `what` at byte `at` of the `.txnindex` file. It is downgraded from a
+    /// fault to a note if the broker will repair the file at its next start.
     fn fault<S: LogStore>(&self, run: &mut Run<'_, S>, at: u64, what: impl std::fmt::Display) {
         run.report.fault_unless(self.mended, &self.path, FileLocation::Byte(at), what);
     }

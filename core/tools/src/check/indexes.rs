@@ -54,7 +54,7 @@ impl<T: Copy> Entries<T> {
         self.entries.get(self.next).copied()
     }
 
-    /// Moves on to the next entry, after the current one was found correct or was reported.
+    /// Moves to the next entry of the segment index that is being checked.
     fn advance(&mut self) {
         self.next = self.next.saturating_add(1);
     }
@@ -66,7 +66,8 @@ impl<T: Copy> Entries<T> {
         run.report.fault_unless(self.mended, &self.path, at, what);
     }
 
-    /// Reports each entry that is not greater than the one before it.
+    /// Reports each index file entry that is out of order. `rises(previous, next)` tells whether
+    /// two neighbouring entries are in order.
     fn check_order<S: LogStore>(&self, run: &mut Run<'_, S>, rises: impl Fn(T, T) -> bool) {
         for (slot, pair) in (1..).zip(self.entries.windows(2)) {
             if let [before, after] = *pair
@@ -99,9 +100,9 @@ impl OffsetEntries {
         Self(entries)
     }
 
-    /// Checks the offset index entries that point at or before the batch at byte `position`, and
-    /// reports faulty ones. An entry that points at the batch must hold an offset of that batch or
-    /// of a later one.
+    /// Checks the offset index as far as the batch at byte `position`, during a scan of the
+    /// segment. Reports an entry that does not point at the start of a batch, or whose offset is
+    /// below that batch's base offset.
     pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, position: u64, header: &BatchHeader) {
         while let Some(entry) = self.0.current().filter(|entry| entry.position <= position) {
             if entry.position < position {
@@ -159,9 +160,9 @@ impl TimeEntries {
         Self { entries, newest: -1, newest_before: -1 }
     }
 
-    /// Checks the time index entries up to this batch's last offset, and reports those that are
-    /// wrong. An entry's timestamp must be at least the highest of the earlier batches, and at most
-    /// the highest including this batch.
+    /// Checks the time index against the segment's next batch, and reports wrong entries up to that
+    /// batch's last offset. An entry's timestamp must lie between the segment's highest timestamp
+    /// before this batch and its highest including this batch.
     pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, header: &BatchHeader) {
         self.newest_before = self.newest;
         self.newest = self.newest.max(header.max_timestamp);
@@ -183,7 +184,8 @@ impl TimeEntries {
         }
     }
 
-    /// Reports the index entries that are left after the segment's last batch.
+    /// Ends the check of a segment's time index. Each remaining entry is reported as a fault, since
+    /// it points past the segment's last batch.
     pub(super) fn finish<S: LogStore>(&mut self, run: &mut Run<'_, S>, next_offset: i64) {
         while let Some(entry) = self.entries.current() {
             let what = format_args!(

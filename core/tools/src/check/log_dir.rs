@@ -84,8 +84,9 @@ impl LogDir {
         self.partitions.iter().any(|(topic, partition)| format!("{topic}-{partition}") == METADATA_DIR)
     }
 
-    /// Returns a replica's directory, with the clean-shutdown flag, recovery point and compaction
-    /// status needed to check its files.
+    /// Gathers what is needed to check one replica's files: its directory, its recovery point and
+    /// whether the last shutdown was clean. `may_have_gaps` allows gaps between offsets, as
+    /// compaction leaves.
     pub(super) fn replica_directory(
         &self,
         topic: &str,
@@ -189,7 +190,8 @@ impl LogDir {
     }
 }
 
-/// Checks that all directories belong to one node, and that they share no directory id or replica.
+/// Checks that all log directories belong to one node, and that no two have the same directory id
+/// or hold the same replica.
 pub(super) fn compare<S: LogStore>(run: &mut Run<'_, S>, log_dirs: &[LogDir]) {
     let known = || log_dirs.iter().filter_map(|log_dir| Some((log_dir, log_dir.properties.as_ref()?)));
     let Some((first_dir, first)) = known().next() else { return };
@@ -225,8 +227,9 @@ pub(super) fn compare<S: LogStore>(run: &mut Run<'_, S>, log_dirs: &[LogDir]) {
     }
 }
 
-/// Checks the log directory's write journal, and notes how many bytes the next start would restore
-/// from it.
+/// Checks a log directory's write-ahead journal, which holds appends not yet synced to their
+/// segments. Reports any problems, and how many bytes the broker's next start would restore from
+/// it.
 fn check_journal<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) {
     let path = journal::path(log_dir);
     match journal::Replay::plan(run.store, log_dir) {

@@ -182,7 +182,8 @@ fn check_bootstrap<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) {
     }
 }
 
-/// Checks that the `quorum-state` file can be parsed, and notes if it is missing.
+/// Reports a missing or malformed `quorum-state` file in `dir`. A malformed file counts as a fault
+/// only if the node's last shutdown was `clean`.
 fn check_quorum_state<S: LogStore>(run: &mut Run<'_, S>, dir: &str, clean: bool) {
     let path = join(dir, quorum_state::FILE);
     match run.read_whole_file(&path) {

@@ -68,7 +68,8 @@ impl<'a> Report<'a> {
         self.line("note", path, at, &what);
     }
 
-    /// Reports a fault, or only a note if a broker will repair it at startup (`mended`).
+    /// Reports the problem `what` in the file `path`. It counts as a fault, or only as a note if
+    /// `mended` says that the broker repairs it at startup.
     pub(super) fn fault_unless(&mut self, mended: bool, path: &str, at: FileLocation, what: impl Display) {
         match mended {
             true => self.note(path, at, format_args!("{what} (recovery mends it)")),

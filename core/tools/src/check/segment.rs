@@ -60,7 +60,9 @@ struct Segment<'a> {
 }
 
 impl Segments<'_> {
-    /// Checks the segment at `base_offset`. `next_base` is the base offset of the next segment.
+    /// Checks the batches and indexes of the segment at `base_offset`, and reports corruption to
+    /// `run`. `next_base` is the next segment's base offset. `walk` carries state from one segment
+    /// to the next.
     pub(super) fn check<S: LogStore>(
         &self,
         run: &mut Run<'_, S>,
@@ -121,8 +123,8 @@ impl Segments<'_> {
         }
     }
 
-    /// Reads a segment's offset or time index with `read`. If the file is missing, reports that and
-    /// returns an empty index.
+    /// Loads a segment's offset or time index, as the file `suffix` selects, using the parser
+    /// `read`. If the file is missing, reports that and returns an empty index.
     fn index<S: LogStore, I: Default>(
         &self,
         run: &mut Run<'_, S>,
@@ -266,7 +268,8 @@ fn records_fault(batch: &Batch, compressors: &ottla_log::record::Compressors) ->
     None
 }
 
-/// Reports a storage error as an unreadable file, and any other log error as a fault.
+/// Adds an error from reading the segment file `path` to the check's report. A storage error counts
+/// as an unreadable file, and any other error as faulty contents.
 fn report_log_error<S: LogStore>(run: &mut Run<'_, S>, path: &str, error: LogError) {
     match error {
         LogError::Store(error) => run.report.unreadable(path, &error),

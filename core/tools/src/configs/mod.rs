@@ -55,7 +55,7 @@ enum Step {
     AlterCredentials(Credentials),
 }
 
-/// Parses the arguments and starts the tool.
+/// Parses the arguments of `kafka-configs` and starts the tool.
 pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> Result<Runner, Exit> {
     let (command, options) = Command::parse(arguments, environment)?;
     let mut later =
@@ -68,9 +68,9 @@ pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> 
 }
 
 impl Step {
-    /// Splits a `kafka-configs` command into separate operations, and returns the first step of
-    /// each. With `--zookeeper`, one command may change a user's quotas and several SCRAM
-    /// credentials. The controller accepts these only in separate requests.
+    /// Returns the first request of each operation that a `kafka-configs` command needs. Usually
+    /// there is one operation. A `--zookeeper` command that changes a user's quotas and SCRAM
+    /// credentials is split up, since the controller accepts those changes only separately.
     fn initial_steps(command: &Command, rng: &mut Rng) -> Result<VecDeque<Self>, Refusal> {
         let parts = match &command.alter {
             Some(changes) if command.is_old && command.types == [USERS] => quotas::one_by_one(changes),
@@ -131,19 +131,20 @@ impl Changes {
 }
 
 impl Configs {
-    /// Returns the command's first entity type, such as `topics`.
+    /// Returns the first entity type given to `kafka-configs`, such as `topics`.
     fn kind(&self) -> &'static str {
         self.command.types.first().copied().unwrap_or_default()
     }
 
-    /// Returns the command's first entity name, which is empty for the default entity or if none is
-    /// given.
+    /// Returns the name of the first entity, such as a topic, on the `kafka-configs` command line.
+    /// It is empty for `--entity-default`, or if no name is given.
     fn name(&self) -> Str {
         self.command.names.first().cloned().unwrap_or_default()
     }
 
-    /// Returns the protocol's `ResourceType` code for the command's entity type, and the
-    /// `ConfigSource` code of that type's dynamic settings. Broker loggers have no such source.
+    /// Returns two protocol codes for the kind of entity being configured, such as a topic. The
+    /// first is its `ResourceType`. The second is the `ConfigSource` of its dynamic settings, or
+    /// `None` for broker loggers.
     fn resource(&self) -> (i8, Option<i8>) {
         match self.kind() {
             TOPICS => (resources::TOPIC, Some(1)),
@@ -259,8 +260,9 @@ impl Configs {
     }
 }
 
-/// Adds advice to the unknown-broker error of a `--zookeeper` command. Kafka 2 accepted settings
-/// for a broker that had never run, whereas the KRaft controller refuses them.
+/// Appends a hint to `refusal` if `kafka-configs --zookeeper` failed because the broker is unknown.
+/// Kafka 2 accepted settings for a broker that had never run, whereas the KRaft controller refuses
+/// them.
 fn with_advice(command: &Command, mut refusal: Refusal) -> Refusal {
     if command.is_old && refusal.message.starts_with("No node with id") {
         refusal.message.push_str(" Start that broker once, or write the setting into its server.properties.");

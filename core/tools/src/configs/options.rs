@@ -75,7 +75,7 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("ip-defaults", IPS),
 ];
 
-/// The parsed command line.
+/// The parsed command line of `kafka-configs`.
 #[derive(Clone, Debug)]
 pub struct Command {
     /// The keys to set and unset; `None` for `--describe`.
@@ -99,7 +99,7 @@ pub struct Changes {
 }
 
 impl Command {
-    /// Parses and validates the arguments.
+    /// Parses and validates the command-line arguments of `kafka-configs`.
     pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Self, Options), Exit> {
         let options = MANUAL.read(arguments, |message| Exit::error(&message))?;
         let (describe, alter) = (options.has("describe"), options.has("alter"));
@@ -122,9 +122,9 @@ impl Command {
     }
 }
 
-/// Builds the error output and exit code of a failed `kafka-configs` command. An error that
-/// imitates a Java exception is preceded by a line quoting the command's arguments, `line`, as in
-/// Kafka. Any other error is printed alone.
+/// Builds the error output and exit code of a failed `kafka-configs` command. If the error has a
+/// Java exception class, the output first quotes the command's arguments, `line`, as Kafka's tool
+/// does.
 pub fn complaint(line: &str, refusal: Refusal) -> Exit {
     let refusal = refusal.executed();
     let stderr = match refusal.class.as_str() {
@@ -134,7 +134,8 @@ pub fn complaint(line: &str, refusal: Refusal) -> Exit {
     Exit { stdout: String::new(), stderr, code: 1 }
 }
 
-/// Returns the entity types that the options name, if they are a valid combination.
+/// Returns the entity types, such as `topics`, that the options of `kafka-configs` name. Fails
+/// unless there is exactly one, or `users` together with `clients`.
 fn types(options: &Options) -> Result<Vec<&'static str>, String> {
     let mut types = Vec::new();
     let mut unknown = None;
@@ -172,7 +173,9 @@ fn types(options: &Options) -> Result<Vec<&'static str>, String> {
     }
 }
 
-/// Returns the entity names in the order given, with those of shorthands such as `--topic` last.
+/// Returns the entity names on a `kafka-configs` command line. Values of `--entity-name` come
+/// first, in order, followed by those of options such as `--topic`. A default entity has an empty
+/// name.
 fn names(options: &Options) -> Vec<Str> {
     let mut named = options.values("entity-name");
     let mut names: Vec<Str> = Vec::new();

@@ -60,8 +60,8 @@ pub enum Subject {
     Credentials,
 }
 
-/// Decides whether the changes are to quotas or to credentials. Fails if a key is not valid for the
-/// entities, or if both kinds are mixed.
+/// Decides whether a `kafka-configs --alter` command changes quotas or SCRAM credentials. Fails if
+/// it mixes both, or if a key does not apply to the given user, client or IP entity.
 pub fn subject(command: &Command, changes: &Changes) -> Result<Subject, Refusal> {
     let set: Vec<&str> = changes.set.iter().map(|(key, _)| &**key).collect();
     let unset: Vec<&str> = changes.unset.iter().map(|key| &**key).collect();
@@ -111,8 +111,8 @@ pub fn subject(command: &Command, changes: &Changes) -> Result<Subject, Refusal>
     Ok(if has_limits { Subject::Limits } else { Subject::Credentials })
 }
 
-/// Splits a user's configuration changes into separate sets: one for all quotas, followed by one
-/// for each SCRAM mechanism. Empty sets are left out.
+/// Splits a user's configuration changes into the sets that the controller accepts only in separate
+/// requests: all quotas first, then each SCRAM mechanism. Empty sets are left out.
 pub fn one_by_one(changes: &Changes) -> Vec<Changes> {
     let part = |wanted: Option<&str>| {
         let is_wanted = |key: &Str| mechanism(key).map(|(name, ..)| name) == wanted;
@@ -125,8 +125,8 @@ pub fn one_by_one(changes: &Changes) -> Vec<Changes> {
     parts.filter(|part| !(part.set.is_empty() && part.unset.is_empty())).collect()
 }
 
-/// Builds the error for the config `names` that the entity type `whose` does not accept. `what` is
-/// the phrase that says which configs are accepted.
+/// Builds the `kafka-configs` error for config `names` that an entity type does not accept. The
+/// message begins `Only {what} for '{whose}'`, where `whose` is the entity type.
 fn unexpected_configs_error(what: &str, whose: &str, names: &str) -> Refusal {
     Refusal::terse(format!(
         "Only {what} for '{whose}' using --bootstrap-server. Unexpected config names: {names}"
@@ -165,7 +165,7 @@ pub fn ask_limits(now: Instant, admin: &mut Admin, command: &Command) {
 /// Entities with their quotas.
 type Limits = Vec<(Vec<(Str, Option<Str>)>, Vec<(Str, f64)>)>;
 
-/// Decodes a DescribeClientQuotas response.
+/// Decodes a DescribeClientQuotas response into the quota values of each entity.
 pub fn limits(reply: &Reply) -> Result<Limits, Refusal> {
     let answer: DescribeClientQuotasResponse = reply.decode()?;
     match ErrorCode::of(answer.error_code) {
@@ -185,7 +185,7 @@ pub fn limits(reply: &Reply) -> Result<Limits, Refusal> {
     Ok(entries.iter().map(entry).collect())
 }
 
-/// Formats the quotas, with a line for each entity.
+/// Formats client quotas for `kafka-configs --describe`, with a line for each entity.
 pub fn limits_shown(limits: &Limits) -> String {
     let mut text = String::new();
     for (entity, values) in limits {
@@ -221,8 +221,8 @@ fn java_double(value: f64) -> String {
     }
 }
 
-/// Checks that every quota key to be removed, in `unset`, is currently set in `limits`. The error
-/// lists those that are not.
+/// Checks that every quota to be deleted, named in `unset`, is among the current `limits`. The
+/// error lists the missing keys.
 pub fn without_limit(limits: &Limits, unset: &[Str]) -> Result<(), Refusal> {
     let known = limits.first().map_or(&[][..], |(_, values)| values);
     let missing = unset.iter().filter(|key| !known.iter().any(|(known, _)| known == *key));
@@ -233,7 +233,8 @@ pub fn without_limit(limits: &Limits, unset: &[Str]) -> Result<(), Refusal> {
     Err(Refusal::terse(format!("Invalid config(s): {}", missing.join(","))))
 }
 
-/// Parses the quota values to set. A quota to unset gets `None`.
+/// Parses the requested quota changes into keys and numeric values. A quota to be removed has the
+/// value `None`.
 pub fn numbers(changes: &Changes) -> Result<Vec<(Str, Option<f64>)>, Refusal> {
     let number = |(key, value): &(Str, Str)| {
         let parsed = value.trim().parse().map_err(|_| {
@@ -245,7 +246,8 @@ pub fn numbers(changes: &Changes) -> Result<Vec<(Str, Option<f64>)>, Refusal> {
     set.chain(changes.unset.iter().map(|key| Ok((key.clone(), None)))).collect()
 }
 
-/// Sends AlterClientQuotas. A quota without a value is removed.
+/// Sends AlterClientQuotas for the entity that `command` names. A quota whose value is `None` is
+/// removed.
 pub fn ask_alter_limits(now: Instant, admin: &mut Admin, command: &Command, limits: &[(Str, Option<f64>)]) {
     let entity = command.types.iter().zip(&command.names).map(|(kind, name)| EntityData {
         entity_type: entity_type(kind).0.into(),
@@ -261,7 +263,8 @@ pub fn ask_alter_limits(now: Instant, admin: &mut Admin, command: &Command, limi
     admin.ask(now, &admin.anyone(), (0, 1), request);
 }
 
-/// Checks an AlterClientQuotas response. Returns `false` if the request must be retried.
+/// Checks an AlterClientQuotas response. Returns `true` on success, or `false` if it says
+/// `NOT_CONTROLLER` and the request must be retried. Fails on any other error.
 pub fn limits_altered(reply: &Reply) -> Result<bool, Refusal> {
     let answer: AlterClientQuotasResponse = reply.decode()?;
     for entry in &answer.entries {

@@ -95,7 +95,8 @@ pub fn described(reply: &Reply) -> Result<Vec<Setting>, Refusal> {
     Ok(settings)
 }
 
-/// Sends IncrementalAlterConfigs. A setting without a value is deleted.
+/// Sends IncrementalAlterConfigs for the resource `name`, whose resource type code is `kind`. A
+/// setting without a value is deleted.
 pub fn ask_alter(now: Instant, admin: &mut Admin, kind: i8, name: &str, settings: &[(Str, Option<Str>)]) {
     let configs = settings.iter().map(|(name, value)| AlterableConfig {
         name: name.clone(),
@@ -108,7 +109,8 @@ pub fn ask_alter(now: Instant, admin: &mut Admin, kind: i8, name: &str, settings
     admin.ask(now, &destination_for(admin, kind, name), (0, 1), request);
 }
 
-/// Checks an IncrementalAlterConfigs response. Returns `false` if the request must be retried.
+/// Checks an IncrementalAlterConfigs response. Returns `true` on success and `false` if the request
+/// must be retried. Fails on any other error.
 pub fn altered(reply: &Reply) -> Result<bool, Refusal> {
     let answer: IncrementalAlterConfigsResponse = reply.decode()?;
     for resource in &answer.responses {

@@ -223,8 +223,8 @@ impl Formatter {
         Ok(deserializer.read(bytes)?.unwrap_or_else(|| self.raw(bytes)))
     }
 
-    /// Converts raw record bytes into the text to print. They are preserved exactly if the tool's
-    /// output can carry arbitrary bytes. Otherwise invalid UTF-8 is replaced.
+    /// Converts a record's bytes to text for printing. If the tool's output accepts binary data,
+    /// invalid UTF-8 is encoded so that the output can restore it. Otherwise it is replaced.
     fn raw(&self, bytes: &[u8]) -> String {
         match self.takes_bytes {
             true => text::of_bytes(bytes),

@@ -158,12 +158,14 @@ impl ConsoleConsumer {
         }
     }
 
-    /// Returns the topic, partition and offset of the first records that were printed.
+    /// Returns the topic, partition and offset of each printed record, up to the first
+    /// `FIRST_READ_MAX`.
     pub fn first_read(&self) -> &[(Str, i32, i64)] {
         &self.first_read
     }
 
-    /// Returns the group id, which is empty with `--partition`.
+    /// Returns the consumer group id. It is empty if `--partition` was given, since the tool then
+    /// joins no group.
     pub fn group(&self) -> Str {
         self.command.config.membership.as_ref().map(|group| group.group_id.clone()).unwrap_or_default()
     }

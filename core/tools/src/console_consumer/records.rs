@@ -10,9 +10,8 @@ use super::formatter::Show;
 /// A decoded record: its key's type id and JSON, and its value's version and JSON.
 type DecodedRecord = (i16, String, Option<(i16, String)>);
 
-/// Returns the function that formats an internal topic's records like Kafka's formatter class
-/// `name`, such as `OffsetsMessageFormatter`. The name is given without its package. Returns `None`
-/// for an unknown class.
+/// Looks up the equivalent of Kafka's formatter class `name` for an internal topic, such as
+/// `OffsetsMessageFormatter`. The name has no package. Returns `None` for an unknown class.
 pub fn show(name: &str) -> Option<Show> {
     Some(match name {
         "OffsetsMessageFormatter" => {
@@ -56,7 +55,9 @@ fn decode_transaction_record(key: Bytes, value: Option<Bytes>) -> Result<Decoded
     Ok((key.type_id(), fields(key.as_struct(), 0), value))
 }
 
-/// Formats a record as `CoordinatorRecordMessageFormatter` does: a JSON object without a newline.
+/// Formats a coordinator's record as JSON without a newline, as `CoordinatorRecordMessageFormatter`
+/// does. `read` decodes the key and value. Returns `None` if there is no key, or the record's type
+/// is unknown or rejected by `is_wanted`.
 fn format_record(
     record: &ConsumerRecord,
     read: fn(Bytes, Option<Bytes>) -> Result<DecodedRecord, DecodeError>,

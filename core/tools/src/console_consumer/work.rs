@@ -17,14 +17,15 @@ pub struct Work {
 }
 
 impl Work {
-    /// Creates a simulated processing delay of `record_ms` for each record. A record is printed
-    /// before the delay and committed after it. `commits_first` reverses that order.
+    /// Makes the console consumer simulate `record_ms` of processing for each record. By default it
+    /// prints, waits and then commits (at least once). With `commits_first` it commits, waits and
+    /// then prints (at most once).
     pub fn new(record_ms: i64, commits_first: bool) -> Self {
         Self { record_ms, commits_first, until: None, committed: None }
     }
 
-    /// Simulates the time spent processing each record, and commits before or after it. Returns the
-    /// record to print now, if any.
+    /// Returns the next record to print, if one is due, pacing the consumer as if each record took
+    /// time to process. Commits each offset before or after that time, as configured.
     pub fn go_on(&mut self, consumer: &mut Consumer, now: Instant) -> Option<ConsumerRecord> {
         if self.until.is_some_and(|until| until > now) {
             return None;

@@ -96,8 +96,9 @@ impl LineReader {
         Ok(ProducerRecord { topic: self.topic.clone(), key, value, headers, ..ProducerRecord::default() })
     }
 
-    /// Splits the text at the first separator. If there is none it fails, or with `ignore_error`
-    /// returns `None` and the whole text.
+    /// Splits `text` into the parts before and after the first `separator`. A missing separator is
+    /// an error, whose message calls it `what`. With `ignore.error`, the result is `(None, text)`
+    /// instead.
     fn split<'l>(
         &self,
         text: &'l str,

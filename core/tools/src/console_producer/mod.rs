@@ -152,8 +152,8 @@ impl ConsoleProducer {
         make(&self.reader_properties).map(|rewrite| self.rewrite = Some(rewrite))
     }
 
-    /// Parses an input line into a record, and applies the transformation from `rewrite_records`,
-    /// if any.
+    /// Parses an input line into the record to produce. If a hook for rewriting records is
+    /// installed, the record then passes through it.
     fn read(&mut self, line: &str) -> Result<ProducerRecord, String> {
         let mut record = self.reader.read(line)?;
         let rewritten = self.rewrite.as_ref().map_or(Ok(()), |rewrite| rewrite.0(&mut record));
@@ -220,7 +220,7 @@ impl ConsoleProducer {
         self.producer.deadline()
     }
 
-    /// Takes the pending effects on the tool's connections.
+    /// Takes the pending network actions (open, send, close) for the caller to carry out.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         self.producer.session().take_effects()
     }

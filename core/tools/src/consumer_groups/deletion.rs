@@ -40,7 +40,8 @@ impl Deletion {
         Self { group, coordinator, topics_are_known: whole.is_empty(), whole, partitions }
     }
 
-    /// Sends Metadata if whole topics must be resolved first, or else OffsetDelete.
+    /// Sends the next request of `--delete-offsets`. Metadata comes first if a topic was named
+    /// without partitions, and then OffsetDelete.
     pub fn ask(&self, now: Instant, admin: &mut Admin) {
         if !self.topics_are_known {
             return ask_metadata(now, admin, Some(&mut self.whole.iter().cloned()));
@@ -57,8 +58,8 @@ impl Deletion {
         admin.ask(now, &Destination::Coordinator(self.coordinator.clone()), (0, 0), request);
     }
 
-    /// Handles a response for `--delete-offsets`. The first, Metadata, supplies the topics'
-    /// partitions. After the second, OffsetDelete, the result is printed.
+    /// Advances `--delete-offsets` with the reply to its latest request. The command first sends
+    /// Metadata, to list the topics' partitions, and then OffsetDelete, whose result is printed.
     pub fn answered(&mut self, cx: &mut ToolCx<'_>, replies: &[Reply]) -> Result<NextAction, Refusal> {
         let Some(reply) = replies.first() else { return Ok(NextAction::Again) };
         if !self.topics_are_known {

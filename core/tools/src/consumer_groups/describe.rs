@@ -32,8 +32,8 @@ pub struct Description {
     ends: BTreeMap<TopicPartition, i64>,
 }
 
-/// The data being fetched: the group, its committed offsets, the partition leaders or the log end
-/// offsets.
+/// The step that `kafka-consumer-groups --describe` has reached: fetching the group, its committed
+/// offsets, the partition leaders or the log end offsets.
 #[derive(Clone, Debug)]
 enum Stage {
     Group,

@@ -38,8 +38,8 @@ pub struct Member {
     pub is_upgraded: bool,
 }
 
-/// The result of describing a consumer group: its description, that it is missing, or that the
-/// request must be retried.
+/// The outcome of describing a consumer group: found, missing, or to be retried because the
+/// coordinator cannot answer yet.
 pub enum Found {
     Group(Group),
     /// There is no such group, or it is a share or streams group.
@@ -48,7 +48,8 @@ pub enum Found {
     Later,
 }
 
-/// Sends both ConsumerGroupDescribe and DescribeGroups, since the group's protocol is not known.
+/// Asks the coordinator to describe `group`. Sends both ConsumerGroupDescribe and DescribeGroups,
+/// since the group's protocol is not known.
 pub fn ask(now: Instant, admin: &mut Admin, coordinator: &Destination, group: &Str) {
     let ids = || vec![group.clone()];
     admin.ask(
@@ -60,8 +61,9 @@ pub fn ask(now: Instant, admin: &mut Admin, coordinator: &Destination, group: &S
     admin.ask(now, coordinator, (0, 6), DescribeGroupsRequest { groups: ids(), ..Default::default() });
 }
 
-/// Decodes the ConsumerGroupDescribe and DescribeGroups responses for group `id`, using whichever
-/// describes it.
+/// Extracts the description of group `id` from `replies`, trying the ConsumerGroupDescribe response
+/// first and then DescribeGroups. The result may instead say that the group is missing, or to retry
+/// later.
 pub fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
     let [as_consumer, as_classic] = replies else { return Ok(Found::Later) };
     let mut why = None;

@@ -32,7 +32,8 @@ pub fn read(text: &str, group: Option<&Str>) -> Result<BTreeMap<Str, Offsets>, R
     Ok(plan)
 }
 
-/// Parses `topic,partition,offset`. Missing trailing numbers default to 0.
+/// Parses a `topic,partition,offset` row of an offset reset's CSV file. Missing trailing numbers
+/// default to 0.
 fn row(fields: &[String]) -> Option<(TopicPartition, i64)> {
     let number = |at: usize| fields.get(at).map_or(Some(0), |text| text.trim().parse().ok());
     let partition = i32::try_from(number(1)?).ok()?;
@@ -69,8 +70,8 @@ pub fn rows(plan: &BTreeMap<Str, Offsets>) -> Vec<Vec<String>> {
     rows
 }
 
-/// Formats the groups' planned new offsets as the CSV of `--export`, with a line for each
-/// partition.
+/// Formats the groups' planned offsets as the CSV of `--export`, with a line for each partition.
+/// With `with_groups`, each line starts with the group id.
 pub fn written(plan: &BTreeMap<Str, Offsets>, with_groups: bool) -> String {
     let word = |word: &str| {
         let is_plain = word.len() <= UNQUOTED_MAX && word.chars().all(|letter| letter >= '-');

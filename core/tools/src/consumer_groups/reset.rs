@@ -40,8 +40,8 @@ pub struct Reset {
     pub planned: Offsets,
 }
 
-/// The step that `--reset-offsets` has reached, named after its current request. `Offsets` holds
-/// the timestamp for `ListOffsets`.
+/// The request that `--reset-offsets` is waiting on, from checking the group's state to committing
+/// the new offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     State,
@@ -68,8 +68,9 @@ impl Reset {
         }
     }
 
-    /// Sets the partitions whose offsets are reset, besides any whole topics that the command
-    /// names. The reset then skips its check that the group is inactive.
+    /// Sets the partitions whose offsets are reset, in addition to any whole topics on the command
+    /// line. The reset then skips looking up the group, so checking that it is inactive is up to
+    /// the caller.
     pub fn of(self, partitions: BTreeSet<TopicPartition>) -> Self {
         Self { partitions, stage: Stage::Topics, ..self }
     }
@@ -270,8 +271,9 @@ impl Reset {
         Ok(NextAction::Proceed)
     }
 
-    /// Returns the timestamp for the first ListOffsets request, according to the reset option such
-    /// as `--to-datetime`. Fails if that option is missing or invalid.
+    /// Returns the ListOffsets timestamp with which an offset reset begins. It is a real time for
+    /// `--to-datetime` and `--by-duration`, and otherwise the special value for earliest or latest.
+    /// Fails if the reset option is missing or invalid.
     fn initial_timestamp(&mut self, cx: &ToolCx<'_>, command: &Command) -> Result<i64, Refusal> {
         match &command.scenario {
             Some(Scenario::Datetime(time)) => self.timestamp = time.clone()?,
@@ -324,7 +326,8 @@ impl Reset {
         Ok(NextAction::Group)
     }
 
-    /// Returns the partition's offset that was listed for `timestamp`, or -1 if there is none.
+    /// Returns the offset that an earlier ListOffsets request for `timestamp` gave for the
+    /// partition `place`, or -1 if there is none.
     fn offset(&self, timestamp: i64, place: &TopicPartition) -> i64 {
         self.known.get(&timestamp).and_then(|known| known.get(place)).copied().unwrap_or(-1)
     }

@@ -5,13 +5,14 @@ use crate::options::Options;
 
 pub const NEEDS_GROUP: &str = "takes one of these options: [all-groups], [group]";
 
-/// Rejects the option `name` if it was given and `is_wrong` is true. The error message is `Option
-/// [name]` followed by the text in `rest`.
+/// Fails if the option `name` was given although `is_wrong` says that it is not allowed here.
+/// `rest` completes the error message, which begins `Option [name]`.
 pub fn refuse(options: &Options, name: &str, is_wrong: bool, rest: &str) -> Result<(), String> {
     if options.has(name) && is_wrong { Err(format!("Option [{name}] {rest}")) } else { Ok(()) }
 }
 
-/// Checks the options that go with `--describe` and `--reset-offsets`.
+/// Rejects missing or conflicting options of `kafka-consumer-groups`, chiefly for `--describe` and
+/// `--reset-offsets`.
 pub fn check(options: &Options) -> Result<(), String> {
     let has = |name: &str| options.has(name);
     let refuse = |name, is_wrong, rest| refuse(options, name, is_wrong, rest);
@@ -34,7 +35,8 @@ pub fn check(options: &Options) -> Result<(), String> {
     SCENARIOS.iter().enumerate().try_for_each(|(at, name)| options.exclude(name, &SCENARIOS[at + 1..]))
 }
 
-/// Returns the action, if exactly one is given.
+/// Returns the `kafka-consumer-groups` action that the options select, such as `--list` or
+/// `--describe`. Returns `None` unless exactly one is given.
 pub fn action(options: &Options) -> Option<Action> {
     let name = options.only(&ACTIONS.map(|(name, _)| name))?;
     ACTIONS.into_iter().find_map(|(option, action)| (option == name).then_some(action))

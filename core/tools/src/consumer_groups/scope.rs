@@ -43,7 +43,7 @@ pub enum Scope {
 }
 
 /// The rule by which `--reset-offsets` chooses the new offsets, such as `--to-earliest` or
-/// `--shift-by`. An invalid time or duration is stored, and reported only when it is used.
+/// `--shift-by`. A parse error in its time or duration is not reported until the rule is applied.
 #[derive(Clone, Debug)]
 pub enum Scenario {
     Offset(i64),
@@ -165,7 +165,7 @@ pub fn usage(message: &str) -> Exit {
 }
 
 impl Command {
-    /// Parses and validates the arguments.
+    /// Parses and validates the command line of `kafka-consumer-groups`.
     pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Self, Options), Exit> {
         let arguments: Vec<String> =
             arguments.iter().filter(|argument| *argument != OLD_OPTION).cloned().collect();
@@ -194,8 +194,8 @@ impl Command {
         Ok((Self { states, types, scope, scenario, warning, ..plain }, options))
     }
 
-    /// Builds a `kafka-consumer-groups` command from the options that need no validation, such as
-    /// `--group` and `--verbose`. The other fields are left unset.
+    /// Starts building a `kafka-consumer-groups` command from the options that need no validation,
+    /// such as `--group` and `--verbose`. The caller adds the remaining options.
     pub fn plain(action: Action, options: &Options) -> Self {
         let views = [("members", View::Members), ("state", View::State)];
         Self {
@@ -316,7 +316,8 @@ fn parse_list_filters(action: Action, options: &Options) -> Result<ListFilters, 
     Ok((states, types))
 }
 
-/// Runs `--validate-regex`.
+/// Reports whether `regex` is a valid topic subscription pattern, for `kafka-consumer-groups
+/// --validate-regex`.
 fn validate_regex(regex: &str) -> Exit {
     let stdout = match topic_regex(regex) {
         Ok(_) => format!("The regular expression `{regex}` is valid.\n"),
@@ -328,8 +329,9 @@ fn validate_regex(regex: &str) -> Exit {
 }
 
 impl Scope {
-    /// Parses which topics and partitions the command applies to. `all_topics` names the option
-    /// that selects all topics, and `topic` the one that takes `TOPIC` or `TOPIC:0,1`.
+    /// Parses which topics and partitions the command applies to. `all_topics` is the name of the
+    /// flag that selects every topic. `topic` is the name of the option that takes `TOPIC` or
+    /// `TOPIC:0,1`.
     pub fn of(options: &Options, all_topics: &str, topic: &str) -> Result<Self, String> {
         if options.has(all_topics) {
             return Ok(Self::AllTopics);

@@ -24,7 +24,7 @@ pub fn deleted(kind: &str, deleted: &[Str], refused: &[(Str, Refusal)]) -> Strin
     text
 }
 
-/// Formats the new offsets of `--reset-offsets`.
+/// Formats the new offsets that `--reset-offsets` has planned for each group.
 pub fn reset(planned: &BTreeMap<Str, Offsets>) -> String {
     if planned.is_empty() {
         return "\n".to_owned();
@@ -33,8 +33,9 @@ pub fn reset(planned: &BTreeMap<Str, Offsets>) -> String {
     format!("\n{}", columns(&layout, &plan::rows(planned)))
 }
 
-/// Formats the output of `--list`: only group ids if `states` is `None`, and otherwise a table with
-/// each group's state. A non-empty `states` keeps only the groups in those states.
+/// Formats the output of `kafka-consumer-groups --list`. Each group is given as its id, type,
+/// protocol and state. Without `states`, only ids are printed. With `states`, a state column is
+/// added, and a non-empty list also filters the groups.
 pub fn listing(mut groups: Vec<[Str; 4]>, states: Option<&[String]>) -> String {
     let Some(states) = states else { return groups.iter().map(|[id, ..]| format!("{id}\n")).collect() };
     groups.retain(|[.., state]| states.is_empty() || states.iter().any(|wanted| state == wanted));

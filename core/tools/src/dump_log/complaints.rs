@@ -37,8 +37,8 @@ impl Mismatches {
         self.order.entry(path.to_owned()).or_default().push((timestamp, before));
     }
 
-    /// Records a mismatch in the time index at `path`: an entry has the offset `indexed`, but no
-    /// batch ends at that offset.
+    /// Records that the time index at `path` has an entry for the offset `indexed`, at which no
+    /// batch ends. `found` is the last offset of the batch found instead, or -1.
     pub(super) fn not_found(&mut self, path: &str, indexed: i64, found: i64) {
         self.not_found.entry(path.to_owned()).or_default().push((indexed, found));
     }
@@ -48,7 +48,8 @@ impl Mismatches {
         self.skips.entry(path.to_owned()).or_default().insert(before, offset);
     }
 
-    /// Formats the mismatches, with their kinds in the order of Apache Kafka's tool.
+    /// Formats the index and offset inconsistencies found in the dumped files, grouped by kind as
+    /// `kafka-dump-log` prints them.
     pub(super) fn to_text(&self) -> String {
         let mut text = String::new();
         for (path, mismatches) in &self.index {

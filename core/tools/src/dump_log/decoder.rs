@@ -90,7 +90,7 @@ fn java_text(bytes: &[u8]) -> String {
 }
 
 impl Decoder {
-    /// Returns whether this decoder reads the record format of an internal topic, such as
+    /// Tells whether this decoder reads the record format of an internal topic, such as
     /// `__consumer_offsets`, rather than plain keys and values.
     pub(super) fn is_of_a_topic(self) -> bool {
         !matches!(self, Self::Plain { .. })
@@ -148,7 +148,7 @@ trait Key: Sized {
     fn read(key: Bytes) -> Result<Self, DecodeError>;
     /// Decodes the value that belongs to this key, and returns it with its version.
     fn read_value(&self, value: Bytes) -> Result<(Self::Value, i16), DecodeError>;
-    /// Returns the record's type id.
+    /// Returns the numeric record type that this coordinator record's key encodes.
     fn number(&self) -> i16;
     /// Returns the key's fields as a generic protocol structure, for printing as JSON.
     fn structure(&self) -> &dyn Struct;
@@ -156,7 +156,7 @@ trait Key: Sized {
 
 /// The decoded value of a coordinator's record, which the log dump can format as JSON.
 trait Value {
-    /// Formats the value as JSON.
+    /// Formats a decoded record value as JSON, with the fields that exist in schema `version`.
     fn shown(&self, version: i16) -> String;
 }
 
@@ -230,8 +230,9 @@ fn consumer_protocol_json<M: Message>(bytes: &[u8]) -> Option<String> {
     M::decode(&mut input, version).ok().map(|message| fields_json(&message, version))
 }
 
-/// Formats the key and value of a coordinator's record as JSON. If decoding fails, an error message
-/// takes the key's place.
+/// Formats a record of a coordinator's internal topic, such as `__consumer_offsets`, as a JSON key
+/// and value. An undecodable record gives an error message in place of the key, and no value. Fails
+/// if the record has no key.
 fn coordinator<K: Key<Value = V>, V: Value>(
     record: &Record,
 ) -> Result<(Option<String>, Option<String>), Refusal> {
@@ -283,7 +284,8 @@ pub(super) fn control_record(record: &Record) -> String {
     }
 }
 
-/// Formats the value of a KRaft control record. A transaction marker gives an empty string.
+/// Formats the value of a KRaft control record, such as a leader change. Returns an empty string
+/// for a transaction marker, which is not a KRaft record.
 fn raft(kind: ControlRecordType, value: Bytes) -> String {
     match kind {
         ControlRecordType::LeaderChange => {

@@ -23,7 +23,8 @@ pub(super) struct Entries<'a, F> {
 }
 
 impl<'a, F: Clone> Entries<'a, F> {
-    /// Creates a cursor that starts at `position` and reads at most `bytes_max` bytes.
+    /// Creates a cursor over the batches of a log file, which starts at byte `position` and reads
+    /// at most `bytes_max` bytes. Fails if `position` is past the file's end.
     pub(super) fn new<S: LogStore<File = F>>(
         store: &mut S,
         path: &'a str,

@@ -66,7 +66,7 @@ fn segment_metadata(record: &RemoteLogSegmentMetadataRecord) -> Result<String, S
     ))
 }
 
-/// Formats the record as Kafka's `RemoteLogSegmentMetadataUpdate`.
+/// Formats the record as Kafka prints a `RemoteLogSegmentMetadataUpdate`.
 fn update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String, String> {
     let id = &record.remote_log_segment_id;
     let of = &id.topic_id_partition;
@@ -124,7 +124,8 @@ fn partition(topic_id: Uuid, topic: &str, partition: i32) -> String {
     format!("{topic_id}:{topic}-{partition}")
 }
 
-/// Formats leader epochs as Java prints a map. Fails if there are none.
+/// Formats a remote segment's leader epochs and their start offsets as Java prints a map: `{0=0,
+/// 1=42}`. Fails if there are none.
 fn leader_epochs(entries: impl Iterator<Item = (i32, i64)>) -> Result<String, String> {
     let entries: BTreeMap<i32, i64> = entries.into_map();
     let shown: Vec<String> = entries.iter().map(|(epoch, offset)| format!("{epoch}={offset}")).collect();
@@ -142,8 +143,8 @@ fn custom_metadata(metadata: Option<&Bytes>) -> String {
     )
 }
 
-/// Returns the name at index `id` of `states`, the state names of a remote segment or of a
-/// partition's deletion. Fails if the id is unknown.
+/// Looks up the name of the tiered storage state `id` in the table `states`. Fails if the id is
+/// unknown.
 fn state(states: &[&'static str], id: i8) -> Result<&'static str, String> {
     let state = usize::try_from(id).ok().and_then(|id| states.get(id)).copied();
     state.ok_or_else(|| format!("state {id} is unknown"))

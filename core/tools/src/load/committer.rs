@@ -12,7 +12,8 @@ pub struct Committer {
 }
 
 impl Committer {
-    /// Creates a committer whose transactions each last `duration_ms`.
+    /// Creates the load generator's transaction handler, which commits each transaction after
+    /// `duration_ms`.
     pub fn new(duration_ms: i64) -> Self {
         Self { duration_ms, began: Instant(0) }
     }

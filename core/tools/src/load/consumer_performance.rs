@@ -98,6 +98,7 @@ struct ConsumedTotals {
 }
 
 impl ConsumedTotals {
+    /// Returns the amount of data consumed, in MiB.
     fn megabytes(self) -> f64 {
         self.bytes as f64 / (1024.0 * 1024.0)
     }
@@ -268,7 +269,7 @@ impl Run {
         }
     }
 
-    /// Ends the test if no record has arrived within the time-out.
+    /// Ends the performance test with a warning if no record has arrived within `--timeout`.
     fn give_up(&mut self, plan: &Plan, now: Now, out: &mut String) -> Result<(), Refusal> {
         if self.idle_until <= now.monotonic {
             out.push_str(&format!(
@@ -281,8 +282,8 @@ impl Run {
         Ok(())
     }
 
-    /// Prints the progress since the last report, with `--show-detailed-stats`, and begins a new
-    /// interval.
+    /// Ends the benchmark's current reporting interval. If `--show-detailed-stats` is set, appends
+    /// the interval's throughput to `out`.
     fn report(&mut self, plan: &Plan, now: Timestamp, out: &mut String) {
         if plan.is_detailed {
             let since = ConsumedTotals {

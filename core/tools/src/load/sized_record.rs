@@ -38,7 +38,8 @@ impl Sizes {
     }
 }
 
-/// Describes how the received records differ from the sent one, if they do.
+/// Returns an error message if the records that were `read` back are anything but one copy of
+/// `sent`. Returns `None` if nothing was read.
 pub fn fault(sent: &ProducerRecord, read: &[ConsumerRecord]) -> Option<String> {
     let text =
         |bytes: &Option<Bytes>| String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned();

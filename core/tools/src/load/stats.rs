@@ -69,8 +69,8 @@ impl Stats {
         }
     }
 
-    /// Counts a delivered record. Once the reporting interval has passed, appends that interval's
-    /// throughput and latency to `out`, unless `is_quiet` is set.
+    /// Adds a delivered record to the load test's statistics. After each reporting interval,
+    /// appends a line with throughput and latency to `out`, unless progress reports are turned off.
     pub fn record(&mut self, now: Timestamp, latency_ms: i64, bytes: u64, out: &mut String) {
         if self.whole.count.checked_rem(self.sampling) == Some(0) {
             self.latencies.push(latency_ms);
@@ -95,7 +95,8 @@ impl Stats {
         (self.window, self.window_start) = (Sums::default(), now);
     }
 
-    /// Formats the final summary.
+    /// Formats the last line of a producer performance test: the whole run's record count,
+    /// throughput and latencies.
     pub fn total(&mut self, now: Timestamp) -> String {
         let (records, megabytes) = self.whole.rates(now - self.start);
         let Sums { count, latency_max_ms, .. } = self.whole;

@@ -5,8 +5,8 @@ use ottla_base::time::Instant;
 /// The shortest wait, so that very short waits are combined.
 const WAIT_MIN_MS: i64 = 2;
 
-/// Limits sending to about `target` records per second. A negative target means no limit, and 0
-/// stops sending after the first two records.
+/// A load test's rate limiter, which allows about `target` records per second, or any rate if that
+/// is negative. The first two records are never delayed, so a target of 0 allows exactly two.
 #[derive(Clone, Copy, Debug)]
 pub struct Throttle {
     target: f64,
@@ -20,7 +20,8 @@ impl Throttle {
         Self { target, start }
     }
 
-    /// Returns when the next record may be sent after `sent` records, or `None` if it may go now.
+    /// Returns when the next record may be sent without exceeding the target rate, or `None` if it
+    /// may go now. `sent` counts the records sent so far.
     pub fn wait(&self, sent: u64, now: Instant) -> Option<Instant> {
         if self.target < 0.0 || sent < 2 {
             return None;

@@ -3,8 +3,8 @@
 
 use ottla_client::{LinkEffect, LinkEvent, LinkId};
 
-/// Maps the link id in an effect of client 0 or 1 to an id that is unique in the tool: even for
-/// client 0, odd for client 1.
+/// Renumbers the connection id in `effect`, so that a tool's two Kafka clients never use the same
+/// id. Client 0 gets the even ids, and client 1 the odd.
 pub fn outward(effect: LinkEffect, client: u64) -> LinkEffect {
     let named = |link: LinkId| LinkId(link.0 * 2 + client);
     match effect {
@@ -14,9 +14,8 @@ pub fn outward(effect: LinkEffect, client: u64) -> LinkEffect {
     }
 }
 
-/// Routes a network event in a tool that runs two Kafka clients: even connection ids belong to
-/// client 0, and odd ones to client 1. Returns the client's number, and the event with the
-/// connection id that this client uses.
+/// Routes a network event in a tool that runs two Kafka clients. Connection `n` belongs to client
+/// `n % 2`, which knows it as `n / 2`. Returns the client's number and the renumbered event.
 pub fn inward(event: LinkEvent) -> (u64, LinkEvent) {
     let named = |link: LinkId| LinkId(link.0 / 2);
     match event {

@@ -181,7 +181,8 @@ fn partition_members((topic, partition): &(Str, i32)) -> String {
     format!("\"topic\":{},\"partition\":{partition}", quoted(topic))
 }
 
-/// Formats a JSON array of objects, given the members of each.
+/// Formats a JSON array of objects. Each item is one object's text without its braces, such as
+/// `"partition":0`.
 fn list(items: impl Iterator<Item = String>) -> String {
     let items: Vec<String> = items.map(|item| format!("{{{item}}}")).collect();
     format!("[{}]", items.join(","))
@@ -249,7 +250,8 @@ impl VerifiableConsumer {
         }
     }
 
-    /// Prints `offsets_committed`, if the tool itself requested the commit.
+    /// Prints a commit's result as an `offsets_committed` JSON event. Prints nothing for a commit
+    /// that the tool did not request, such as an auto-commit.
     fn report_commit(
         &mut self,
         cx: &mut ToolCx<'_>,
@@ -292,8 +294,8 @@ impl VerifiableConsumer {
         self.commit = if is_asked { Commit::Asked } else { Commit::Due };
     }
 
-    /// Counts polled records and prints `records_consumed`. Seeks back over any records beyond the
-    /// limit.
+    /// Counts polled records, and prints the `records_consumed` event. Records beyond
+    /// `--max-messages` stay unconsumed: the consumer seeks back to them.
     fn handle_records(&mut self, cx: &mut ToolCx<'_>, records: &[ConsumerRecord]) {
         let mut partitions: Vec<((Str, i32), Vec<&ConsumerRecord>)> = Vec::new();
         for record in records {

@@ -47,8 +47,9 @@ impl ReassignPartitions {
         })
     }
 
-    /// Stores the brokers' racks and the current replicas. Validates the plan for `--execute`, or
-    /// prints its progress for `--verify`.
+    /// Handles the Metadata response with the brokers' racks and current replicas, and returns the
+    /// tool's next stage. For `--execute` it validates the reassignment plan, and for `--verify` it
+    /// prints the plan's progress.
     pub(super) fn handle_metadata(
         &mut self,
         answer: &MetadataResponse,

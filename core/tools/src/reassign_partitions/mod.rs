@@ -122,7 +122,9 @@ impl ReassignPartitions {
         }
     }
 
-    /// Returns the replicas whose log directories must be looked up.
+    /// Returns the replicas whose log directories the tool must look up. For `--verify` and
+    /// `--cancel`, these are the replicas that the plan gives a directory. Otherwise they are all
+    /// replicas of the current assignment.
     fn replicas(&self) -> BTreeSet<Replica> {
         match &self.action {
             Action::Verify { plan, .. } | Action::Cancel { plan, .. } => {
@@ -137,8 +139,8 @@ impl ReassignPartitions {
         }
     }
 
-    /// Returns the changes to send to the controller: the plan, or the cancellation of ongoing
-    /// moves.
+    /// Returns the reassignments to send to the controller. Each partition comes with its target
+    /// replicas, or with `None` to cancel its ongoing reassignment.
     fn changes(&self) -> Vec<(TopicPartition, Option<Vec<i32>>)> {
         match &self.action {
             Action::Execute(execution) => {
@@ -149,9 +151,9 @@ impl ReassignPartitions {
         }
     }
 
-    /// Stores the config changes that the next stage will send. `holders` pairs each topic or
-    /// broker name with its changes, and `kind` is their resource type. The message `saying` is
-    /// printed once they are applied.
+    /// Stores configuration changes, such as replication throttles, for the tool's next request.
+    /// `holders` pairs each topic or broker name with its changes, and `kind` is their resource
+    /// type. `saying` is the message to print once they are applied.
     fn prepare_configs(
         &mut self,
         kind: i8,
@@ -162,8 +164,8 @@ impl ReassignPartitions {
         self.saying = saying;
     }
 
-    /// Prepares the same config changes for each broker, with `saying` to be printed once they are
-    /// applied.
+    /// Prepares a request that applies the config changes `settings` to each of `brokers`. `saying`
+    /// is the message to print once they are applied.
     fn prepare_broker_configs(
         &mut self,
         brokers: impl IntoIterator<Item = i32>,
@@ -190,8 +192,9 @@ impl ReassignPartitions {
         Stage::ClearBrokers
     }
 
-    /// Returns the stage of `--execute` that follows `after`. If that stage sets a replication or
-    /// log directory throttle, prepares its config changes.
+    /// Returns the step of `kafka-reassign-partitions --execute` that follows `after`: setting the
+    /// next requested throttle, or finally the reassignment itself. For a throttle, also prepares
+    /// the config changes to send.
     fn next_execute_stage(&mut self, after: Stage) -> Stage {
         let Action::Execute(execution) = &self.action else { return Stage::End };
         let (rate, of_directories) = (execution.throttle, execution.directories_throttle);

@@ -86,7 +86,8 @@ fn grammar(action: &str) -> (&'static [&'static str], &'static [&'static str]) {
     }
 }
 
-/// The action that the command line selects.
+/// The operation that `kafka-reassign-partitions` is to perform, such as `--generate`, `--execute`
+/// or `--verify`.
 #[derive(Clone, Debug)]
 pub enum Action {
     Generate { topics: Vec<Str>, brokers: Vec<i32>, is_rack_aware: bool },
@@ -108,8 +109,8 @@ pub struct Execution {
     pub keeps_replication_factor: bool,
 }
 
-/// Parses the arguments and returns the action's name. A syntax error is reported as an uncaught
-/// exception, as in Kafka's tool.
+/// Parses the arguments of `kafka-reassign-partitions` into its action, such as `execute`, and its
+/// options. A syntax error is worded like an uncaught Java exception, as in Kafka's tool.
 pub fn read(arguments: &[String]) -> Result<(&'static str, Options), Exit> {
     let wrong = |message: String| MANUAL.usage(&message);
     let options = MANUAL.read(arguments, |message| Exit {

@@ -107,9 +107,9 @@ fn command_failed_error(sentence: String) -> Refusal {
     Refusal::new("AdminCommandFailedException", sentence)
 }
 
-/// Returns the items of the array field `name` in a reassignment's JSON, or none if it is missing.
-/// Fails if the field is present only in another letter case. Kafka's tool would silently treat
-/// that as an empty list and verify nothing.
+/// Returns the array field `name` of a reassignment's JSON; empty if the field is missing. Fails if
+/// the field is miscapitalised, such as `Partitions`. Kafka's tool silently ignores such a field,
+/// and so verifies nothing.
 fn list<'j>(plan: &'j Json, name: &str) -> Result<&'j [Json], Refusal> {
     if let (None, Json::Object(members)) = (plan.get(name), plan)
         && let Some((key, _)) = members.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))

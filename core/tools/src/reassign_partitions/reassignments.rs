@@ -107,8 +107,8 @@ pub fn directories(broker: i32, reply: &Reply) -> Result<BTreeMap<Replica, Direc
     Ok(found)
 }
 
-/// Formats the status of a plan's moves between directories. Also returns whether all of these
-/// replicas were found and none is still moving.
+/// Formats a status line for each replica that a reassignment plan moves between log directories.
+/// The flag is true if every such replica was found and none is still moving.
 pub fn moves(wanted: &BTreeMap<Replica, Str>, found: &BTreeMap<Replica, Directories>) -> (String, bool) {
     let (mut lines, mut are_done) = (Vec::new(), true);
     for (place, target) in wanted {

@@ -52,7 +52,8 @@ impl Moves {
         Self(moves)
     }
 
-    /// Returns each topic's settings that list its throttled leader and follower replicas.
+    /// Builds each topic's throttled-replica settings for these moves. Source replicas are
+    /// throttled as leaders, and destination replicas as followers.
     pub fn of_topics(&self) -> BTreeMap<Str, Settings> {
         let mut topics: BTreeMap<Str, [BTreeSet<String>; 2]> = BTreeMap::new();
         for ((topic, partition), moving) in &self.0 {
@@ -77,7 +78,8 @@ impl Moves {
     }
 }
 
-/// Builds settings that set all keys to `value`, or unset them if it is `None`.
+/// Builds the configuration changes that set each of the replication throttle `keys` to `value`, or
+/// remove them if it is `None`.
 pub fn settings(keys: &[&'static str], value: Option<i64>) -> Settings {
     let value = value.map(|value| Str::from(value.to_string()));
     keys.iter().map(|key| (Str::from(*key), value.clone())).collect()

@@ -210,9 +210,9 @@ impl ApplicationReset {
         Refusal::new("IllegalStateException", sentence)
     }
 
-    /// Finds the application's internal and input topics in `metadata`, and returns the step that
-    /// resets the input offsets. If no input topic exists, returns the step that deletes the
-    /// internal topics. Fails if the user's list of internal topics includes any other topic.
+    /// Chooses the next step in resetting a Streams application: resetting its input offsets or, if
+    /// no input topic exists, deleting its internal topics. Fails if a topic that the user named as
+    /// internal is not one of the application's internal topics.
     fn plan(
         &mut self,
         out: &mut String,
@@ -249,8 +249,8 @@ impl ApplicationReset {
         Ok(Step::Reset(Reset::new(id.clone(), coordinator)))
     }
 
-    /// Prints which of the Streams application's internal topics are to be deleted. Returns the
-    /// tool's next step, which deletes them.
+    /// Prints which of the Streams application's internal topics will be deleted, and returns the
+    /// step that deletes them.
     fn deletion(&self, out: &mut String) -> Step {
         let (which, names) = if self.specified.is_empty() {
             ("inferred", &self.inferred)
@@ -262,9 +262,9 @@ impl ApplicationReset {
     }
 }
 
-/// Returns two lists of the group's member ids: those in the DescribeGroups reply `classic`, and
-/// those in the StreamsGroupDescribe reply `streams`. Returns `None` if the coordinator has to be
-/// looked up again.
+/// Extracts the member ids of a Streams application's group, which may use either group protocol.
+/// The first list is from the DescribeGroups reply `classic`, and the second from the
+/// StreamsGroupDescribe reply. Returns `None` if the coordinator has to be looked up again.
 fn members(classic: &Reply, streams: &Reply) -> Result<Option<[Vec<Str>; 2]>, Refusal> {
     let classic = classic.decode::<DescribeGroupsResponse>()?.groups.pop().unwrap_or_default();
     // An older broker has no streams groups.

@@ -185,7 +185,8 @@ impl StreamsGroups {
         })
     }
 
-    /// Moves on to `step`.
+    /// Makes `step` the current step of `kafka-streams-groups`, and tells the tool's runner to
+    /// proceed.
     fn enter_step(&mut self, step: Step) -> NextAction {
         self.step = step;
         NextAction::Proceed
@@ -240,8 +241,9 @@ impl StreamsGroups {
         Ok(NextAction::Proceed)
     }
 
-    /// Starts the command's action on the described group, or prints its table if no further
-    /// request is needed.
+    /// Continues `kafka-streams-groups` once a group's description has arrived. Starts the
+    /// requested deletion, offset reset or lag lookup, or prints the group's state or members to
+    /// `out`.
     fn start_action(
         &mut self,
         out: &mut String,
@@ -305,8 +307,8 @@ impl StreamsGroups {
         }
     }
 
-    /// Moves on to deleting the group if it is an empty streams group, and otherwise records an
-    /// error for it. The check is needed because DeleteGroups would delete any kind of group.
+    /// Starts deleting the current group if it is a streams group without members, and otherwise
+    /// records an error. The tool must check, because DeleteGroups would delete any kind of group.
     fn delete(&mut self, coordinator: Target) -> NextAction {
         let id = self.id.clone();
         let refusal = match &*self.group.described.group_state {
@@ -336,8 +338,9 @@ impl StreamsGroups {
         if error.is_some() { NextAction::Group } else { self.delete_topics(out) }
     }
 
-    /// Moves on to deleting the internal topics that the command line selects, or to the next group
-    /// if there are none. Topics skipped as unsafe to delete are reported to `out`.
+    /// Starts deleting the current group's internal topics, as selected on the command line. Moves
+    /// on to the next group if there are none. Topics skipped as unsafe to delete are reported to
+    /// `out`.
     fn delete_topics(&mut self, out: &mut String) -> NextAction {
         let topics = self.internal_topics.clone().unwrap_or_else(|| self.group.internal_topics(out));
         if topics.is_empty() { NextAction::Group } else { self.enter_step(Step::DeleteTopics(topics)) }

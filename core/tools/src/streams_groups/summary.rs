@@ -81,8 +81,8 @@ fn failed(deletions: &Deletions) -> impl Iterator<Item = (&Str, &Refusal)> {
     deletions.iter().filter_map(|(group, refusal)| Some((group, refusal.as_ref()?)))
 }
 
-/// Joins the ids of the successfully deleted groups with the separator `', '`. The caller adds the
-/// first and the last quote.
+/// Lists the successfully deleted groups for a message, as in `a', 'b`. The message supplies the
+/// outer quotes.
 fn succeeded(deletions: &Deletions) -> String {
     let groups = deletions.iter().filter(|(_, refusal)| refusal.is_none());
     groups.map(|(group, _)| group.as_str()).collect::<Vec<_>>().join("', '")

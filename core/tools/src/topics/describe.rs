@@ -173,7 +173,9 @@ impl Description {
         Ok(Next::Proceed)
     }
 
-    /// Stores one page of partitions, and moves on to the next page or to the configs.
+    /// Stores one page of DescribeTopicPartitions results for `kafka-topics --describe`. The tool's
+    /// next request is then for the following page or, after the last page, for the topics'
+    /// configurations.
     fn handle_partitions(
         &mut self,
         answer: &DescribeTopicPartitionsResponse,
@@ -209,7 +211,8 @@ impl Description {
         Ok(())
     }
 
-    /// Stores the partitions of the topics that have no error.
+    /// Stores each topic's partitions from a Metadata response, for `kafka-topics --describe`.
+    /// Topics with an error are skipped.
     fn handle_metadata(&mut self, answer: &MetadataResponse) {
         for topic in answer.topics.iter().filter(|topic| topic.error_code == 0) {
             let Some(name) = &topic.name else { continue };

@@ -35,7 +35,7 @@ pub enum Only {
     Overrides,
 }
 
-/// The parsed command line.
+/// The parsed command line of `kafka-topics`.
 #[derive(Clone, Debug)]
 pub struct Command {
     pub action: Action,
@@ -164,7 +164,7 @@ impl Command {
             .map_err(|reason| Exit::command_failed("Error while executing topic command : ", &reason))
     }
 
-    /// Parses and validates the values of the options.
+    /// Builds a `kafka-topics` command from its command-line options, validating their values.
     fn from_options(action: Action, session: SessionConfig, options: &Options) -> Result<Self, Refusal> {
         let unread = |message: String| Refusal::new("OptionArgumentConversionException", message);
         let topic = options.value("topic");
@@ -281,6 +281,7 @@ fn check(action: Action, options: &Options) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns the name of the `kafka-topics` option that selects `action`.
 fn action_name(action: Action) -> &'static str {
     ACTIONS.iter().find(|(_, other)| *other == action).map_or("", |(name, _)| name)
 }

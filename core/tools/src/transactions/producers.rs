@@ -23,7 +23,8 @@ use crate::{Output, ToolCx};
 
 const MINUTE_MS: i64 = 60_000;
 
-/// A run of `describe-producers`, `find-hanging` or `abort`.
+/// The state of a running `kafka-transactions` command that works on partitions' producers:
+/// `describe-producers`, `find-hanging` or `abort`.
 #[derive(Clone, Debug)]
 pub struct Producers {
     goal: Goal,
@@ -143,8 +144,9 @@ impl Producers {
         }))
     }
 
-    /// Handles the `DescribeProducers` responses: prints the producers, or selects the transactions
-    /// to investigate or abort.
+    /// Continues a `kafka-transactions` command with the DescribeProducers responses.
+    /// `describe-producers` prints the producers, `find-hanging` picks out idle open transactions,
+    /// and `abort` finds the transaction at the given start offset.
     fn handle_producers(&mut self, cx: &mut ToolCx<'_>, replies: &[Reply]) -> Result<Next, Refusal> {
         self.found.clear();
         for reply in replies {

@@ -199,12 +199,13 @@ impl Command {
         Ok((Self { root: root.clone(), path: (*path).to_owned(), kind }, frame))
     }
 
-    /// Returns the path in the last request.
+    /// Returns the znode path of this command's most recent request.
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// Handles the response to the command's last request.
+    /// Handles ZooKeeper's response to the shell command's last request, and returns what the shell
+    /// should do next.
     pub fn answered(&mut self, error: i32, body: &[u8], output: &mut Output) -> Next {
         self.read(error, body, output)
             .unwrap_or_else(|Malformed| Next::Failed("the answer cannot be read".to_owned()))
@@ -321,7 +322,7 @@ fn acl_entry(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     Ok(format!("'{scheme},'{id}\n: {letters}\n"))
 }
 
-/// Returns the path of a znode's child.
+/// Returns the path of the child `name` of the znode at `path`.
 pub fn below(path: &str, name: &str) -> String {
     format!("{}/{name}", if path == "/" { "" } else { path })
 }

@@ -58,7 +58,8 @@ enum Step {
 struct QuotaValues(BTreeMap<String, i64>);
 
 impl Quota {
-    /// Parses a command and builds its first request. The error is a message for the user.
+    /// Parses `setquota`, `delquota` or `listquota`, and returns the command's state with its first
+    /// ZooKeeper request, encoded. The error is a message for the user.
     pub fn parse(root: &Root, name: &str, words: &[String]) -> Result<(Self, Writer), String> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let limit = |word: &str| OPTIONS.iter().find(|(option, _)| *option == word).map(|(_, limit)| *limit);
@@ -178,9 +179,9 @@ impl Quota {
         })
     }
 
-    /// Decides which quota znodes to create, change or delete, and returns how the command
-    /// continues. The existing ones must already have been listed. `setquota` fails if an ancestor
-    /// or a descendant has a quota.
+    /// Plans the znode changes for a ZooKeeper shell quota command, and returns the command's next
+    /// step. Call it once the existing quota znodes have been listed. `setquota` fails if an
+    /// ancestor or descendant of the path has a quota.
     fn plan(&mut self, root: &Root, output: &mut Output) -> Next {
         let holder = self.quota_path();
         let is_there = self.found.contains(&below(&holder, LIMITS));
@@ -221,7 +222,8 @@ impl Quota {
         self.found.iter().any(|other| other == path)
     }
 
-    /// Returns an error message if an ancestor or a descendant already has a quota.
+    /// Returns an error message if an ancestor or a descendant of the znode already has a quota,
+    /// since ZooKeeper's quotas cannot be nested.
     fn overlap(&self) -> Option<String> {
         let (path, holder) = (&self.path, self.quota_path());
         let mut others = self.found.iter().filter_map(|other| other.strip_suffix(LIMITS)?.strip_suffix('/'));
@@ -243,9 +245,8 @@ impl Quota {
         self.writes.push_back((path, frame));
     }
 
-    /// Returns the quota command's next request: the next queued change to a quota znode, if any.
-    /// After the last change, `delquota` is done, while `listquota` and `setquota` read the quota's
-    /// current usage.
+    /// Returns the next step of a ZooKeeper shell quota command. Any queued znode writes go first.
+    /// Then `delquota` is done, while `listquota` and `setquota` read the quota's current usage.
     fn next_write(&mut self, root: &Root) -> Next {
         match (self.writes.pop_front(), self.action) {
             (Some((path, frame)), _) => {
@@ -311,8 +312,8 @@ fn usage(name: &str) -> String {
     line.unwrap_or(name).to_owned()
 }
 
-/// Parses `text` as the value of the limit named `limit`. A count must be positive, and a number of
-/// bytes must not be negative.
+/// Parses the value of a ZooKeeper quota. `limit` is the quota's name, which tells whether it
+/// counts znodes or bytes. A znode count must be positive, and a byte limit must not be negative.
 fn parse_limit(limit: &str, text: &str) -> Result<i64, String> {
     let value = text.parse().map_err(|_| format!("a quota is a whole number, not {text}"))?;
     match (limit.starts_with("count"), value) {
@@ -329,6 +330,7 @@ fn path_and_ancestors(path: &str) -> impl Iterator<Item = &str> {
     ancestors.take_while(|path| *path != QUOTAS)
 }
 
+/// Tells whether the znode at `path` is a strict descendant of `ancestor`.
 fn is_below(path: &str, ancestor: &str) -> bool {
     path.strip_prefix(ancestor).is_some_and(|rest| rest.starts_with('/'))
 }

@@ -18,7 +18,7 @@ impl Root {
         Self(chroot(connect).unwrap_or_default().to_owned())
     }
 
-    /// Strips the chroot from a path that the server returned.
+    /// Strips the chroot prefix from a path that the ZooKeeper server returned.
     pub fn shown<'a>(&self, path: &'a str) -> &'a str {
         match path.strip_prefix(&self.0).unwrap_or(path) {
             "" => "/",
@@ -26,7 +26,8 @@ impl Root {
         }
     }
 
-    /// Begins a request with its header and its path, to which the chroot is prepended.
+    /// Starts encoding a ZooKeeper request with the opcode `op`. Writes the header, and `path`
+    /// prefixed with this chroot. The caller appends the remaining fields.
     pub fn asking(&self, op: i32, path: &str) -> Writer {
         let below = if path == "/" && !self.0.is_empty() { "" } else { path };
         let mut frame = Writer::default();
@@ -34,14 +35,15 @@ impl Root {
         frame
     }
 
-    /// Builds a read request whose watch flag is off.
+    /// Encodes a ZooKeeper read request with the opcode `op` for `path`, without setting a watch.
     pub fn unwatched(&self, op: i32, path: &str) -> Writer {
         let mut frame = self.asking(op, path);
         frame.boolean(false);
         frame
     }
 
-    /// Builds the request for a znode's children and `Stat`, without a watch.
+    /// Encodes a ZooKeeper `getChildren2` request, which lists a znode's children and its `Stat`.
+    /// It sets no watch.
     pub fn list(&self, path: &str) -> Writer {
         self.unwatched(op::GET_CHILDREN2, path)
     }

@@ -66,7 +66,9 @@ impl<T> Classes<T> {
         found
     }
 
-    /// Finds a plugin by name or alias, in the version that `config` requests at `version_key`.
+    /// Finds a plugin by class name or alias. Fails if the setting `version_key` asks for a version
+    /// that is not installed. With `prefers_built_in`, a built-in plugin wins over an external
+    /// plugin of the same class.
     pub(crate) fn find(
         &self,
         name: &str,
@@ -105,6 +107,8 @@ impl<T> Classes<T> {
 }
 
 impl<F: ?Sized> Classes<Plugin<F>> {
+    /// Registers each plugin under its class name and version. `origin` says where the plugins come
+    /// from.
     pub(crate) fn add_all(&mut self, plugins: impl IntoIterator<Item = Plugin<F>>, origin: Origin) {
         for plugin in plugins {
             self.add(&plugin.class, &plugin.version, origin, plugin.clone());

@@ -26,7 +26,8 @@ pub(crate) fn definition(kind: ConnectorKind) -> ConfigDef {
     }
 }
 
-/// Defines the keys for a connector's name, class, tasks, converters and reload action.
+/// Defines the basic configuration keys of every connector, such as `name`, `connector.class`,
+/// `tasks.max` and the converters.
 fn general_keys() -> Vec<ConfigKey> {
     let name = ConfigKey::string("name").high().display_name("Connector name");
     let name = name.doc("The connector's name, unique in the cluster.").check(|name| match name {
@@ -74,8 +75,8 @@ fn general_keys() -> Vec<ConfigKey> {
     keys
 }
 
-/// Defines the connector setting that says whether built-in plugins are preferred to installed
-/// ones. Its value is `native`, or by default `auto`.
+/// Defines the connector setting that chooses between a built-in plugin and an installed plugin of
+/// the same class. `native` prefers the built-in plugin; the default is `auto`.
 pub(crate) fn runtime_key() -> ConfigKey {
     ConfigKey::string(RUNTIME).default("auto").one_of(&["auto", "native"])
 }
@@ -85,8 +86,8 @@ pub(crate) fn plugin_version_key(name: &str) -> ConfigKey {
     ConfigKey::string(name).optional().doc("The version of the class, if several are installed.")
 }
 
-/// Defines a configuration key that lists distinct aliases, such as `transforms`. `label` is the
-/// key's display name, and its documentation reads `Names for the {of}.`
+/// Defines a configuration key whose value is a list of distinct aliases, such as `transforms`.
+/// `label` is the key's display name. `of` says what the aliases name, for the key's documentation.
 fn aliases_key(name: &str, label: &str, of: &str) -> ConfigKey {
     ConfigKey::list(name).default("").distinct().low().display_name(label).doc(format!("Names for the {of}."))
 }

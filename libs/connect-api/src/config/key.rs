@@ -113,6 +113,7 @@ impl ConfigKey {
         password => Password,
     }
 
+    /// Defines a Connect setting that is required, has no default and is of medium importance.
     fn new(name: String, kind: ConfigType) -> Self {
         Self {
             display_name: name.clone(),

@@ -66,8 +66,9 @@ fn quote(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Formats epoch milliseconds as a time if they are less than a day, as a date if they are whole
-/// days, and otherwise as a timestamp. The value decides because Java has one class for all three.
+/// Formats epoch milliseconds as a time of day if they are under one day, as a date if they are
+/// whole days, and otherwise as a timestamp. Kafka guesses in this way because Java uses one class
+/// for all three.
 fn time_text(ms: i64) -> String {
     let (ms, layout) = match ms {
         ..DAY_MS => (ms.rem_euclid(DAY_MS), "%H:%M:%S%.3fZ"),
@@ -215,10 +216,10 @@ fn number(text: &str) -> Option<Value> {
     Some(float.filter(|_| number.fractional_digit_count() != 0).unwrap_or(Value::Decimal(number)))
 }
 
-/// Converts the items of a parsed array or map to their common schema, and returns that schema with
-/// the values. Without a common schema, returns `Some((None, values))` with the values unchanged.
-/// Returns `None` if a common schema exists but an item is null, since that schema is never
-/// optional.
+/// Converts the items of an array or map parsed from a header to one common schema, such as the
+/// widest of their number types. If they have none, the returned schema is `None` and the values
+/// are unchanged. The whole result is `None` if a common schema exists but an item is null, since
+/// that schema is never optional.
 fn unify_schemas(items: Vec<SchemaAndValue>) -> Option<(Option<Schema>, Vec<Value>)> {
     let mut schemas = items.iter().filter_map(|item| item.schema.as_ref());
     let common = schemas.next().and_then(|first| schemas.try_fold(first, wider)).cloned();
@@ -238,8 +239,8 @@ fn unify_schemas(items: Vec<SchemaAndValue>) -> Option<(Option<Schema>, Vec<Valu
     Some((common, values))
 }
 
-/// Returns the wider of two numeric schemas. For other schemas, returns `b` if the types match and
-/// `None` if not.
+/// Returns a schema for values of both `a` and `b`, or `None` if they are incompatible. Two numeric
+/// types give the wider type. Any other types must be equal, and give `b`.
 fn wider<'a>(a: &'a Schema, b: &'a Schema) -> Option<&'a Schema> {
     let is_number = |schema: &Schema| schema.kind() <= Type::Float64 && schema.logical().is_none();
     match is_number(a) && is_number(b) {

@@ -48,6 +48,7 @@ pub(super) fn plugin() -> ConverterPlugin {
     ConverterPlugin::new(CLASS, definition, |config, _, _| Ok(Box::new(JsonConverter::new(config)?)))
 }
 
+/// The Connect converter for JSON, with or without the `schema` and `payload` envelope.
 struct JsonConverter {
     mapping: Mapping,
     envelopes: bool,
@@ -146,7 +147,8 @@ fn parse_schema(mapping: Mapping, text: &[u8]) -> Result<Option<Schema>, DataErr
     (!json.is_null()).then(|| mapping.schema_from_json(&json)).transpose()
 }
 
-/// Returns the raw JSON of `schema` and `payload`, if the record has exactly those two fields.
+/// Splits Connect's JSON envelope `{"schema": …, "payload": …}` into its two unparsed parts.
+/// Returns `None` unless the JSON has exactly those two fields.
 fn open_envelope(bytes: &[u8]) -> Result<Option<(&[u8], &[u8])>, DataError> {
     let mut json = Reader::of_record(bytes);
     let (mut schema, mut payload, mut others) = (None, None, false);

@@ -40,6 +40,9 @@ struct RegistryConverter {
 }
 
 impl RegistryConverter {
+    /// Creates a converter that uses Schema Registry, for record keys if `is_key` and otherwise for
+    /// values. If `config` has no registry URL, the registry settings of the `worker` apply. Fails
+    /// if neither has a URL.
     fn new(format: Format, config: &Config, worker: &Properties, is_key: bool) -> Result<Self> {
         refuse_other_files(format, config)?;
         let mut keys = Keys::default();
@@ -65,8 +68,9 @@ impl RegistryConverter {
         Ok(Self { format, is_key, serializer, deserializer: Deserializer::new(registry, settings) })
     }
 
-    /// Decodes a key or value with the registry's schema that its prefix or the schema id `header`
-    /// identifies. Fails if that schema's format is not this converter's.
+    /// Decodes a record's key or value with its schema from the registry. The schema id comes from
+    /// `header` or from the first bytes of the data. Fails if the schema's format, such as Avro, is
+    /// not this converter's.
     fn read(&self, topic: &str, bytes: Option<&Bytes>, header: Option<&[u8]>) -> Result<SchemaAndValue> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
         let opened = self.deserializer.open(topic, bytes, header).map_err(|error| match error.kind {
@@ -114,9 +118,9 @@ impl Converter for RegistryConverter {
     }
 }
 
-/// Fails if a file path setting is given under an alternative key, such as one without the
-/// `schema.registry.` prefix. The registry client would accept that key, but the path would escape
-/// the check against `ottla.connect.file.roots`.
+/// Fails if a file path setting is given under an alias, such as its key without the
+/// `schema.registry.` prefix. The registry client would accept the alias, but the path would not be
+/// checked against `ottla.connect.file.roots`.
 fn refuse_other_files(format: Format, config: &Config) -> Result<()> {
     let definition = definition(format);
     let paths = definition.keys().iter().filter(|key| key.is_path).map(|key| key.name.as_str());

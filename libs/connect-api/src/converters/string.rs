@@ -27,6 +27,8 @@ pub(super) fn plugin() -> ConverterPlugin {
     })
 }
 
+/// Kafka Connect's `StringConverter`, which converts between record bytes and text in a configured
+/// character set.
 struct StringConverter {
     charset: Charset,
     schema: Schema,

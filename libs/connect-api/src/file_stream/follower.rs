@@ -63,7 +63,8 @@ impl FileTailer {
         Ok(has_news)
     }
 
-    /// Reads more from standard input, opening it on first use.
+    /// Reads more of standard input into the line buffer, opening it on first use. Returns whether
+    /// anything was read.
     fn fill_from_input(&mut self) -> io::Result<bool> {
         let file = match &mut self.file {
             Some(file) => file,
@@ -75,8 +76,9 @@ impl FileTailer {
         file.lines.fill()
     }
 
-    /// Opens the current or rotated file that matches the saved position. If none does, warns and
-    /// opens `path` from its start.
+    /// Reopens the file that was last being read, at the saved position. It is either still at
+    /// `path` or has been renamed by log rotation. If it is gone, warns and opens `path` from the
+    /// start.
     fn find_mark(&mut self, path: &str) -> io::Result<Option<OpenFile>> {
         let named = self.open(path, self.mark);
         if matches!(named, Ok(Some(_))) || self.mark.position == 0 {
@@ -100,7 +102,8 @@ impl FileTailer {
         self.open(path, self.mark)
     }
 
-    /// Lists the rotated files newer than `file`, or returns `None` if there was no rotation.
+    /// Returns the files that log rotation has split off from `path` after `file`, which are still
+    /// to be read. Returns `None` if there was no rotation.
     fn later_files(&self, path: &str, file: &OpenFile) -> Option<Vec<String>> {
         let (files, mut rotated) = (self.context.files(), self.context.files().rotated(path));
         let index = rotated.iter().position(|path| files.identity(path) == file.identity);
@@ -111,8 +114,9 @@ impl FileTailer {
         Some(rotated.split_off(next))
     }
 
-    /// Opens a file to read lines from the saved position `mark`. Returns `None` if the file does
-    /// not match the mark's fingerprint or is too short.
+    /// Opens a file to resume reading lines at the saved position `mark`. Returns `None` if the
+    /// file was replaced or truncated since: its content's fingerprint differs from the saved one,
+    /// or it is too short.
     fn open(&self, path: &str, mark: Mark) -> io::Result<Option<OpenFile>> {
         let (files, identity) = (self.context.files(), self.context.files().identity(path));
         Ok(Lines::open(files, path, mark, self.encoding)?.map(|lines| OpenFile {

@@ -12,7 +12,8 @@ const FINGERPRINT_BYTES: usize = 512;
 const LF: u16 = 0x0a;
 const CR: u16 = 0x0d;
 
-/// A byte position in a file, with a fingerprint of that file.
+/// A byte position at which to resume reading a file. It includes a hash of the preceding bytes, to
+/// detect that the file was replaced.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) position: u64,
@@ -34,13 +35,14 @@ pub(super) struct Lines {
 }
 
 impl Lines {
+    /// Creates a buffered line reader for text in `encoding`.
     pub(super) fn new(reader: Box<dyn Read>, encoding: &'static Encoding) -> Self {
         Self { reader, encoding, buffer: Vec::new(), start: 0, searched: 0, position: 0 }
     }
 
-    /// Opens a file to read lines from the saved position `mark`. Returns `None` if the file no
-    /// longer matches that position and its fingerprint, or is too short to tell whether it starts
-    /// with a BOM.
+    /// Opens a file to resume reading lines at `mark`, a saved position with a fingerprint of the
+    /// bytes before it. Returns `None` if the file has since been truncated or replaced, or is too
+    /// short to tell whether it starts with a byte order mark.
     pub(super) fn open(
         files: &dyn Files,
         path: &str,
@@ -66,20 +68,20 @@ impl Lines {
         self.position
     }
 
-    /// Returns the file position after the last consumed line, with a fingerprint of the bytes
-    /// before it.
+    /// Returns the point from which to resume reading: the byte position after the last consumed
+    /// line. It comes with a hash of the preceding bytes, to detect a replaced file.
     pub(super) fn mark(&self) -> Mark {
         self.mark_at(self.start)
     }
 
-    /// Returns the file position after the last buffered byte, with a fingerprint of the bytes
-    /// before it.
+    /// Returns the file position after the last buffered byte. It includes a hash of the preceding
+    /// bytes, by which the file can be recognised later.
     pub(super) fn end(&self) -> Mark {
         self.mark_at(self.buffer.len())
     }
 
-    /// Returns the position in the file that corresponds to `index` in the read buffer. The result
-    /// includes a hash of the bytes just before that position, as a fingerprint of the file.
+    /// Converts `index` in the read buffer to a file position at which reading can resume. The
+    /// result includes a hash of the preceding bytes, to detect later that the file was replaced.
     fn mark_at(&self, index: usize) -> Mark {
         let hash =
             twox_hash::XxHash64::oneshot(0, &self.buffer[index.saturating_sub(FINGERPRINT_BYTES)..index]);

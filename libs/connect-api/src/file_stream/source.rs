@@ -24,6 +24,8 @@ const UNFINISHED: &str = "last line";
 const UNFINISHED_MS: i64 = 2000;
 const FINGERPRINT: &str = "ottla_fingerprint_v1";
 
+/// The source connector that turns each line of a file into a record, like Kafka's
+/// `FileStreamSourceConnector`.
 pub(crate) struct FileStreamSource;
 
 impl Connector for FileStreamSource {
@@ -221,8 +223,9 @@ impl SourceTask for FileSourceTask {
     }
 }
 
-/// Builds the source offset for a byte position in a file and its fingerprint. As in Java, standard
-/// input has a null position.
+/// Builds the source offset from which reading a file resumes. It holds the byte position, and a
+/// hash of the preceding bytes to detect a replaced file. For standard input, `path` is `None` and
+/// the position is null, as in Java.
 fn offset(path: Option<&str>, Mark { position, fingerprint }: Mark) -> SourceOffset {
     let offset = match path.and(fingerprint) {
         Some(hash) => json!({ "position": position, FINGERPRINT: format!("{hash:x}") }),

@@ -28,7 +28,8 @@ impl InlineHost {
         Self { catalogue, clock, environment, instances: BTreeMap::new(), events: VecDeque::new() }
     }
 
-    /// Handles a command at once. Its events come from [`poll`](Self::poll).
+    /// Executes a command for the connector or task instance `id` on the calling thread. The
+    /// resulting events are queued for [`poll`](Self::poll).
     pub fn send(&mut self, now_ms: i64, id: InstanceId, command: Command) {
         self.clock.store(now_ms, Ordering::Relaxed);
         let mut events = Vec::new();

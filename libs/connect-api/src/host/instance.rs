@@ -9,7 +9,8 @@ use crate::{
     properties,
 };
 
-/// A running connector or task pipeline. Times come from the host's monotonic clock.
+/// A connector or task that is running in a plugin host, driven by the worker's commands and by
+/// deadlines. All times are milliseconds on the host's monotonic clock.
 pub(crate) trait RunningJob {
     /// Handles a command from the worker, and appends the resulting events to `events`.
     fn handle(&mut self, command: Command, now_ms: i64, events: &mut Vec<Event>) -> Result<()>;
@@ -17,7 +18,8 @@ pub(crate) trait RunningJob {
     /// Returns when [`work`](Self::work) is due, or `None` to wait for a command.
     fn deadline_ms(&self) -> Option<i64>;
 
-    /// Does the work that is due once the deadline has been reached.
+    /// Runs the connector's or task's next step, and appends the resulting events to `events`. The
+    /// host calls it once the time returned by `deadline_ms` has come.
     fn work(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()>;
 }
 
@@ -30,8 +32,8 @@ pub(crate) struct PipelineInputs<'a> {
     pub(crate) context: &'a Context,
 }
 
-/// A connector, a task or a one-off plugin call that the plugin host runs, with its context. The
-/// field `running` is `None` once it has ended.
+/// A connector, a task or a one-off plugin call that the plugin host has started. It may be running
+/// or have ended.
 pub(crate) struct Instance {
     running: Option<Box<dyn RunningJob>>,
     context: Context,
@@ -48,8 +50,9 @@ impl Start {
 }
 
 impl Instance {
-    /// Starts the connector, task or single call that `start` describes, and appends the outcome to
-    /// `events`. After an error, that is `Event::Failed` and the instance has already ended.
+    /// Starts the plugin job that `start` describes: a connector, a task or a one-off call. The
+    /// outcome is appended to `events`. If it is `Event::Failed`, the returned instance has already
+    /// ended.
     pub(crate) fn start(
         catalogue: &Catalogue,
         start: Start,
@@ -64,6 +67,7 @@ impl Instance {
         Self { running, context: context.clone() }
     }
 
+    /// Tells whether the connector or task instance is no longer running.
     pub(crate) fn has_ended(&self) -> bool {
         self.running.is_none()
     }
@@ -83,16 +87,17 @@ impl Instance {
         }
     }
 
-    /// Runs the instance's scheduled work if its deadline has been reached.
+    /// Runs the scheduled work of this connector or task if it is due at `now_ms`, and appends the
+    /// resulting events to `events`.
     pub(crate) fn maybe_work(&mut self, now_ms: i64, events: &mut Vec<Event>) {
         if self.deadline_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             self.run(events, |running, events| running.work(now_ms, events));
         }
     }
 
-    /// Runs `call` on the connector or task, unless it has ended. New warnings and counters are put
-    /// into `events` ahead of the call's own events. An error ends the instance with
-    /// `Event::Failed`.
+    /// Runs `call` on the connector or task, unless it has ended. An error ends it with
+    /// `Event::Failed`. Its notices, such as warnings, go into `events` before the call's own
+    /// events, since the worker needs some of them first.
     fn run(
         &mut self,
         events: &mut Vec<Event>,
@@ -189,8 +194,9 @@ struct RunningConnector {
 }
 
 impl RunningConnector {
-    /// Parses the connector's own settings from `common`, and starts an instance of the plugin
-    /// `class` with them.
+    /// Starts a connector of the plugin `class`. `common` is its configuration as parsed for the
+    /// settings that all connectors share. The plugin's own settings are parsed from the same
+    /// original properties.
     fn start(class: &Arc<dyn Connector>, common: &Config, context: &Context) -> Result<Self> {
         let config = class.definition().parse(common.originals())?;
         let connector = class.start(&config, context)?.unwrap_or_else(|| class.clone());
@@ -198,6 +204,8 @@ impl RunningConnector {
         Ok(Self { connector, config, common, context, task_configs: None, due_ms: Some(i64::MIN) })
     }
 
+    /// Asks the connector for its tasks' configurations, and adds the task class and topic settings
+    /// to each. Fails if there are more than `tasks.max` and that limit is enforced.
     fn task_configs(&self) -> Result<Vec<Properties>> {
         let tasks_max = usize::try_from(self.common.int("tasks.max")).unwrap_or(1);
         let mut configs = self.connector.task_configs(&self.config, tasks_max, &self.context)?;

@@ -22,7 +22,7 @@ pub struct ThreadHost {
     shared: Arc<Shared>,
 }
 
-/// The state shared by the host and its instances' threads.
+/// The state shared between a plugin host and the threads on which it runs connectors and tasks.
 struct Shared {
     catalogue: Arc<Catalogue>,
     events: Box<dyn Fn(InstanceId, Event) + Send + Sync>,
@@ -31,7 +31,8 @@ struct Shared {
 }
 
 impl ThreadHost {
-    /// Creates a host with the `worker`'s settings. `events` is called on the instances' threads.
+    /// Creates a host that runs connectors and tasks on threads of this process. `worker` holds the
+    /// Connect worker's settings. Each connector or task calls `events` from its own thread.
     pub fn new(
         catalogue: Arc<Catalogue>,
         worker: Properties,

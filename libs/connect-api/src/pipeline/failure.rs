@@ -231,8 +231,8 @@ impl RetryState {
     }
 }
 
-/// Returns the start of a failed record's error message, which names the pipeline stage, topic,
-/// partition, offset and plugin. Returns `None` if the message is not about a failed record.
+/// Extracts from an error message the prefix that says where a record failed: the pipeline stage,
+/// topic, partition, offset and plugin. Returns `None` if the message is not about a failed record.
 pub fn place_of_failure(message: &str) -> Option<&str> {
     let stage = message.split(' ').next()?;
     serde_json::from_value::<Stage>(stage.into()).ok().and(message.split_once(": ")).map(|(place, _)| place)

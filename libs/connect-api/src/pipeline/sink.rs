@@ -45,7 +45,7 @@ pub(crate) struct SinkPipeline {
     last_put_ms: i64,
 }
 
-/// The converted records for the task's next `put`.
+/// A batch of converted records waiting to be passed to the sink task's `put`.
 #[derive(Default)]
 struct Delivery {
     records: Vec<SinkRecord>,
@@ -112,8 +112,8 @@ impl SinkPipeline {
         Ok(())
     }
 
-    /// Converts and transforms the oldest queued batch for the task, stopping at `PUT_BYTES_MAX` or
-    /// at a record that must be retried.
+    /// Prepares the sink task's next `put` by running the converters and transforms on the oldest
+    /// batch of consumed records. Stops at `PUT_BYTES_MAX`, or at a record that must be retried.
     fn convert(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
         self.delivery.records.reserve(self.queue.front().map_or(0, VecDeque::len));
         while self.delivery.bytes < PUT_BYTES_MAX
@@ -170,8 +170,8 @@ impl SinkPipeline {
         Ok(())
     }
 
-    /// Sends a bad record to the dead letter queue, if there is one, then skips it or fails
-    /// according to the error policy.
+    /// Applies the error policy to a bad record, which either skips it or fails the task. In both
+    /// cases the record goes to the dead letter queue, if there is one.
     fn skip(&self, failure: &Failure, consumed: &ConsumedRecord, events: &mut Vec<Event>) -> Result<()> {
         let ConsumedRecord { partition, offset, timestamp, key, value, headers } = consumed.clone();
         let TopicPartition { topic, partition } = partition;
@@ -244,8 +244,9 @@ impl SinkPipeline {
         Ok(())
     }
 
-    /// Sets a partition's start offset. If its topic was recreated, closes and reopens it in the
-    /// task.
+    /// Records the offset from which the sink task consumes `partition`, unless it has a position
+    /// already. If the topic was recreated, the task first closes and reopens the partition, and
+    /// the old position is discarded.
     fn set_start_offset(&mut self, partition: TopicPartition, offset: i64, topic: &TopicInfo) -> Result<()> {
         let before = self.context.topics().insert(partition.clone(), topic.clone());
         if before.is_some_and(|before| before.id != topic.id) {
@@ -257,8 +258,8 @@ impl SinkPipeline {
         Ok(())
     }
 
-    /// Applies the error policy to a record that the task reported as bad, ignoring repeated
-    /// reports.
+    /// Handles a record that the sink task has reported as bad, by skipping it or failing, as the
+    /// error policy says. Repeated reports of the same record are ignored.
     fn report(
         &mut self,
         consumed: &ConsumedRecord,
@@ -294,8 +295,8 @@ impl SinkPipeline {
         if self.take_requests(events)? { self.flush(None, events) } else { Ok(()) }
     }
 
-    /// Carries out the requests that the sink task has made through its context, such as seeks and
-    /// pauses. A commit is left to the caller: the result says whether one was requested.
+    /// Carries out the sink task's requests, such as seeks and pauses. Returns whether the task
+    /// asked for an offset commit, which the caller must perform.
     fn take_requests(&mut self, events: &mut Vec<Event>) -> Result<bool> {
         let mut wants_commit = false;
         for request in self.context.take_requests() {

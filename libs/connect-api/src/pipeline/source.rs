@@ -195,7 +195,8 @@ impl SourcePipeline {
         ProducedRecord { topic, partition: None, timestamp, key, value, headers }
     }
 
-    /// Adds one polled record's result and source offset to the batch being built.
+    /// Adds a polled source record and its source offset to the batch being built. `produced` is
+    /// what to write to Kafka, or `None` if the record was dropped.
     fn add(&mut self, produced: Option<ProducedRecord>, fate: RecordOutcome, offset: Option<SourceOffset>) {
         self.receipt.fates.push(if produced.is_some() { fate } else { RecordOutcome::Dropped });
         self.receipt.bytes += RECORD_OVERHEAD_BYTES + produced.as_ref().map_or(0, ProducedRecord::size);
@@ -207,8 +208,8 @@ impl SourcePipeline {
         }
     }
 
-    /// Appends the current batch to `events` for the worker. An empty batch is skipped, unless
-    /// `boundary` ends a transaction.
+    /// Hands the source task's accumulated records to the worker, as one batch appended to
+    /// `events`. An empty batch is skipped, unless `boundary` commits or aborts a transaction.
     fn send(&mut self, boundary: Option<Boundary>, events: &mut Vec<Event>) {
         if self.receipt.fates.is_empty() && self.batch.offsets.is_empty() && boundary.is_none() {
             return;

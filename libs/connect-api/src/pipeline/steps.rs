@@ -13,8 +13,8 @@ use crate::{
     TransformPlugin,
 };
 
-/// A task's configured transforms and converters. If the task runs in a separate plugin process,
-/// those that run in that process are removed from here.
+/// The transforms and converters that the worker applies to a task's records. Any that run beside
+/// the task in a separate plugin process are left out.
 #[derive(Debug)]
 pub struct Steps {
     pub(crate) transforms: Vec<TransformStep>,
@@ -30,8 +30,9 @@ impl Steps {
         self.set_default("ignore.default.for.nullables", "true");
     }
 
-    /// Tells the JSON converter to read a schemaless number as a decimal if a double would round
-    /// it. Does nothing if there are transforms, since they expect doubles.
+    /// Preserves the precision of schemaless JSON numbers, by having the converter use a decimal
+    /// where a double would round. Does nothing if the pipeline has transforms, since they expect
+    /// doubles.
     pub fn keep_digits(&mut self) {
         if self.transforms.is_empty() {
             self.set_default(crate::converters::KEEP_DIGITS, "true");
@@ -53,18 +54,18 @@ impl Steps {
         self.set_default(crate::transforms::KEEP_TRUNCATES, "true");
     }
 
-    /// Removes the header converter inherited from the worker, so that the task gets header values
-    /// as raw bytes. The default converter would read `007` as 7. One that the connector names
-    /// itself is kept.
+    /// Makes the task receive header values as raw bytes, unless the connector configures its own
+    /// header converter. The worker's default converter would alter them, for example reading `007`
+    /// as 7.
     pub fn keep_header_bytes(&mut self) {
         self.converters[2].take_if(|step| step.is_inherited);
     }
 }
 
 impl Catalogue {
-    /// Predicts the topic to which the transforms of `config` route each of `topics`, by running a
-    /// dummy record with a bytes value through them. An entry is `None` if that record is dropped.
-    /// A transform that is unknown or fails is assumed to keep the topic.
+    /// Predicts the topic to which the transforms in `config` route each of `topics`, by passing a
+    /// dummy record through them. An entry is `None` if that record is dropped. Transforms that are
+    /// unknown, or fail on the dummy's bytes value, are skipped.
     pub fn destinations(
         &self,
         config: &Properties,
@@ -113,7 +114,8 @@ impl<F: ?Sized> Step<Plugin<F>> {
         format!("{}{name}", self.prefix)
     }
 
-    /// Returns the key that names the plugin's class.
+    /// Returns the configuration key that sets the plugin's class, such as `value.converter` or
+    /// `transforms.x.type`.
     pub(crate) fn class_key(&self) -> String {
         match self.prefix.strip_suffix(".converter.") {
             Some(part) if !part.contains('.') => format!("{part}.converter"),
@@ -121,9 +123,9 @@ impl<F: ?Sized> Step<Plugin<F>> {
         }
     }
 
-    /// Adds this plugin's prefix to the configuration key that an error names, so that the user
-    /// knows which key to change. A permanent error without a key gets the key that sets the
-    /// plugin's class.
+    /// Makes a plugin's error name the full configuration key that the user should fix, such as
+    /// `transforms.mask.fields` instead of `fields`. A permanent error that names no key is
+    /// attributed to the key that selects the plugin's class.
     pub(crate) fn with_config_key(&self, error: Error) -> Error {
         let mut error = error.below(&self.prefix);
         if error.is_permanent() {
@@ -138,8 +140,8 @@ impl<F: ?Sized> Step<Plugin<F>> {
         error
     }
 
-    /// Wraps an error of this plugin as a record's failure at `stage`, naming the plugin's class
-    /// and the configuration key to change.
+    /// Converts this plugin's error into a report that a record failed at `stage` of the pipeline.
+    /// The report names the plugin's class and the configuration key that the user should change.
     fn failure(&self, stage: Stage, error: Error) -> Box<Failure> {
         Box::new(Failure {
             stage,
@@ -282,8 +284,8 @@ impl ConditionalTransform {
 }
 
 impl Conversion {
-    /// Instantiates the converter that `step` configures, if any, for the part of a record that
-    /// `role` names.
+    /// Creates the pipeline stage that converts one part of a record, such as its key or value, as
+    /// `role` says. `step` holds the converter plugin and its settings, if there is one.
     fn new(role: Role, step: Option<Step<ConverterPlugin>>, context: &Context) -> Result<Self> {
         let converter = step.map(|step| match step.plugin.create(&step.settings, role, context) {
             Ok(converter) => Ok((step, converter)),

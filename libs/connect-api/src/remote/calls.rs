@@ -6,7 +6,8 @@ use crate::context::Request;
 use crate::pipeline::Failure;
 use crate::{ConfigKey, Error, Properties, Role, SourceOffset, TopicPartition};
 
-/// A call from the worker to a plugin process. Each variant describes its body and reply, if any.
+/// A remote procedure call from the Connect worker to a plugin process, such as validating a
+/// configuration or polling a task.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "call", rename_all = "snake_case")]
 pub(super) enum Call {
@@ -114,9 +115,9 @@ pub(super) enum Call {
     },
 }
 
-/// The JSON part of a plugin process's reply to a call. It holds the call's result or error. It
-/// also carries the requests that the plugin has made, and the bad records that it has reported,
-/// since its last reply.
+/// The JSON part of an external plugin process's reply to a call from the worker, with the result
+/// or error. The plugin's own requests and reports of bad records since its last reply are sent
+/// along in it.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Reply {
@@ -163,7 +164,7 @@ pub(super) enum PluginKind {
     HeaderConverter,
 }
 
-/// A plugin's class and configuration keys, as its process reports them.
+/// An external Connect plugin's description of itself: its kind, class and configuration keys.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Described {
     pub(super) kind: PluginKind,

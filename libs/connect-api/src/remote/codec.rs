@@ -225,8 +225,8 @@ impl Encoder {
         self.bytes(text.map(str::as_bytes));
     }
 
-    /// Writes the length of a list as an `i32`. An overflow is harmless, since such a frame is
-    /// refused for its size.
+    /// Writes a list's length as an `i32`. The cast is unchecked, since a list too long for an
+    /// `i32` would exceed the frame size limit anyway.
     fn count(&mut self, count: usize) {
         self.body.put_i32(count as i32);
     }
@@ -243,6 +243,8 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
+    /// Creates a decoder of the records, values and schemas in a message from the Java plugin
+    /// process.
     pub(super) fn new(body: Bytes) -> Self {
         Self { body, ..Self::default() }
     }
@@ -304,8 +306,8 @@ impl Decoder {
         self.list(|this| Ok((this.text()?.unwrap_or_default().to_string(), this.bytes()?)))
     }
 
-    /// Decodes the partition and offset of each produced record, with `None` for one that was not
-    /// written.
+    /// Decodes a list that tells at which partition and offset each record was written to Kafka. An
+    /// entry is `None` if its record was not written.
     pub(super) fn written(&mut self) -> Result<Vec<Option<Written>>> {
         self.list(|this| {
             let (partition, offset) = (this.body.try_get_i32()?, this.body.try_get_i64()?);
@@ -324,7 +326,8 @@ impl Decoder {
         Ok(Record { topic, partition, offset, key, value, timestamp, headers })
     }
 
-    /// Decodes a value with its schema, which may be a reference to an earlier one.
+    /// Decodes a Connect value and its schema. A schema is sent in full the first time, and by its
+    /// number after that.
     pub(super) fn data(&mut self) -> Result<SchemaAndValue> {
         let schema = match self.body.try_get_i32()? {
             NO_SCHEMA => None,

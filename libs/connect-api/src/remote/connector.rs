@@ -116,8 +116,8 @@ impl RemoteConnector {
         HostedSteps { transforms, converters }
     }
 
-    /// Returns the class and settings with which the plugin process can run a transform, predicate
-    /// or converter itself, or `None` if that process lacks the class.
+    /// Describes a transform, predicate or converter so that it can run in the connector's plugin
+    /// process instead of in the worker. Returns `None` if that process lacks the class.
     fn hosted_step<F: ?Sized>(&self, kind: PluginKind, step: &Step<Plugin<F>>) -> Option<HostedStep> {
         let class = Class { name: step.plugin.class.clone(), version: step.plugin.version.clone() };
         let is_there = self.classes.iter().any(|known| known.0 == kind && known.1 == class.name);

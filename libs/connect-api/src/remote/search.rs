@@ -56,8 +56,9 @@ impl ScanResult {
         }
     }
 
-    /// Scans a folder recursively, or records a file if it needs a JVM or is a plugin executable.
-    /// `depth` counts the levels below the entry of `plugin.path`.
+    /// Searches `path` recursively for Connect plugins, and records plugin executables and the
+    /// first Java file (`.jar`, `.zip` or `.class`). `depth` is how far `path` lies below its
+    /// `plugin.path` entry.
     fn try_visit(&mut self, path: &Path, depth: usize) -> io::Result<()> {
         let metadata = fs::metadata(path)?;
         if metadata.is_dir() && depth < DEPTH_MAX {
@@ -80,9 +81,9 @@ impl ScanResult {
     }
 }
 
-/// Returns whether an executable is a Connect plugin, which means that its bytes contain the usage
-/// text of `serve`. The file is not run, since it may be any other program. The text is assembled
-/// at run time, so that the worker's own binary does not match.
+/// Tells whether a file is a Connect plugin, without running what may be an unrelated program. It
+/// searches the file for a phrase from the usage text that every plugin embeds. The phrase is
+/// assembled at run time, so that the worker's own binary does not match.
 fn is_plugin_executable(path: &Path) -> io::Result<bool> {
     let mark = ["This program is", "a plugin of Ottla's Connect"].join(std::hint::black_box(" "));
     let (mut file, mut window) = (File::open(path)?, Vec::new());

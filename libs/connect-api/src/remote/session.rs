@@ -36,12 +36,13 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Asks the process which plugins it provides.
+    /// Asks an external plugin process, such as a JVM, which Connect plugins it provides.
     pub(super) fn describe(process: &Arc<Process>) -> Result<Vec<Described>> {
         Self::connect(process, &Self::empty_context())?.call(&Call::Describe)
     }
 
-    /// Makes a single call on a new connection, with a timeout of [`STOP_TIMEOUT`].
+    /// Makes one call to the plugin process on a new connection. It gets as long to respond as a
+    /// stopping plugin does, [`STOP_TIMEOUT`].
     pub(super) fn call_with_timeout<T: DeserializeOwned>(process: &Arc<Process>, call: &Call) -> Result<T> {
         let context = Self::empty_context();
         context.set_stopping();
@@ -79,9 +80,9 @@ impl Session {
         Ok(Self { process: process.clone(), socket, context: context.clone(), encoder, decoder })
     }
 
-    /// Sends a call to the plugin's process and waits for the result. The call's body is taken from
-    /// `self.encoder`, and the reply's body is left in `self.decoder`. Requests that the plugin
-    /// made are queued on the context.
+    /// Sends a call to the plugin's process and waits for the result. Encode any records to send
+    /// with the session's encoder beforehand, and read any returned ones from its decoder
+    /// afterwards. The plugin's own requests to the worker are queued on its context.
     pub(super) fn call<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T> {
         let sent = frame::write(&self.socket, call, &self.encoder.body);
         self.encoder.body.clear();
@@ -107,7 +108,8 @@ impl Session {
         }
     }
 
-    /// Decodes the plugin's report of a bad record and queues it on the context.
+    /// Passes a sink plugin's report of an errant record on to the Connect worker, through the
+    /// task's context.
     fn report(&self, Report { partition, offset, consumed, copy, failure }: Report) -> Result<()> {
         let bytes = |text| BASE64_STANDARD.decode(text).map(Into::into).map_err(Error::failed);
         self.context.request(match (consumed, copy) {

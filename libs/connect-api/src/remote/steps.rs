@@ -22,7 +22,8 @@ pub(super) fn transform(process: Arc<Process>, class: Class, definition: ConfigD
     plugin.with_version(version)
 }
 
-/// Builds a predicate plugin whose instances forward each test to `class` in the plugin process.
+/// Wraps `class`, a Connect predicate hosted in the external plugin `process`, as a local plugin.
+/// Each record is tested by a call to that process.
 pub(super) fn predicate(process: Arc<Process>, class: Class, definition: ConfigDef) -> PredicatePlugin {
     let Class { name, version } = class.clone();
     let plugin = PredicatePlugin::new(name, definition, move |config, context| {

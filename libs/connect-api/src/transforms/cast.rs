@@ -56,6 +56,8 @@ pub(super) struct Cast {
 }
 
 impl Cast {
+    /// Creates Connect's `Cast` transform from its `spec` setting. Fails if a cast of the whole
+    /// value is combined with any other cast.
     pub(super) fn new(config: &Config) -> Result<Self> {
         let (mut whole, mut fields) = (None, Vec::<(String, Type)>::new());
         for (field, target) in config.list("spec").iter().flat_map(|item| parse(item)) {
@@ -196,8 +198,8 @@ pub(super) fn from_integer(number: i64, target: Type) -> Value {
     }
 }
 
-/// Casts a float to the `target` type. For an integer type, it saturates to an `i32`, or to an
-/// `i64` for `Int64`. A narrower type then keeps the low bits.
+/// Casts a float to the `target` type as Java does. `Int32` and `Int64` saturate. `Int8` and
+/// `Int16` take the low bits of the `Int32` result.
 fn from_float(number: f64, target: Type) -> Value {
     match target {
         Type::Float32 => Value::Float32(number as f32),

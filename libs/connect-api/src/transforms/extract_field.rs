@@ -6,6 +6,7 @@ use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, SchemaAndValue,
 
 const PURPOSE: &str = "field extraction";
 
+/// Defines the settings of the `ExtractField` transform.
 pub(super) fn definition() -> ConfigDef {
     let syntax =
         ConfigKey::string("field.syntax.version").default("V1").one_of(&["V1", "V2"]).high().doc(
@@ -22,6 +23,8 @@ pub(super) struct ExtractField {
 }
 
 impl ExtractField {
+    /// Creates the `ExtractField` transform from its settings. Unless `field.syntax.version` is
+    /// `V1`, `field` is a path into nested fields, and an unclosed backtick in it is an error.
     pub(super) fn new(config: &Config) -> Result<Self> {
         let text = config.string("field");
         let path = match config.string("field.syntax.version") {

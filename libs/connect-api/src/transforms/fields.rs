@@ -47,7 +47,8 @@ pub(super) struct NullReplacement(pub(super) bool);
 impl NullReplacement {
     const KEY: &str = "replace.null.with.default";
 
-    /// Defines the setting that decides whether null fields take their defaults.
+    /// Defines the transform's setting that decides whether a null field is replaced with its
+    /// schema's default value.
     pub(super) fn key() -> ConfigKey {
         ConfigKey::boolean(Self::KEY).default(true).doc("Whether a field that is null counts as its default.")
     }
@@ -128,8 +129,8 @@ pub(super) fn require_map(value: Value, purpose: &str) -> Result<Vec<(Value, Val
     Ok(entries)
 }
 
-/// The fields of a schemaless key or value that a transform edits. Their order is the one that Java
-/// 17's `HashMap` would give them.
+/// The fields of a schemaless record key or value, while a transform edits them. They are ordered
+/// as in Java 17's `HashMap`, so that the output matches Kafka Connect's.
 pub(super) struct SchemalessMap {
     entries: Vec<(Value, Value)>,
     capacity: usize,
@@ -144,7 +145,8 @@ impl SchemalessMap {
         Ok(Self { entries, capacity })
     }
 
-    /// Builds a map like Java's `new HashMap<>(capacity)` followed by a `put` of each entry.
+    /// Builds a map of `entries` that iterates in the same order as Java's `new
+    /// HashMap<>(capacity)` would. A transform's output then has the same field order as in Kafka.
     pub(super) fn with_capacity(capacity: usize, entries: Vec<(Value, Value)>) -> Self {
         Self { entries: java::linked_hash_map(entries), capacity }
     }

@@ -17,6 +17,8 @@ impl InsertHeader {
             .define(literal.doc("Its value, which gets the narrowest type that the text can be."))
     }
 
+    /// Creates the transform that adds a fixed header to each record, from the settings `header`
+    /// and `value.literal`.
     pub(super) fn new(config: &Config) -> Result<Self> {
         let data = parse_string(config.string("value.literal"));
         Ok(Self(Header { key: config.string("header").to_owned(), data }))
@@ -40,6 +42,7 @@ impl DropHeaders {
             .define(name_list_key("headers").non_empty().high().doc("The names of the headers to remove."))
     }
 
+    /// Creates the transform that removes the record headers listed in the `headers` setting.
     pub(super) fn new(config: &Config) -> Result<Self> {
         Ok(Self(config.list("headers").to_vec()))
     }

@@ -28,6 +28,7 @@ enum Source {
     Static,
 }
 
+/// Defines the configuration keys of the `InsertField` transform.
 pub(super) fn definition() -> ConfigDef {
     let keys = KEYS.into_iter().map(|(key, _, what)| {
         let doc = format!("The name of a field for {what}. It is optional, unless the name ends with !.");

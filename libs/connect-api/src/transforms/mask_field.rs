@@ -9,6 +9,7 @@ use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Schema, SchemaA
 
 const PURPOSE: &str = "mask fields";
 
+/// Defines the configuration keys of the `MaskField` transform.
 pub(super) fn definition() -> ConfigDef {
     let replacement = ConfigKey::string("replacement").optional().non_empty().low();
     ConfigDef::new()

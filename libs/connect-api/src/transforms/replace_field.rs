@@ -46,6 +46,8 @@ struct Rules {
 }
 
 impl ReplaceField {
+    /// Creates the `ReplaceField` transform from its `exclude`, `include` and `renames` settings.
+    /// The old names `blacklist` and `whitelist` are accepted too.
     pub(super) fn new(config: &Config) -> Result<Self> {
         // Accept the old key names too. Kafka 4 ignores them, and keeps fields meant to be dropped.
         let names = |new, old| match config.list(new) {
@@ -119,8 +121,9 @@ impl Selection {
         Self::new(schema, |name| names.iter().all(|dropped| dropped != name).then(|| name.into()))
     }
 
-    /// Builds a struct of the selected fields from all field values of the original. Fails if a
-    /// required field is null.
+    /// Builds the output struct of the `ReplaceField` transform, keeping only the selected fields.
+    /// `values` holds every field value of the input struct, in order. Fails if a required field is
+    /// null.
     pub(super) fn apply(self, mut values: Vec<Value>) -> Result<SchemaAndValue> {
         let mut is_kept = self.is_kept.iter();
         values.retain(|_| is_kept.next() == Some(&true));

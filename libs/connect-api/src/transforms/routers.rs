@@ -58,6 +58,8 @@ impl RegexRouter {
             .define(replacement.doc("The new name, in which $1 and ${name} stand for groups."))
     }
 
+    /// Creates the `RegexRouter` transform, which renames a record's topic by the configured regex
+    /// and replacement.
     pub(super) fn new(config: &Config) -> Result<Self> {
         Self::with_keys(config, "regex", "replacement")
     }
@@ -116,6 +118,8 @@ fn replacement_error(replacement: &str, regex: &str, groups: usize) -> Option<&'
     None
 }
 
+/// The Connect transform that routes each record to a topic named after its original topic and its
+/// timestamp.
 pub(super) struct TimestampRouter {
     topic_format: String,
     pattern: TimePattern,

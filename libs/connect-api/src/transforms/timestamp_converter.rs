@@ -143,12 +143,14 @@ impl PartTransform for TimestampConverter {
 }
 
 impl Conversion {
-    /// Returns the schema of `target.type`, which is optional if `source` is.
+    /// Returns the schema of a converted timestamp, as the `target.type` setting selects. It is
+    /// optional if the original schema `source` is.
     fn schema(&self, source: &Schema) -> Schema {
         self.target.clone().with_optional(source.is_optional())
     }
 
-    /// Converts a value that has a schema. An unsupported schema fails even if the value is null.
+    /// Converts a timestamp that has a Connect schema to the target type. Fails if the schema
+    /// cannot represent a timestamp, even if the value is null.
     fn typed(&self, schema: &Schema, value: &Value) -> Result<Value> {
         if !matches!(schema.kind(), Type::String | Type::Int64)
             && matches!(schema.logical(), None | Some(Logical::Decimal))

@@ -18,11 +18,14 @@ pub(super) struct HoistField {
 }
 
 impl HoistField {
+    /// Defines the configuration keys of the `HoistField` transform.
     pub(super) fn definition() -> ConfigDef {
         ConfigDef::new()
             .define(ConfigKey::string("field").doc("The only field of the struct or map that is made."))
     }
 
+    /// Creates the transform that wraps a whole key or value in one field, named by the `field`
+    /// setting.
     pub(super) fn new(config: &Config) -> Result<Self> {
         Ok(Self { name: config.string("field").into(), schemas: SchemaCache::default() })
     }
@@ -106,6 +109,7 @@ pub(super) struct ValueToKey {
 }
 
 impl ValueToKey {
+    /// Defines the settings of the `ValueToKey` transform.
     pub(super) fn definition() -> ConfigDef {
         let fields = name_list_key("fields")
             .non_empty()

@@ -10,7 +10,8 @@ use ottla_base::time::Instant;
 
 use crate::job::Job;
 
-/// A worker in the new generation, with the jobs to assign to it and to revoke from it.
+/// A Connect worker during a rebalance, with the connectors and tasks that it runs, gains and
+/// loses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WorkerLoad {
     pub(crate) member_id: String,
@@ -76,9 +77,10 @@ impl Assignor {
         self.waits_until.map_or(0, |until| until.ms_since(now).max(1))
     }
 
-    /// Reserves the unassigned connectors and tasks in `free` for their previous workers, for up to
-    /// `delay_max_ms`. A worker that has rejoined gets its own back. Those of absent workers are
-    /// removed from `free` and returned, each with its worker's URL.
+    /// Delays reassigning the connectors and tasks of departed workers for up to `delay_max_ms`, in
+    /// case those workers return. Such jobs are taken out of `free`, the unassigned set. A worker
+    /// that is back in `shares` regains its jobs. Returns the jobs that still wait, each with its
+    /// worker's URL.
     fn keep_for_departed(
         &mut self,
         now: Instant,
@@ -105,19 +107,20 @@ impl Assignor {
 }
 
 impl WorkerLoad {
-    /// Counts the connectors and tasks assigned to this worker for which `is_meant` is true.
+    /// Counts this worker's connectors and tasks that match the predicate `is_meant`.
     fn load(&self, is_meant: &impl Fn(&Job) -> bool) -> usize {
         self.jobs.iter().filter(|job| is_meant(job)).count()
     }
 
-    /// Adds a job to the worker's share, as newly assigned.
+    /// Adds `job`, a connector or task, to this worker's load as newly assigned.
     fn take(&mut self, job: Job) {
         self.assigned.insert(job.clone());
         self.jobs.insert(job);
     }
 
-    /// Revokes this worker's connectors or tasks in excess of `quota`, counting only those that
-    /// `is_meant` selects. It begins with the connector that has the most tasks on this worker.
+    /// Revokes jobs (connectors or tasks) to bring this worker down to `quota` of them. Only jobs
+    /// that pass the filter `is_meant` are considered. It begins with the connector that has the
+    /// most tasks on this worker.
     fn revoke_excess(&mut self, quota: usize, is_meant: &impl Fn(&Job) -> bool) {
         let mut ranks = BTreeMap::new();
         let mut ranked: Vec<(usize, Job)> = Vec::new();
@@ -134,9 +137,9 @@ impl WorkerLoad {
     }
 }
 
-/// Returns how many of `total` connectors or tasks each worker should run, divided evenly. The
-/// remainder goes to the workers that already run the most, so that few have to move. `is_meant`
-/// selects the kind of job that is being divided.
+/// Divides `total` connectors or tasks evenly, and returns the count for each worker in `shares`.
+/// The remainder goes to the workers that already run the most, so that few jobs move. `is_meant`
+/// tells whether a job is of the kind being divided.
 fn quotas(shares: &[WorkerLoad], total: usize, is_meant: &impl Fn(&Job) -> bool) -> Vec<usize> {
     let count = shares.len().max(1);
     let mut quotas = vec![total / count; shares.len()];
@@ -146,9 +149,9 @@ fn quotas(shares: &[WorkerLoad], total: usize, is_meant: &impl Fn(&Job) -> bool)
     quotas
 }
 
-/// Assigns each connector or task in `jobs` to a worker below its quota, preferring the one with
-/// the fewest tasks of the same connector. `is_meant` selects which of a worker's existing jobs
-/// count towards its load.
+/// Assigns each of `jobs` to a worker that is below its quota, spreading a connector's tasks across
+/// workers. Connectors and tasks are balanced separately, and `is_meant` selects which of the two
+/// kinds counts as load.
 fn distribute<'a>(
     jobs: impl Iterator<Item = &'a Job>,
     shares: &mut [WorkerLoad],

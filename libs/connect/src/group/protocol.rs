@@ -31,7 +31,8 @@ pub(crate) struct Member {
     pub(crate) last: Option<Assignment>,
 }
 
-/// The assignment that the leader sends to one worker. It lists only the changes.
+/// The connectors and tasks that the Connect group's leader tells one worker to start or stop. It
+/// lists only the changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub(crate) has_failed: bool,
@@ -47,6 +48,7 @@ pub(crate) struct Assignment {
 impl Protocol {
     pub(crate) const ALL: [Self; 2] = [Self::Sessioned, Self::Compatible];
 
+    /// Returns the rebalance protocol's name, as in `connect.protocol`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Compatible => "compatible",
@@ -54,6 +56,7 @@ impl Protocol {
         }
     }
 
+    /// Looks up a Connect rebalance protocol by its name, ignoring case.
     pub(crate) fn by_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }
@@ -91,6 +94,7 @@ impl Member {
 }
 
 impl Assignment {
+    /// Encodes a Connect worker's assignment of connectors and tasks, for SyncGroup.
     pub(crate) fn encode(&self, protocol: Protocol) -> Bytes {
         let mut output = Vec::new();
         output.put_i16(protocol as i16);
@@ -104,6 +108,8 @@ impl Assignment {
         output.into()
     }
 
+    /// Decodes a Connect worker's assignment of connectors and tasks from a SyncGroup response.
+    /// Returns `None` if it is malformed.
     pub(crate) fn decode(mut input: &[u8]) -> Option<Self> {
         input.try_get_i16().ok()?;
         Some(Self {

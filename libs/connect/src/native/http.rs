@@ -34,6 +34,8 @@ pub(super) struct RestServer {
 }
 
 impl RestServer {
+    /// Opens the listeners of the Connect worker's REST API, and works out the URL that it
+    /// advertises to other workers.
     pub(super) async fn bind(keys: &Keys) -> Result<Self, String> {
         let mut keys = keys.clone();
         // An advertised worker listens on all interfaces.
@@ -88,9 +90,9 @@ struct Named {
     name: String,
 }
 
-/// Authorises an HTTP request, logs any change for auditing, and converts it to a worker's
-/// `Request`. The request is marked as restricted if the server authenticates its callers
-/// (`has_logins`), or if the caller is on another machine.
+/// Authorises an HTTP request, and converts it to a Connect worker's `Request`. Requests that
+/// change something are logged for auditing. If the server requires logins (`has_logins`) or the
+/// caller is remote, the request may name only files below `ottla.connect.file.roots`.
 async fn authorize_request(
     caller: &Caller,
     head: &Parts,
@@ -116,8 +118,9 @@ async fn authorize_request(
     Ok(request)
 }
 
-/// Reduces each error `trace` in a status response to where the failure occurred, since plugins and
-/// databases quote records in their errors. Returns `false` if there is no trace.
+/// Redacts each error `trace` in a connector status response, keeping only where the failure
+/// occurred. Errors may quote record contents, which not every caller may see. Returns whether
+/// there was any trace.
 fn shorten_traces(json: &mut Json) -> bool {
     if let (true, Some(trace)) = (json["worker_id"].is_string(), json["trace"].as_str()) {
         let place = place_of_failure(trace).unwrap_or("It has failed");

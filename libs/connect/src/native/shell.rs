@@ -118,8 +118,9 @@ impl Shell {
         }
     }
 
-    /// Drains `messages` into the worker and ticks it. Returns the effects to carry out, and the
-    /// time of the next tick.
+    /// Advances the Connect worker's state machine, after feeding it the queued `messages`. Returns
+    /// the effects to carry out and the time of the next tick. `started` is the origin of the
+    /// worker's clock.
     fn tick(
         &mut self,
         started: Instant,

@@ -18,7 +18,8 @@ use crate::worker::{Surroundings, provider_paths};
 /// The maximum size of a config provider's file, which is read on the worker's thread.
 const PROVIDED_BYTES_MAX: u64 = 8 << 20;
 
-/// The config providers, file system and randomness of the real host.
+/// A Connect worker's access to config providers, files and randomness when it runs on a real
+/// machine rather than in a simulation.
 pub(super) struct HostEnvironment {
     providers: Providers,
     has_providers: bool,
@@ -101,7 +102,8 @@ pub(super) fn write_offset_file(path: &str, bytes: &[u8]) -> io::Result<()> {
     File::open(path.parent().filter(|folder| folder != &Path::new("")).unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Returns the path with symlinks resolved, and the path of a temporary file beside it.
+/// Returns the two paths for replacing a file atomically: `path` with symlinks resolved, and a
+/// temporary file beside it.
 fn with_temp_path(path: &str) -> (PathBuf, PathBuf) {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.into());
     let draft = path.with_added_extension(format!("{}.tmp", std::process::id()));

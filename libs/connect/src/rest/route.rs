@@ -40,6 +40,7 @@ pub(crate) enum Query {
 }
 
 impl Request {
+    /// Returns the REST request's URL path, without the query string.
     pub(crate) fn path(&self) -> &str {
         self.target.split('?').next().unwrap_or_default()
     }

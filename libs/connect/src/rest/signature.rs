@@ -14,6 +14,7 @@ pub(crate) enum Algorithm {
 }
 
 impl Algorithm {
+    /// Returns the signature algorithm's Java name, such as `HmacSHA256`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Sha256 => "HmacSHA256",
@@ -22,6 +23,8 @@ impl Algorithm {
         }
     }
 
+    /// Looks up a request signature algorithm by its Java name, such as `HmacSHA256`, ignoring
+    /// case.
     pub(crate) fn by_name(name: &str) -> Option<Self> {
         [Self::Sha256, Self::Sha384, Self::Sha512]
             .into_iter()

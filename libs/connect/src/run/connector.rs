@@ -53,8 +53,8 @@ impl TaskConfigPublisher {
     }
 
     /// Stores the task configurations that the connector has generated, to be sent to the leader.
-    /// Values resolved by config providers are changed back to their placeholders, since they must
-    /// not reach the config topic.
+    /// Secrets resolved by config providers are changed back to their `${…}` placeholders, since
+    /// they must not reach the config topic.
     pub(super) fn take(&mut self, mut tasks: Vec<Properties>) {
         for (key, stored) in
             self.stored.iter().filter(|(key, stored)| self.expanded.get(*key) != Some(*stored))

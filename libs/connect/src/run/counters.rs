@@ -42,9 +42,8 @@ impl Counters {
         self.progress = string_hash(&format!("{offsets:?}")) as u64;
     }
 
-    /// Returns the counters to show in a task's status: `skipped` and the named counters, except
-    /// that of filtered records. Zeros are left out, so the status matches Java's as long as all
-    /// records are delivered.
+    /// Returns the non-zero counters to show in a task's status, such as skipped records but not
+    /// filtered records. A task that delivers every record thus has the same status as in Java.
     pub(crate) fn status_counters(&self) -> BTreeMap<String, u64> {
         let all = self.named.iter().chain([(&"skipped", &self.skipped)]);
         all.filter(|(name, count)| **name != FILTERED && **count > 0)
@@ -54,7 +53,8 @@ impl Counters {
 }
 
 impl RunContext<'_> {
-    /// Sets and logs the job's warning on `subject`. `None` clears it.
+    /// Sets a warning on this connector or task, and logs it if it has changed. `subject`
+    /// identifies the warning, so a new `text` replaces the old and `None` clears it.
     pub(super) fn set_warning(&mut self, subject: &str, text: Option<&str>) {
         let warnings = &mut self.counters.warnings;
         let before = warnings.remove(subject);

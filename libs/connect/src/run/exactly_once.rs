@@ -83,8 +83,8 @@ impl ExactlyOnceSource {
         })
     }
 
-    /// Drives the producer and its transaction, which is aborted after a failure. Returns whether
-    /// the task is idle.
+    /// Advances an exactly-once source task's writes and its transaction, aborting the transaction
+    /// after a failure. Returns true if no transaction is open and nothing remains to be sent.
     pub(super) fn tick(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) -> Result<bool> {
         self.outbox.receive(scope);
         let outcome = if self.is_broken { Ok(()) } else { self.advance(scope, flow) };
@@ -156,10 +156,10 @@ impl ExactlyOnceSource {
         self.status() == TransactionStatus::Open
     }
 
-    /// Commits the transaction if `transaction.boundary` says that it is due. Also commits early if
-    /// the task nears its limit of unacknowledged batches, since only a commit acknowledges them
-    /// and the task would stall. If the connector defines the boundaries, the task is allowed to
-    /// send more instead.
+    /// Commits the source task's transaction when `transaction.boundary` calls for it. It commits
+    /// early if the task nears its limit of unacknowledged batches, since only a commit
+    /// acknowledges them and the task would stall. With `transaction.boundary=connector` an early
+    /// commit is not allowed, so the task may send more batches instead.
     fn end_if_due(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) {
         let sent = &mut self.outbox.sent;
         let is_short_of_credit = sent.len() >= SOURCE_CREDIT_BATCHES / 2
@@ -202,8 +202,9 @@ impl ExactlyOnceSource {
         self.ending = Some((boundary, offsets));
     }
 
-    /// Reports an ended transaction's batches and offsets to the plugin. Fails if a commit ended in
-    /// an abort.
+    /// Tells the source task which of its records and source offsets were committed by the
+    /// transaction that has just ended. Fails if the transaction was meant to commit but was
+    /// aborted.
     fn report_transaction(
         &mut self,
         scope: &mut RunContext<'_>,

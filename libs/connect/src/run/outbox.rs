@@ -177,8 +177,9 @@ impl Outbox {
         boundary
     }
 
-    /// Takes the producer's delivery reports, and stores each written record's partition and
-    /// offset. A failed record counts as finished only if `skips` returns `true` for its report.
+    /// Processes the producer's delivery reports, noting the partition and offset of each written
+    /// record. `skips` decides whether a failed batch may be skipped. If not, its records stay
+    /// outstanding.
     pub(super) fn take_deliveries(&mut self, now: Instant, mut skips: impl FnMut(&BatchDelivery) -> bool) {
         for delivery in self.producer.take_batch_deliveries() {
             self.last_progress = now;
@@ -250,7 +251,8 @@ fn has_same_topic(one: &ProducedRecord, other: &ProducedRecord) -> bool {
     Arc::ptr_eq(&one.topic, &other.topic) || one.topic == other.topic
 }
 
-/// Sends records of one topic, and returns the id of the first.
+/// Sends `records`, which must all be for the same topic. Returns the id that the producer gave the
+/// first record, or `None` if there are no records.
 pub(super) fn produce(producer: &mut Producer, now: Now, records: &[ProducedRecord]) -> Option<RecordId> {
     let (topic, mut first, mut headers) = (Str::from(&*records.first()?.topic), None, Vec::new());
     for record in records {

@@ -51,8 +51,8 @@ enum Step {
 }
 
 impl Preparation {
-    /// Creates the initial state of the work that precedes a plugin's start: fencing earlier tasks,
-    /// setting up the dead letter queue and reading stored offsets.
+    /// Creates the state machine that prepares a connector or task to start. It will fence earlier
+    /// tasks, set up the dead letter queue and read stored offsets.
     pub(super) fn new(plan: RunConfig) -> Self {
         Self { plan, step: Step::Begin, producer: None }
     }
@@ -125,9 +125,9 @@ impl Preparation {
         })
     }
 
-    /// Returns the preparation step that follows the creation of the dead letter topic. A sink is
-    /// then done. An exactly-once source task fences earlier producers next, and any other source
-    /// reads its offsets.
+    /// Chooses the next step in starting a connector or task, once any dead letter topic exists. A
+    /// sink needs nothing more. An exactly-once source task fences its earlier producers, and any
+    /// other source reads its offsets.
     fn step_after_topic_creation(&self, scope: &mut RunContext<'_>) -> Result<Step> {
         match self.plan.kind {
             ConnectorKind::Sink => Ok(Step::Done(None)),
@@ -159,15 +159,15 @@ impl Preparation {
         keys.producer(scope.io, client, transactional_id).map_err(setting_error)
     }
 
-    /// Creates the reader of the connector's source offsets. Returns the next state of the startup,
-    /// which waits until they are read.
+    /// Starts reading the connector's stored source offsets. Returns the startup state that waits
+    /// for the read to finish.
     fn read_offsets(&self, scope: &mut RunContext<'_>) -> Result<Step> {
         let connector = (&*scope.job.connector, &self.plan.config);
         SourceOffsets::new(scope.io, scope.id, scope.settings, connector).map(Step::ReadingOffsets)
     }
 
-    /// Sends the command that starts the connector's or task's plugin. Returns the state that then
-    /// drives it as a connector, a sink, a source or an exactly-once source.
+    /// Tells the plugin host to start the prepared connector or task. Returns the state machine
+    /// that manages it from then on. `offsets` is `Some` only for a source task.
     fn start(&mut self, scope: &mut RunContext<'_>, offsets: Option<SourceOffsets>) -> Result<Phase> {
         let config = &self.plan.config;
         let job = match scope.job.task.zip(self.plan.task_config.take()) {
@@ -199,9 +199,9 @@ pub(super) fn transactional_id(scope: &RunContext<'_>) -> String {
     format!("{}-{}", scope.settings.exactly_once_group().unwrap_or_default(), scope.job)
 }
 
-/// Asks the Connect cluster's leader, with retries, to fence the transactional producers of the
-/// connector's earlier tasks. Returns `true` once that is done or unnecessary, and `false` if the
-/// caller must poll again.
+/// Asks the Connect leader to fence the transactional producers of the connector's earlier tasks.
+/// Returns `true` once that is done or unnecessary, and `false` if the caller must poll again. The
+/// last three arguments keep the retry state between calls.
 fn await_fencing(
     scope: &mut RunContext<'_>,
     is_asking: &mut bool,

@@ -150,9 +150,9 @@ impl Sink {
         }
     }
 
-    /// Drives the sink task's consumer and dead letter producer. Returns `true` if they have no
-    /// work to finish: either the plugin has not started, or the consumer is closed and no dead
-    /// letter is pending.
+    /// Drives the sink task's consumer and dead letter producer. Returns true if it is safe to drop
+    /// them. That holds before the task has started, and once the consumer is closed with no dead
+    /// letter pending.
     pub(super) fn tick(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) -> Result<bool> {
         if !flow.has_started {
             return Ok(true);
@@ -209,8 +209,9 @@ impl Sink {
         committed
     }
 
-    /// Warns of offsets that the consumer has skipped, and of topics that were recreated. Does
-    /// nothing while the plugin is still processing or flushing earlier records.
+    /// Warns that the sink task has missed records, because offsets were skipped or a topic was
+    /// recreated. The warning is put off while the plugin is still processing or flushing earlier
+    /// records.
     fn warn_of_gaps(&mut self, scope: &mut RunContext<'_>) {
         if self.puts > 0 || self.is_flushing {
             return;
@@ -287,8 +288,9 @@ impl Sink {
         }
     }
 
-    /// Passes fetched records to the plugin until `SINK_CREDIT_BATCHES` batches are in flight,
-    /// unless the task is paused or dead letters have piled up.
+    /// Passes fetched records to the sink plugin, with at most `SINK_CREDIT_BATCHES` batches in
+    /// flight. Passes nothing while the task is paused, or too much data is waiting for the dead
+    /// letter queue.
     fn put(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) {
         let is_congested = self
             .dead_letters
@@ -305,7 +307,8 @@ impl Sink {
         }
     }
 
-    /// Takes one batch of fetched records, bounded by `put_records` and roughly by `PUT_BYTES`.
+    /// Takes the fetched records for the sink task's next `put`. Stops at the task's limit on
+    /// records per call, or at roughly `PUT_BYTES` bytes.
     fn poll(&mut self, scope: &mut RunContext<'_>) -> Vec<ConsumedRecord> {
         let (mut records, mut bytes) = (Vec::<ConsumedRecord>::new(), 0);
         loop {

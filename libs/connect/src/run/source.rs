@@ -10,7 +10,8 @@ use super::{Lifecycle, RunContext};
 use crate::clients::delivery_error;
 use crate::source_offsets::SourceOffsets;
 
-/// The worker's side of an at-least-once source task.
+/// The state with which a Connect worker runs an at-least-once source task: it produces the task's
+/// records, and periodically saves their source offsets.
 #[derive(Clone)]
 pub(super) struct Source {
     pub(super) outbox: Outbox,
@@ -69,8 +70,8 @@ impl Source {
         Ok(())
     }
 
-    /// Acknowledges fully delivered batches to the plugin, in order. Fails if an undelivered record
-    /// may not be skipped.
+    /// Tells the source task, in order, which of its batches have been fully written to Kafka.
+    /// Fails if a record's delivery failed and the record may not be skipped.
     fn acknowledge(&mut self, scope: &mut RunContext<'_>) -> Result<()> {
         let mut failure: Option<Error> = None;
         self.outbox.take_deliveries(scope.io.monotonic_now(), |delivery| {
@@ -93,8 +94,9 @@ impl Source {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Tells the plugin when a save of its source offsets has finished. Then starts saving any new
-    /// offsets, if the flush interval has passed or the task is paused or ending.
+    /// Drives the saving of a source task's offsets, and notifies the plugin of each finished save.
+    /// New offsets are saved once the flush interval has passed, or when the task is paused or
+    /// ending.
     fn save(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) -> Result<()> {
         if !self.offsets.poll_save(scope.io, scope.stores).inspect_err(|_| self.saving = None)? {
             return Ok(());

@@ -123,8 +123,8 @@ impl ConfigStore {
         self.connectors.get(&job.connector)?.tasks.get(usize::try_from(job.task?).ok()?)
     }
 
-    /// Applies a config topic record. Returns `Err` for a malformed one, which is skipped as in
-    /// Java.
+    /// Applies a record of Connect's config topic. Returns a command if the record asks for a
+    /// restart or a new log level. `Err` means a malformed record, which is skipped as in Java.
     pub(crate) fn apply(
         &mut self,
         offset: i64,
@@ -193,9 +193,9 @@ impl ConfigStore {
         (connector.config, connector.version) = (config, self.offset);
     }
 
-    /// Applies a commit record, which makes `count` pending task configurations the connector's
-    /// current ones. If compaction has removed some, the connector has no tasks until it generates
-    /// them again. If the connector does not exist, they are dropped.
+    /// Activates the `count` task configurations of connector `name` when their commit record is
+    /// read from the config topic. If compaction has removed any, the connector has no tasks until
+    /// it generates new configurations. Configurations of an unknown connector are dropped.
     fn commit(&mut self, name: &str, count: i32) {
         let mut written: BTreeMap<Job, _> =
             self.uncommitted.extract_if(Job::connector_range(name), |_, _| true).collect();

@@ -84,13 +84,14 @@ impl InternalTopics {
         self.unsent_status.is_empty() && self.writer.is_idle()
     }
 
-    /// Returns whether a new write to the config topic may begin.
+    /// Tells whether a new write to the config topic may begin, because no earlier write is still
+    /// in progress.
     pub(super) fn takes_config(&self) -> bool {
         matches!(self.config, ConfigStep::Settled)
     }
 
-    /// Records whether this worker leads. A change fails any config write in flight, and has the
-    /// config topic read again.
+    /// Records whether this worker is the Connect group's leader. When that changes, any config
+    /// write in flight fails and the config topic is read again.
     pub(super) fn set_leading(&mut self, io: &mut Io, is_leading: bool) {
         if std::mem::replace(&mut self.is_leading, is_leading) != is_leading {
             self.give_up_write(io, Error::failed("The group's leader has changed."));
@@ -197,8 +198,8 @@ impl InternalTopics {
         Ok(())
     }
 
-    /// Starts reading the config topic to its end. Returns the `ReadingBack` state, which waits for
-    /// that read to finish.
+    /// Starts reading the config topic to its end, so that the worker sees all writes so far.
+    /// Returns the state that waits for that read.
     fn read_back(&mut self, io: &mut Io) -> ConfigStep {
         ConfigStep::ReadingBack(self.logs.read_to_end(io, Store::Config as usize))
     }

@@ -16,7 +16,8 @@ use crate::topics::{NewTopic, TopicCreation};
 
 const LATEST: i64 = -1;
 
-/// A reader of a set of compacted topics that also creates them, like Java's `KafkaBasedLog`.
+/// A reader of the compacted topics that hold a Connect worker's state, like Java's
+/// `KafkaBasedLog`. It creates any that are missing.
 #[derive(Clone)]
 pub(crate) struct Logs {
     admin: Client<AdminLoop>,
@@ -85,14 +86,15 @@ impl Logs {
         log.wanted
     }
 
-    /// Returns whether a read of the topic at `index` has reached the topic's end. `number`
-    /// identifies the read, and comes from `read_to_end`.
+    /// Tells whether the `read_to_end` call that returned `number` has finished. `index` selects
+    /// one of Connect's internal topics.
     pub(crate) fn has_read(&self, index: usize, number: u64) -> bool {
         self.logs[index].finished >= number
     }
 
-    /// Creates any of these Connect storage topics that are missing. Once all exist, passes each
-    /// newly read record to `take`, with the index of its topic.
+    /// Advances the reading of Connect's internal storage topics, first creating any that are
+    /// missing. The callback `take` receives each new record, with the index of its topic among
+    /// those being read.
     pub(crate) fn tick(&mut self, io: &mut Io, take: impl FnMut(usize, ConsumerRecord)) -> Result<()> {
         self.admin.receive(io);
         let outcome = self.create(io).and_then(|exist| if exist { self.read(io, take) } else { Ok(()) });
@@ -113,8 +115,8 @@ impl Logs {
         Ok(exist)
     }
 
-    /// Passes each fetched record to `take` with its topic's index. Then updates the pending
-    /// requests that wait for a topic to be read to its end.
+    /// Polls Connect's internal topics, passing each new record to `take` with the index of its
+    /// topic. Also advances any wait for a topic to be read to its end.
     fn read(&mut self, io: &mut Io, mut take: impl FnMut(usize, ConsumerRecord)) -> Result<()> {
         self.consumer.receive(io);
         self.consumer.poll_each(usize::MAX, |record| {
@@ -130,7 +132,8 @@ impl Logs {
     }
 }
 
-/// Returns an error if a consumer event is fatal.
+/// Converts a consumer's failure event, such as a corrupt batch or a missing offset, into a Connect
+/// error. Other events give `Ok`.
 pub(crate) fn check(event: ConsumerEvent) -> Result<()> {
     match event {
         ConsumerEvent::Fatal(error) => {
@@ -182,8 +185,9 @@ impl Log {
 }
 
 impl ReadToEnd {
-    /// Fetches the partitions' end offsets, and returns whether all are known. They include open
-    /// transactions, so a read waits for those to complete.
+    /// Polls for the end offsets of the topic's partitions, and returns true once all are known.
+    /// They are high watermarks rather than last stable offsets, so reading up to them waits for
+    /// open transactions to end.
     fn fetch_end_offsets(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>, topic: &Str) -> Result<bool> {
         let cluster = admin.session().cluster();
         let count = cluster.partition_count(topic);

@@ -83,8 +83,9 @@ impl ConnectorOffsets {
         partitions.map(|partition| SourceOffset { partition, offset: None }).collect()
     }
 
-    /// Encodes a source offset as a record, reusing the key's bytes if its partition is known. An
-    /// absent offset gives a tombstone.
+    /// Encodes a source connector's offset as a record for the offsets topic, or as a tombstone if
+    /// the offset is absent. A source partition that is already stored keeps its exact key bytes,
+    /// so that the new record replaces the old.
     pub(crate) fn entry(
         &self,
         connector: &str,

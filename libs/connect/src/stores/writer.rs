@@ -17,7 +17,8 @@ pub(crate) struct Writer {
     failures: Vec<(Str, RecordId, Error)>,
 }
 
-/// A handle to the records of one `Writer::write`.
+/// A handle for tracking the delivery of the records that one `Writer::write` call has sent to an
+/// internal Connect topic.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteHandle {
     topic: Str,
@@ -40,7 +41,8 @@ impl Writer {
         Ok(Self { producer: keys.producer(io, client, None).map_err(setting_error)?, failures: Vec::new() })
     }
 
-    /// Queues the entries for sending, and returns a handle to poll for their outcome.
+    /// Queues `entries` as records for `topic`, one of Connect's internal topics. Returns a handle
+    /// to poll for the outcome.
     pub(crate) fn write(
         &mut self,
         io: &mut Io,
@@ -53,8 +55,9 @@ impl Writer {
         WriteHandle { topic: topic.clone(), first, end: self.producer.flush_sent() }
     }
 
-    /// Returns a write's result, or `None` while it is in flight. The write is also reported as
-    /// failed if a later one to the same topic has failed. At worst, that causes a needless retry.
+    /// Returns the result of a write to one of Connect's internal topics, or `None` while it is in
+    /// flight. The result is conservative: a failure of a later write to the same topic fails this
+    /// write too. At worst, that causes a needless retry.
     pub(crate) fn outcome(&self, written: &WriteHandle) -> Option<Result<()>> {
         let failure =
             self.failures.iter().find(|(topic, id, _)| *topic == written.topic && *id >= written.first);
@@ -90,7 +93,8 @@ impl LeaderWriter {
         Ok(Self { owner, producer: producer.map_err(setting_error)?, transactional_id })
     }
 
-    /// Sends the entries in one transaction, and begins to commit it.
+    /// Produces `entries` to `topic` in one transaction, and starts the commit without waiting for
+    /// it.
     pub(crate) fn write(&mut self, io: &mut Io, topic: &Str, entries: Vec<Entry>) {
         self.producer.begin_transaction();
         entries.into_iter().for_each(|entry| _ = self.producer.send(io.now, entry.record(topic)));

@@ -29,9 +29,9 @@ pub(crate) fn provider_paths(value: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Worker {
-    /// Resolves the config providers' placeholders in a configuration, and refuses any path outside
-    /// `ottla.connect.file.roots`. It is used for REST callers who log in or are on another
-    /// machine.
+    /// Resolves the `${…}` config provider placeholders in a connector's configuration, refusing
+    /// file paths outside `ottla.connect.file.roots`. This keeps logged-in or remote REST callers
+    /// from reaching the worker's other files.
     pub(super) fn expand_restricted(&self, config: &Properties) -> Result<Properties> {
         let has_providers = ottla_part::common::PROVIDERS.is_set(&self.settings.keys);
         for (key, value) in config {
@@ -110,8 +110,9 @@ impl Worker {
         errors
     }
 
-    /// Checks that a client override is allowed by the worker's policy and has a valid value. Other
-    /// keys pass.
+    /// Validates `key` if it overrides a Kafka client setting, as `producer.override.acks` does.
+    /// The worker's override policy must allow it, and its value must be valid. Any other key is
+    /// accepted unchecked.
     fn check_override(&self, config: &Properties, key: &str) -> Result<()> {
         let Some((role, name)) =
             ClientRole::ALL.into_iter().find_map(|role| Some((role, role.strip_override_prefix(key)?)))

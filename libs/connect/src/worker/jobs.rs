@@ -78,8 +78,8 @@ impl Jobs {
         self.slots.is_empty()
     }
 
-    /// Tells whether this worker still runs a connector or task that `group` has not assigned to
-    /// it.
+    /// Tells whether this worker still runs a connector or task that is not in its assignment from
+    /// the Connect `group`.
     pub(super) fn runs_any_but(&self, group: &Group) -> bool {
         self.slots.iter().any(|(job, slot)| slot.run.is_some() && !group.has(job))
     }
@@ -141,9 +141,9 @@ impl Worker {
         self.sweep_statuses();
     }
 
-    /// Updates which connectors and tasks this worker should run, with each one's configuration
-    /// version and target state. Does nothing unless the configuration, the assignment or the
-    /// worker's state has changed.
+    /// Recomputes which connectors and tasks this worker should run, with each one's configuration
+    /// version and target state. It does not start or stop them. Does nothing unless the
+    /// configuration, the assignment or the worker's state has changed.
     fn assign_slots(&mut self) {
         let (config, group, is_stopping) =
             (&self.stores.state.config, self.group.as_ref(), self.is_stopping());
@@ -171,14 +171,14 @@ impl Worker {
         }
     }
 
-    /// Returns whether this worker is the group's leader and no other worker still runs a removed
-    /// connector or task. It is always true for a standalone worker.
+    /// Tells whether this worker may clean up after removed connectors and tasks: it leads the
+    /// group, and no other worker still runs any of them. Always true for a standalone worker.
     pub(super) fn leads_at_rest(&self) -> bool {
         self.group.as_ref().is_none_or(|group| group.leads_at_rest(&self.stores.state.config))
     }
 
-    /// Deletes the stored statuses of connectors and tasks that no longer exist, and the active
-    /// topics of such connectors. Only the leading worker does so.
+    /// Cleans the status store of connectors and tasks that no longer exist, including the records
+    /// of which topics those connectors used. Does nothing unless this worker is the leader.
     fn sweep_statuses(&mut self) {
         let (config, statuses) = (&self.stores.state.config, &self.stores.state.status);
         let state = (config.offset, statuses.changes, self.jobs.slots.len());
@@ -253,9 +253,9 @@ impl JobSlot {
         }
     }
 
-    /// Returns whether this connector or task should be started now. As a side effect, clears the
-    /// recorded failure of a stopped connector. A paused connector or task has its failure cleared
-    /// once its automatic restart is due.
+    /// Decides whether to start this connector or task now. Also clears a failure that will not
+    /// lead to a restart. That happens at once for a stopped connector, and for a paused connector
+    /// or task when its automatic restart falls due.
     fn is_due(&mut self, io: &mut Io, job: &Job) -> bool {
         let Some((_, state)) =
             self.wanted.filter(|(version, _)| self.run.is_none() && *version == self.version)
@@ -362,8 +362,8 @@ impl JobSlot {
         self.counters.failures += 1;
     }
 
-    /// Returns the connector's or task's state to report, or `None` to keep the last report. Also
-    /// clears its recorded failure once it has started again.
+    /// Works out which state of the connector or task to report. `None` means that the last report
+    /// stays. A successful restart clears the recorded failure.
     fn state(&mut self) -> Option<State> {
         let last = self.reported.as_ref().map(|status| status.state);
         match (&self.run, self.wanted) {
@@ -381,8 +381,9 @@ impl JobSlot {
         }
     }
 
-    /// Writes the job's status to the status store if it has changed, or if the stored one is
-    /// wrong.
+    /// Writes a connector's or task's status to Connect's status store when it changes. Also
+    /// corrects a stored status that differs, unless another worker has taken over in a later
+    /// `generation`.
     fn report(&mut self, io: &mut Io, stores: &mut Stores, job: &Job, (worker_id, generation): (&str, i32)) {
         let Some(state) = self.state() else { return };
         let trace = self.failure.as_ref().map(|failure| &failure.trace).filter(|_| state == State::Failed);

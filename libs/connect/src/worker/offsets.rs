@@ -47,8 +47,8 @@ enum OffsetsStep {
 }
 
 impl Worker {
-    /// Starts a request to read, alter or reset a connector's offsets. A change needs a stopped
-    /// connector.
+    /// Starts handling a REST request to read, alter or reset the offsets of the connector `name`.
+    /// Altering and resetting require the connector to be stopped.
     pub(super) fn begin_offsets(
         &mut self,
         id: Id,
@@ -178,9 +178,9 @@ impl Worker {
         Ok(StepOutcome::Wait)
     }
 
-    /// Reads a connector's stored offsets for a REST request, and returns `None` while that is in
-    /// progress. For a read request, the result is the stored offsets. Otherwise it is the offsets
-    /// to write: the caller's for an alteration, or tombstones for a reset.
+    /// Polls for the connector offsets that a REST request returns or writes. A read gets the
+    /// stored offsets, an alteration the offsets it supplied, and a reset a tombstone for each
+    /// stored offset. Returns `None` until the stored offsets have been read.
     fn read_offsets(&mut self, call: &mut OffsetsCall) -> Result<Option<Vec<SourceOffset>>, RestError> {
         let stored = match &mut call.side {
             OffsetsBackend::Source(source) => match source.read(&mut self.io, &mut self.stores)? {

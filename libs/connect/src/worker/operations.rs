@@ -81,8 +81,8 @@ impl Worker {
         self.write_config(entries, ResponseCondition::Stopped(name.to_owned()))
     }
 
-    /// Writes a connector's restart request to the config store, and responds with the affected
-    /// jobs shown as `RESTARTING`.
+    /// Requests a connector's restart by writing to the config store. Responds with the connector's
+    /// status, in which the connector and tasks to be restarted are shown as `RESTARTING`.
     fn restart(&mut self, name: &str, restart: RestartOptions) -> Result<StepOutcome, RestError> {
         self.connector(name).map_err(|_| RestError::new(404, format!("Unknown connector: {name}")))?;
         let mut plan = self.connector_status(name)?;
@@ -96,7 +96,7 @@ impl Worker {
     }
 
     /// Forwards a restart request to the worker that runs the connector or task. Only the group's
-    /// leader knows which worker that is. On any other worker, this leaves the request waiting.
+    /// leader knows which worker that is, so on any other worker the request keeps waiting.
     fn pass_restart_on(
         &mut self,
         id: Id,

@@ -5,7 +5,8 @@ use ottla_connect_api::{ConnectorKind, Properties};
 use super::Worker;
 use crate::group::Group;
 
-/// A connector that the worker's config store holds.
+/// A summary of a configured connector: its name, its stored configuration and whether it is a
+/// source.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ConnectorOverview<'a> {

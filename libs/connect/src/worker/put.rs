@@ -45,8 +45,9 @@ impl Worker {
         has_changed
     }
 
-    /// Starts validating the configuration in a request, after restoring any redacted secrets. With
-    /// `is_patch`, it is first merged into the stored one, and a null removes its key.
+    /// Starts validating the connector configuration `given`, after replacing redacted secrets with
+    /// their stored values. With `is_patch`, `given` is merged into the stored configuration, and a
+    /// null value removes its key.
     pub(super) fn begin_validation(
         &mut self,
         id: Id,
@@ -84,8 +85,9 @@ impl Worker {
         Ok(StepOutcome::Step(Step::Validating(CandidateConfig { config, expanded, base, nulls })))
     }
 
-    /// Polls for the plugin's validation result, then responds with it, rejects the configuration,
-    /// or moves on to storing it.
+    /// Checks whether the plugin has finished validating a connector's configuration, and returns
+    /// the request's next step. A request only to validate is answered with the result. Any other
+    /// request fails if the configuration is invalid, or else goes on to store it.
     pub(super) fn poll_validation(
         &mut self,
         id: Id,

@@ -148,6 +148,8 @@ impl Worker {
         })
     }
 
+    /// Returns the states of a connector and its tasks for the REST API. Fails with 404 if the
+    /// connector has no status.
     pub(super) fn connector_status<'a>(&'a self, name: &'a str) -> Result<ConnectorStatus<'a>, RestError> {
         let mut jobs = self
             .stores

@@ -36,7 +36,8 @@ pub(super) struct PendingRequest {
     began: Instant,
 }
 
-/// The sender of a request, which determines where its response goes.
+/// The source of a request to the Connect worker, which determines where the response goes: an
+/// outside caller, a component of the worker, or a connector file read at startup.
 #[derive(Clone)]
 pub(super) enum Origin {
     Caller(u64),
@@ -95,7 +96,8 @@ impl PendingRequest {
 }
 
 impl Worker {
-    /// Routes a REST request, and either responds at once or begins a pending operation.
+    /// Routes a REST request, and either responds at once or begins an operation that responds
+    /// later. `number` is the id that pairs the response with the request.
     pub(super) fn handle_request(&mut self, number: u64, request: Request) {
         let answer = route(&request).and_then(|route| self.admit(&request, &route).map(|()| route));
         let response = match answer {
@@ -146,8 +148,9 @@ impl Worker {
         }
     }
 
-    /// Authorises an internal request by its signature, or by the caller's permissions if the group
-    /// does not sign requests.
+    /// Authorises a REST request from another Connect worker about the connector `name`, by
+    /// verifying its signature. If the cluster does not sign requests, the caller's permissions are
+    /// checked instead, including access to the files that `tasks` refer to.
     fn admit_from_worker(
         &self,
         request: &Request,
@@ -311,8 +314,8 @@ impl Worker {
         }
     }
 
-    /// Tells whether the group has a known leader other than the remote worker at `url`. That may
-    /// be this worker itself.
+    /// Tells whether the Connect group's leader is known and is not the remote worker at `url`.
+    /// Returns true if this worker is the leader.
     fn is_led_by_other_than(&self, url: &str) -> bool {
         self.leader().is_some_and(|leader| !matches!(leader, Leader::Other(known) if known == url))
     }
@@ -376,8 +379,9 @@ impl Worker {
         Ok(StepOutcome::Step(Step::Forwarded(url)))
     }
 
-    /// Builds an internal request, signed if the protocol requires it. Returns `None` until the
-    /// leader has written the session key.
+    /// Builds the REST request that asks the leading worker to store task configurations or to
+    /// fence tasks. Returns `None` for other operations, or if the request must be signed and the
+    /// leader has not yet written the session key.
     fn internal_request(&self, operation: &Operation) -> Option<Request> {
         let mut request = match operation {
             Operation::PutTasks(name, tasks) => {

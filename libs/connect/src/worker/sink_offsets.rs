@@ -175,7 +175,8 @@ impl SinkOffsets {
         }
     }
 
-    /// Sends the remaining write requests one at a time, and returns whether all are done.
+    /// Advances the saving of a sink connector's altered offsets to its consumer group, one request
+    /// at a time. Returns true once all requests are done.
     pub(super) fn poll_save(&mut self, io: &mut Io) -> Result<bool> {
         let is_done = match self.writes.last().cloned() {
             None => return Ok(true),

@@ -34,24 +34,25 @@ pub(super) struct StreamContext<'a> {
 }
 
 impl StreamContext<'_> {
-    /// Borrows the state of the table copies of `ottla.exact.copies`, with the connection, settings
-    /// and event buffer that they use. Returns `None` if that setting is off.
+    /// Borrows the component that copies a table to its topic again after a schema change, with the
+    /// context that it needs. Returns `None` unless `ottla.exact.copies` enables that feature.
     pub(super) fn exact_copies(&mut self) -> Option<(&mut ExactCopies, CopyContext<'_>)> {
         let parts = CopyContext { sql: self.catalogue, settings: self.settings, events: self.events };
         Some((self.copies.as_deref_mut()?, parts))
     }
 
-    /// Builds the topic and schemas of a table that the replication stream describes. Columns added
-    /// since the capture began are identified, since downstream copies may lack them.
+    /// Works out a captured table's topic and event schemas from its `Relation` message in
+    /// PostgreSQL's replication stream. Columns added since the capture began are flagged, since a
+    /// downstream copy of the table may lack them.
     pub(super) fn build_table(&mut self, oid: u32, relation: Relation, row: &[Datum<'_>]) -> Result<Table> {
         let name = relation.full_name();
         let is_later = |column: &str| self.migrations.is_later_column(&name, column);
         Table::with_later_columns(oid, relation, row, &is_later, self.catalogue, self.settings)
     }
 
-    /// Removes a changed row from the incremental snapshot's buffered chunk, since the change's
-    /// event is newer. Does nothing if `skipped.operations` lists `operation`. Returns whether a
-    /// row was removed.
+    /// Drops a changed row from the incremental snapshot's buffer, so that its stale copy is not
+    /// emitted after the change event. The row stays if `skipped.operations` suppresses that event.
+    /// Returns whether a row was removed.
     pub(super) fn remove_buffered_row(
         &mut self,
         operation: &str,
@@ -61,9 +62,9 @@ impl StreamContext<'_> {
         !self.events.skips(operation) && self.incremental.replace(table, tuple)
     }
 
-    /// Emits the events for an updated row. The log omits unchanged large (TOAST) values, so they
-    /// are taken from the old row or queried. A placeholder may replace the query only if consumers
-    /// already have a row with this key.
+    /// Emits the change events for an updated row. PostgreSQL omits large unchanged (TOAST) values
+    /// from `new`, so they are copied from `old` or queried from the table. If consumers already
+    /// have this key's row, a placeholder may be sent instead of querying.
     pub(super) fn update<'a>(
         &mut self,
         table: &Table,
@@ -122,8 +123,9 @@ impl StreamContext<'_> {
         Ok(())
     }
 
-    /// Adds a header to an update's event, and warns, since the values that `new` lacks were read
-    /// from a row that may have changed again. The update's records begin at `first_record`.
+    /// Flags an update event whose large values may be newer than the update, with a header and a
+    /// warning. PostgreSQL omitted those values from `new`, so they were queried afterwards.
+    /// `first_record` is the index of the update's first output record.
     fn mark_later_values(&mut self, table: &Table, new: &[Datum<'_>], first_record: usize) {
         let is_read = |name: &&str| {
             table.relation.place(name).and_then(|place| new.get(place)) == Some(&Datum::Unchanged)
@@ -182,9 +184,9 @@ impl StreamContext<'_> {
         Ok(false)
     }
 
-    /// Emits the event for a truncated table. `all` holds the OIDs of all tables in the `TRUNCATE`.
-    /// Warns instead if `skipped.operations` lists truncates. It also only warns if just some
-    /// partitions were emptied, since no event can express that.
+    /// Emits the change event for a `TRUNCATE` of `table`. `all` holds the OIDs of every table that
+    /// the statement emptied. A warning replaces the event if `skipped.operations` lists truncates,
+    /// or if a partitioned table was only partly emptied, which no event can express.
     pub(super) fn truncate(&mut self, table: &Table, all: &[u32]) -> Result<()> {
         self.incremental.discard();
         let root = self.nearest_captured_table(table.oid)?.filter(|root| root.oid != table.oid);

@@ -56,7 +56,8 @@ pub(super) fn definition() -> ConfigDef {
     ONLY.iter().fold(definition.not_built(NOT_BUILT), |definition, (key, value)| definition.only(key, value))
 }
 
-/// Translates older keys into the current ones. A current key wins if both are set.
+/// Translates the capture connector's older configuration keys to their current names. If both
+/// forms are set, the current key wins.
 pub(super) fn translate_legacy_keys(config: &Config) -> Result<Config> {
     let (given, mut all) = (config.originals(), config.originals().clone());
     let renamed = RENAMED.into_iter().filter_map(|(old, new)| Some((new, given.get(old)?.as_str())));
@@ -231,7 +232,8 @@ fn filter_keys() -> [ConfigKey; 10] {
     ]
 }
 
-/// Defines the settings for snapshots and exact copies.
+/// Defines the settings for reading a table's existing rows. They include `ottla.exact.copies`,
+/// which has a table read again after each schema change.
 fn snapshot_keys() -> [ConfigKey; 6] {
     [
         ConfigKey::string(super::exact::ID_KEY)

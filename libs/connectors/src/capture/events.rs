@@ -47,8 +47,9 @@ pub(super) struct Events {
     heartbeats: Topic,
 }
 
-/// The name and schemas of the topic for logical messages, transaction metadata or heartbeats. Its
-/// keys have one field.
+/// The name, key schema and value schema of a change capture topic that belongs to no table. It
+/// carries heartbeats, transaction metadata or PostgreSQL's logical decoding messages. Its keys
+/// have one field.
 struct Topic {
     name: Arc<str>,
     key: Schema,
@@ -56,8 +57,8 @@ struct Topic {
 }
 
 impl Topic {
-    /// Builds a record for this topic. Its key is a struct whose only field is `key`, and its value
-    /// is a struct with the fields in `value`.
+    /// Builds a heartbeat, transaction metadata or logical message record for this topic. `key` is
+    /// the only field of the record's key, and `value` lists the fields of its value.
     fn record(&self, key: Value, value: Vec<Value>) -> Record {
         let record =
             Record::new(self.name.clone(), SchemaAndValue::new(self.value.clone(), Value::Struct(value)));
@@ -66,6 +67,8 @@ impl Topic {
 }
 
 impl Events {
+    /// Creates an empty buffer that builds Debezium-style change event records, as the capture
+    /// connector's `settings` specify.
     pub(super) fn new(settings: &Settings) -> Self {
         let Settings { config, context, .. } = settings;
         let prefix = config.string("topic.prefix");
@@ -105,8 +108,8 @@ impl Events {
         }
     }
 
-    /// Emits the `r` event for a row of a snapshot. `place` becomes `source.snapshot`, which says
-    /// whether the row is a first or a last one.
+    /// Emits Debezium's read event (`op` is `r`) for a row of a snapshot. `place` is the value of
+    /// the event's `source.snapshot` field, such as `first` or `last`.
     pub(super) fn read(&mut self, table: &Table, key: SchemaAndValue, value: Value, place: &str) {
         let source = self.source_block(&table.names, place.into());
         self.push(table, key, [Value::Null, value, source, Value::Null], "r", None);
@@ -174,7 +177,8 @@ impl Events {
         self.change(table, SchemaAndValue::NULL, [Value::Null, Value::Null], "t", None);
     }
 
-    /// Emits a change event unless its operation is skipped, with a tombstone after a delete if
+    /// Emits a row's change event, unless the connector is configured to skip `operation`. That is
+    /// a Debezium code, such as `d` for a delete. A delete is followed by a tombstone if so
     /// configured.
     fn change(
         &mut self,
@@ -221,9 +225,8 @@ impl Events {
         self.records.push(record);
     }
 
-    /// Builds the field values of a change event. `names` holds the schema and table names, and
-    /// `rows` the row before and after the change. The event's `transaction` is null, and it is not
-    /// counted in any transaction.
+    /// Builds the field values of a Debezium change event that has no transaction metadata. `names`
+    /// is `[schema, table]`, and `rows` is `[before, after]`.
     pub(super) fn envelope_fields(
         &self,
         names: &[Value; 2],
@@ -278,8 +281,9 @@ impl Events {
         self.records.push(record);
     }
 
-    /// Counts an event of a table in the current transaction, and returns the event's `transaction`
-    /// field. That is null without `provide.transaction.metadata`.
+    /// Numbers a change event within its transaction, both overall and for its table. Returns the
+    /// numbers as the event's `transaction` field, which is null without
+    /// `provide.transaction.metadata`.
     fn count_event(&mut self, table: impl FnOnce() -> String) -> Value {
         let Some(counts) = &mut self.counts else { return Value::Null };
         let table = table();
@@ -330,14 +334,16 @@ impl Events {
     }
 }
 
-/// Completes a change event's fields: appends `op` and the current time in ms, µs and ns to
-/// `before`, `after`, `source` and `transaction`.
+/// Builds the field values of a Debezium change event. `start` holds the first four: `before`,
+/// `after`, `source` and `transaction`. They are followed by `operation` and the current time in
+/// ms, µs and ns.
 fn with_operation_and_time(start: [Value; 4], operation: &str) -> Vec<Value> {
     let ([before, after, source, transaction], nanos) = (start, now_nanos());
     let [millis, micros, nanos] = [nanos / 1_000_000, nanos / 1000, nanos].map(Value::Int64);
     vec![before, after, source, transaction, operation.into(), millis, micros, nanos]
 }
 
+/// Returns the wall-clock time in nanoseconds since 1970.
 pub(super) fn now_nanos() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_nanos() as i64)
 }
@@ -347,7 +353,7 @@ fn optional_int64() -> Schema {
     Schema::int64().optional()
 }
 
-/// Builds a struct schema with this name and version 1.
+/// Builds a named Connect struct schema for Debezium's events, with the schema version set to 1.
 fn named_struct<const N: usize>(name: &str, fields: [(&str, Schema); N]) -> Schema {
     Schema::structure(fields).with_name(name).with_version(1)
 }

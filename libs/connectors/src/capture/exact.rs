@@ -83,8 +83,9 @@ pub(super) struct ExactCopies {
     transaction: Transaction,
 }
 
-/// The progress of each table's copy under `ottla.exact.copies`, as it is saved in the connector's
-/// source offset.
+/// The progress of copying each captured table in full, saved in the connector's source offset so
+/// that it survives a restart. It is used when `ottla.exact.copies` asks for copies that stay
+/// identical to their source tables.
 #[derive(Default, Serialize, Deserialize)]
 struct Stored {
     /// Counts the times that a table became due.
@@ -97,8 +98,8 @@ struct Stored {
     tables: BTreeMap<String, Entry>,
 }
 
-/// The saved state of one source table's replication, such as the structure that was last copied
-/// and whether a new full copy is due.
+/// The saved state of change data capture for one table, such as its structure at its last snapshot
+/// and whether a new snapshot is due.
 #[derive(Default, Serialize, Deserialize)]
 struct Entry {
     /// The digest of the structure that was last copied.
@@ -138,9 +139,9 @@ struct Transaction {
     changes: u64,
 }
 
-/// A request to the capture connector to check its tables and copy some of them again. It is sent
-/// through PostgreSQL as JSON, in a logical decoding message whose prefix comes from
-/// `signal_prefix`.
+/// A request that the running capture connector recheck its tables and copy some of them again. It
+/// reaches the connector through PostgreSQL's replication stream, as a JSON logical decoding
+/// message with the prefix from `signal_prefix`.
 #[derive(Default, Serialize, Deserialize)]
 struct Signal {
     /// The topics whose tables are to be copied again.
@@ -155,8 +156,9 @@ pub(super) struct CopyContext<'a> {
 }
 
 impl ExactCopies {
-    /// Restores the state of the table copies from the JSON in a saved offset, or starts afresh if
-    /// `text` is `None`. Tables that are now excluded are forgotten.
+    /// Restores the snapshot progress of each captured table from `text`, the JSON saved in the
+    /// connector's offset. Starts afresh if `text` is `None`. Tables that the settings now exclude
+    /// are forgotten.
     pub(super) fn new(text: Option<&str>, settings: &Settings) -> serde_json::Result<Self> {
         let mut stored: Stored = text.map(serde_json::from_str).transpose()?.unwrap_or_default();
         // An excluded table must not count as dropped: its copies stay.
@@ -184,13 +186,14 @@ impl ExactCopies {
         self.copy = None;
     }
 
-    /// Returns the saved history of the source server, such as its start time and the last streamed
-    /// commit.
+    /// Returns the source database's last known start time and commit, which are saved to detect
+    /// that it was restored from a backup.
     pub(super) fn history(&self) -> &History {
         &self.stored.history
     }
 
-    /// Records the LSN at which streaming starts, and the server's start time.
+    /// Records that PostgreSQL's replication stream starts at the WAL position `lsn`. Also queries
+    /// and records when the database server was started.
     pub(super) fn note_stream_start(&mut self, lsn: u64, sql: &mut Connection) -> Result<()> {
         self.writers.stream_start_lsn = lsn;
         self.text = None;
@@ -263,8 +266,9 @@ impl ExactCopies {
         }
     }
 
-    /// Gives each event of a poll the next sequence number of its topic. Events are not numbered
-    /// when they are built, because those that are read again after a restart may still be dropped.
+    /// Numbers the change events that a poll returns, consecutively within each topic. Numbering
+    /// them earlier would leave gaps, since events that are reread after a restart may still be
+    /// dropped.
     pub(super) fn assign_sequence_numbers(&mut self, records: &mut [Record]) {
         for record in records {
             if let Some(entry) = self.stored.tables.get_mut(&*record.topic) {
@@ -275,9 +279,9 @@ impl ExactCopies {
         }
     }
 
-    /// Serialises the state of the table copies for the next source offset. The replication stream
-    /// must have delivered all transactions before `lsn`. Database snapshots that end at or before
-    /// `lsn` are no longer needed, and are dropped from the state.
+    /// Serialises the progress of copying the tables, to be saved in the next source offset. The
+    /// replication stream must have delivered all transactions before `lsn`, since database
+    /// snapshots that end by then are dropped as no longer needed.
     pub(super) fn prepare_offset(&mut self, lsn: u64) {
         for entry in self.stored.tables.values_mut() {
             if entry.snapshot.take_if(|snapshot| snapshot.end_lsn <= lsn).is_some() {
@@ -287,8 +291,8 @@ impl ExactCopies {
         self.text.get_or_insert_with(|| serde_json::to_string(&self.stored).unwrap_or_default());
     }
 
-    /// Rereads the tables' structures, adds new tables to the publication, and schedules a new copy
-    /// of each whose structure has changed.
+    /// Rereads the captured tables' definitions, and schedules each changed table to be copied to
+    /// its topic again in full. Also adds new tables to the PostgreSQL publication.
     pub(super) fn check(&mut self, sql: &mut Connection, settings: &Settings) -> Result<()> {
         let started = Instant::now();
         let mut all = structure::read(sql, settings, &[])?;
@@ -343,10 +347,9 @@ impl ExactCopies {
         })
     }
 
-    /// Stores a captured table's current definition, provided that the rows already sent to `topic`
-    /// are still valid under that definition. Returns `false` if the whole table must be copied
-    /// again instead. `empty_leaves` holds the OIDs of new, empty table partitions, which need no
-    /// copy.
+    /// Tries to switch to a captured table's current definition without taking a new snapshot.
+    /// Returns `false` if the change invalidates the rows already sent to `topic`. `empty_leaves`
+    /// holds the OIDs of new table partitions that are empty, and so need no snapshot.
     fn try_adopt_structure(
         &mut self,
         topic: &str,
@@ -378,10 +381,10 @@ impl ExactCopies {
         Ok(!streamed.references.have_changed(sql)?)
     }
 
-    /// Advances the copying of whole tables: begins a pending copy, or reads the running copy's
-    /// next row. Returns the number of bytes read, or `None` if no copy is running or due. The
-    /// replication stream may be read only after `None`. Call it between the stream's transactions,
-    /// with the ids of the latest ones in `recent`.
+    /// Advances the full copies of source tables by one step: begins a due copy, or reads the
+    /// running copy's next row. Returns the bytes read, or `None` if there is no such work. Only
+    /// after `None` may the caller read PostgreSQL's replication stream. Call this between the
+    /// stream's transactions; `recent` holds the latest transaction ids.
     pub(super) fn step(&mut self, recent: &VecDeque<u32>, parts: &mut CopyContext<'_>) -> Option<usize> {
         let (topic, outcome) = match &mut self.copy {
             Some(copy) => match copy.next(parts.events) {
@@ -409,8 +412,9 @@ impl ExactCopies {
         Some(0)
     }
 
-    /// Warns that a table's copy has failed, and schedules another attempt. If the failure lasts,
-    /// writes a `Failed` marker event for the topic's consumers.
+    /// Warns that copying a table's rows to `topic` has failed, and schedules a retry. For bad
+    /// data, or a repeated error that is not transient, also writes a `Failed` event to tell the
+    /// topic's consumers.
     fn fail(&mut self, topic: &str, error: &DatabaseError, parts: &mut CopyContext<'_>) {
         let retry = self.retries.entry(topic.to_owned()).or_default();
         retry.not_before = Some(Instant::now() + RETRY.count_failure(&mut retry.failures));
@@ -424,7 +428,8 @@ impl ExactCopies {
         parts.settings.context.warn(topic, text);
     }
 
-    /// Returns the topic of the next table whose copy can start now.
+    /// Picks the next captured table that needs all its rows copied to Kafka, and whose copy can
+    /// start now. Returns that table's topic.
     fn next_due(&self) -> Option<String> {
         let is_ready =
             |table: &Option<Structure>| table.as_ref().is_some_and(|table| self.writers.allow_copy(table));
@@ -438,8 +443,9 @@ impl ExactCopies {
             .map(|(topic, _)| topic.clone())
     }
 
-    /// Starts copying the rows of the PostgreSQL table that is captured to `topic`, or emits a drop
-    /// marker if the table is gone. Schedules a retry if the copy cannot start yet.
+    /// Starts copying a PostgreSQL table's rows to its `topic`, or schedules a retry if that is not
+    /// possible yet. If the table is gone, writes an event that says so instead. The copy must
+    /// include the `recent` transactions, which were already read from the replication stream.
     fn begin(
         &mut self,
         topic: &str,
@@ -477,8 +483,9 @@ impl ExactCopies {
         Ok(())
     }
 
-    /// Ends the running table copy, and emits its `End` marker event. Then starts streaming the
-    /// table's changes, unless the copy is already outdated. A dry run is simply discarded.
+    /// Completes the copy of a table's existing rows by emitting an `End` event. The table's
+    /// changes are then streamed, unless the copy became outdated and must be redone. A dry run,
+    /// which only tests whether a failed copy would now succeed, emits nothing.
     fn finish(&mut self, parts: &mut CopyContext<'_>) {
         let Some(Copy { table, snapshot, is_outdated, is_dry_run: false, .. }) = self.copy.take() else {
             return;
@@ -501,16 +508,16 @@ impl ExactCopies {
         self.transaction = Transaction { xid, commit_lsn, changes: 0 };
     }
 
-    /// Stores a table's description from a `Relation` message of the replication stream. Also
-    /// brings the next periodic check of the captured tables forward.
+    /// Stores the table definition from a PostgreSQL `Relation` replication message. The table may
+    /// have been altered, so the next periodic check of the captured tables is brought forward.
     pub(super) fn describe(&mut self, oid: u32, relation: Relation) {
         self.relations.insert(oid, (relation, None));
         self.schedule.expedite();
     }
 
-    /// Returns the captured table for a change to the table or partition with the OID `leaf`.
-    /// Returns `None` if the table is waiting for a snapshot, or if its last snapshot already
-    /// includes the current transaction.
+    /// Finds the captured table to which a streamed row change applies. `leaf` is the OID of the
+    /// PostgreSQL table or partition that changed. `None` means that the change should be skipped:
+    /// the table awaits a snapshot, or its last snapshot already includes this transaction.
     fn table_of(&self, leaf: u32) -> Option<Rc<ExactTable>> {
         let (table, Transaction { xid, commit_lsn, .. }) = (self.by_leaf.get(&leaf)?, self.transaction);
         let snapshot = self.stored.tables.get(&*table.topic)?.snapshot.as_ref();
@@ -519,9 +526,9 @@ impl ExactCopies {
             .then(|| Rc::clone(table))
     }
 
-    /// Emits the events for a changed row of the table or partition with the OID `leaf`. An insert
-    /// has no `old` row, and a delete no `new` one. If the row does not fit the structure that the
-    /// table had when it was last copied, a new copy of the table is scheduled instead.
+    /// Emits the change events for a row of the PostgreSQL table or partition whose OID is `leaf`.
+    /// An insert has no `old` row, and a delete no `new` row. If the row no longer fits the columns
+    /// of the table's last snapshot, schedules a new snapshot instead.
     pub(super) fn change(
         &mut self,
         leaf: u32,
@@ -566,10 +573,9 @@ impl ExactCopies {
         }
     }
 
-    /// Handles a PostgreSQL logical decoding message that carries a signal for this connector, and
-    /// ignores any other. It checks the captured tables, and schedules the table copies that the
-    /// signal requests. Each table's topic gets a marker event with the signal's LSN, once it holds
-    /// everything committed before the signal.
+    /// Handles a signal to recheck the captured tables and copy some of them again, sent as a
+    /// PostgreSQL logical decoding message. Other messages are ignored. To confirm the signal, each
+    /// table's topic gets a marker event with its LSN, once the topic holds all earlier commits.
     pub(super) fn message(
         &mut self,
         prefix: &str,

@@ -81,7 +81,8 @@ impl Shape {
         }
     }
 
-    /// Converts PostgreSQL's text for this shape to Debezium's struct; `None` if it is malformed.
+    /// Parses PostgreSQL's text for a value of this geometric type, such as `(1,2)` for a point,
+    /// into the struct that Debezium emits. Returns `None` if the text is malformed.
     pub(super) fn value(self, text: &str) -> Option<Value> {
         if matches!(self, Self::Geometry | Self::Geography) {
             let wkb = hex::decode(text).ok()?;
@@ -130,8 +131,8 @@ impl Shape {
     }
 }
 
-/// Encodes a geometry as little-endian well-known binary (WKB). `head` is its type, followed by the
-/// counts of rings and points that it has.
+/// Encodes a geometry as little-endian well-known binary (WKB). `head` holds the integers that
+/// precede the coordinates: the geometry's type code, then any ring and point counts.
 fn wkb(head: &[u32], coordinates: &[f64]) -> Value {
     let head = [LITTLE_ENDIAN].into_iter().chain(head.iter().flat_map(|word| word.to_le_bytes()));
     head.chain(coordinates.iter().flat_map(|number| number.to_le_bytes())).collect::<Vec<u8>>().into()

@@ -38,13 +38,15 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Forgets the server's start and its commits, before a new snapshot or slot.
+    /// Clears PostgreSQL's remembered start time and last commit, which serve to detect a restore
+    /// from backup. Call it before starting afresh with a new snapshot or replication slot.
     pub(super) fn forget_log(&mut self) {
         *self = Self { lacks_deletes: self.lacks_deletes, ..Self::default() };
     }
 
-    /// Records the server's start time when streaming begins. The first call also records `lsn` as
-    /// the start of the known history: earlier transactions were never streamed.
+    /// Notes that replication streaming begins at `lsn`, for later detecting a database that was
+    /// restored from a backup. Each call records the PostgreSQL server's start time. Only the first
+    /// call's `lsn` is kept, as the point before which nothing was streamed.
     pub(super) fn note_stream_start(&mut self, lsn: u64, connection: &mut Connection) -> Result<()> {
         if self.server_start.is_none() {
             self.first_lsn = lsn;
@@ -52,7 +54,8 @@ impl History {
         self.record_server_start(connection)
     }
 
-    /// Records the server's current start time.
+    /// Remembers when the PostgreSQL server last started. A different start time later on means
+    /// that it may have been restored from a backup.
     pub(super) fn record_server_start(&mut self, connection: &mut Connection) -> Result<()> {
         self.server_start = Some(server_start(connection)?);
         Ok(())

@@ -60,7 +60,7 @@ struct Scan {
 }
 
 /// The rows that one query of an incremental snapshot has read. They are held back until the
-/// replication stream reaches `due_lsn`.
+/// replication stream has caught up with the time of that query.
 struct Chunk {
     table: Table,
     key: Vec<String>,
@@ -177,10 +177,10 @@ impl IncrementalSnapshots {
         Ok(())
     }
 
-    /// Makes the incremental snapshot wait for all open writing transactions, if PostgreSQL has
-    /// synchronous standbys. A commit that awaits a standby is not visible yet, although an earlier
-    /// task may already have streamed it. All are awaited, since an unprivileged database user
-    /// cannot tell such transactions from other open ones.
+    /// Keeps an incremental snapshot from reading rows older than changes that an earlier task
+    /// streamed. With synchronous standbys, PostgreSQL can stream a commit before queries see it.
+    /// The snapshot is then made to wait for every open writing transaction, since an unprivileged
+    /// user cannot tell which are committing.
     pub(super) fn note_earlier_transactions(&mut self, connection: &mut Connection) -> Result<()> {
         if connection.command("SHOW synchronous_standby_names")? != [[""]] {
             self.recent.extend(catalogue::writing_transactions(connection)?.into_values().flatten());
@@ -193,9 +193,9 @@ impl IncrementalSnapshots {
         self.chunk = None;
     }
 
-    /// Removes a changed row from the buffered snapshot chunk, since the change's event supersedes
-    /// it. Returns whether it removed a row. If `tuple` lacks the key, the whole chunk is
-    /// discarded.
+    /// Removes a changed row from the buffered snapshot chunk, since the change event supersedes
+    /// it. Returns whether that row was removed. If `tuple` lacks the key, the row cannot be
+    /// identified, so the whole chunk is discarded.
     pub(super) fn replace(&mut self, table: &Table, tuple: &[Datum<'_>]) -> bool {
         let is_same = |own: &Relation| own.name == table.relation.name && own.schema == table.relation.schema;
         let Some(chunk) = self.chunk.as_mut().filter(|chunk| is_same(&chunk.table.relation)) else {
@@ -208,9 +208,9 @@ impl IncrementalSnapshots {
         chunk.indexes.remove(&key).and_then(|index| chunk.rows[index].take()).is_some()
     }
 
-    /// Advances an incremental snapshot; call it between transactions. One call reads and buffers a
-    /// chunk of rows. A later call emits them, once the replication stream's LSN `received` has
-    /// caught up with the chunk, and returns their size in bytes.
+    /// Advances an incremental snapshot, by either reading a chunk of rows or emitting the chunk
+    /// read earlier. A chunk is emitted once the replication stream, now at LSN `received`, has
+    /// caught up with it. Returns the bytes emitted, if any. Call it between transactions.
     pub(super) fn step(
         &mut self,
         received: u64,
@@ -333,10 +333,10 @@ impl Scan {
         Ok(Chunk { due_lsn: catalogue::log_end(connection)?, ..chunk })
     }
 
-    /// Removes from PostgreSQL's search path the schemas that are open to other users, so that the
-    /// next query cannot run those users' functions or operators. Fails if that could change which
-    /// rows the snapshot's filter selects. For example, a `citext` column would be compared as
-    /// `text` once its operators are hidden.
+    /// Protects the snapshot's next query from untrusted users' functions and operators, by
+    /// removing the schemas that could hold them from PostgreSQL's `search_path`. Fails if that
+    /// could change the meaning of the snapshot's row filter. For example, a `citext` column would
+    /// be compared as `text` without its own operators.
     fn narrow_search_path(
         &self,
         table: &catalogue::CapturedTable,
@@ -363,8 +363,9 @@ impl Scan {
 }
 
 impl Chunk {
-    /// Reads the running query's rows into the chunk, up to `rows_max` and a limit in bytes.
-    /// Returns whether each row has a distinct key without nulls.
+    /// Reads the running query's rows into this chunk of an incremental snapshot, up to `rows_max`
+    /// and a byte limit. Returns `false` if the key cannot identify the rows, because it repeats or
+    /// contains a null.
     fn fill(&mut self, connection: &mut Connection, rows_max: usize) -> Result<bool> {
         let (mut bytes, mut last, mut is_unique) = (0, None, true);
         while let Some(row) = connection.next_row()? {

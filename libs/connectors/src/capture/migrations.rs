@@ -20,8 +20,8 @@ const DROPPED_MAX: usize = 100;
 /// The number of digits in the digest of a column's name.
 const NAME_DIGITS: usize = 4;
 
-/// A watcher of the captured tables' structure, which warns of DDL that changes rows without
-/// events.
+/// A watcher for schema changes in the captured tables. It warns of DDL that changes existing rows
+/// without producing change events, which leaves downstream copies out of date.
 pub(super) struct Migrations {
     tables: BTreeMap<String, Known>,
     /// The changes that the status has.
@@ -33,9 +33,9 @@ pub(super) struct Migrations {
     pub(super) schedule: Schedule,
 }
 
-/// Digests of a table's structure at the last check for schema migrations. `last` holds the highest
-/// column, enum label and partition numbers at that time, so anything with a higher number was
-/// added later.
+/// A fingerprint of a PostgreSQL table's structure at the last check, used to detect schema
+/// migrations. It includes the highest column, enum label and partition numbers at that time, so
+/// that later additions can be recognised.
 #[derive(Clone, Serialize, Deserialize)]
 struct Known {
     oid: u32,
@@ -59,13 +59,13 @@ struct Summary {
     has_changes: bool,
 }
 
-/// The highest column number, enum label OID and partition OID that a table had when it was
-/// inspected. A column, label or partition with a higher one was added later.
+/// A baseline for detecting later additions to a PostgreSQL table: its highest column number, enum
+/// label OID and partition OID. Anything with a higher number was added afterwards.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Numbers(i16, u32, u32);
 
-/// A kind of schema migration in the source database that produces no change events for a table's
-/// existing rows.
+/// A kind of schema migration of a captured table, such as altering, renaming or dropping, for
+/// which PostgreSQL sends no change events for the existing rows.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Change {
@@ -108,8 +108,8 @@ impl Migrations {
         self.schedule.expedite();
     }
 
-    /// Returns whether the column was not in the table when the connector first saw it, so that
-    /// downstream copies may lack it.
+    /// Tells whether `column` was added to the source table after the connector first saw that
+    /// table. A sink's copy of the table may then lack the column.
     pub(super) fn is_later_column(&self, table: &str, column: &str) -> bool {
         self.tables.get(table).is_some_and(|known| {
             let own = name_digest(column);
@@ -158,9 +158,9 @@ impl Migrations {
         Ok(())
     }
 
-    /// Detects tables altered before the task started, by comparing their combined digest with the
-    /// saved one. If the digests differ, every table is marked as possibly altered, since there is
-    /// no telling which one was. A warning is shown as long as any table is so marked.
+    /// Warns if captured tables may have been altered before the task started. With many tables,
+    /// only one digest of all their definitions is saved, so a mismatch marks every table as
+    /// possibly altered. The warning stays while any table is so marked.
     fn check_summary(&mut self, settings: &Settings) {
         if let Some(before) = self.summary.take() {
             let now = self.summarize();
@@ -209,9 +209,9 @@ impl Known {
         }
     }
 
-    /// Compares the table's current structure with this remembered one, and returns the new state
-    /// to remember. It notes whether the table was replaced or altered, or had a new column filled
-    /// in existing rows.
+    /// Detects a schema migration by comparing `table` with its remembered structure. Returns the
+    /// new state to remember, which says whether the table was replaced, was altered, or gained a
+    /// column with values in existing rows.
     fn updated(self, table: &Structure, known_oids: &BTreeSet<u32>) -> Self {
         let Numbers(last_column, _, last_leaf) = self.last;
         let has_attached_rows =
@@ -232,18 +232,17 @@ impl Known {
     }
 }
 
-/// Tells whether adding a column has filled the existing rows of `leaf` with a default value.
-/// `leaf` is `table` itself or one of its partitions. The new columns are those numbered above
-/// `last_column` in `table`. They are matched in `leaf` by name, since partitions number their
-/// columns separately.
+/// Tells whether an `ADD COLUMN` has given the existing rows of `leaf` a default value. `leaf` is
+/// `table` or one of its partitions, and `last_column` is the table's highest column number before
+/// the change. Columns are matched by name, since partitions number theirs separately.
 fn has_filled_column(leaf: &Structure, table: &Structure, last_column: i16) -> bool {
     let mut added = table.columns.iter().filter(|column| column.number > last_column);
     added.any(|column| leaf.columns.iter().any(|own| own.name == column.name && own.is_filled))
 }
 
-/// Hashes a table's structure, for detecting schema changes. The second argument holds the highest
-/// column number, enum label OID and partition OID to include. Later ones are left out, since
-/// adding them changes no existing row.
+/// Hashes a table's structure, to detect schema changes that affect existing rows. Newly added
+/// columns, enum labels and partitions affect none, so they are left out. `Numbers` gives the last
+/// of each to include, by column number or OID.
 fn digest_up_to(table: &Structure, Numbers(column, label, leaf): Numbers) -> String {
     let columns = table
         .columns
@@ -265,8 +264,8 @@ fn name_digest(name: &str) -> String {
     digest(&name)[..NAME_DIGITS].to_owned()
 }
 
-/// Sets the warning that a schema migration has changed the table's rows without events, or clears
-/// it if `change` is `None`.
+/// Warns that copies of `table` now differ from it, because a schema change such as `ALTER` emits
+/// no change events for existing rows. Clears the warning if there is no definite `change`.
 fn set_warning(table: &str, change: Option<Change>, settings: &Settings) {
     let text = change.and_then(|change| {
         let cause = match change {

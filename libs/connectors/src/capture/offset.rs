@@ -38,7 +38,8 @@ pub(super) struct Event {
 }
 
 impl Position {
-    /// Parses a stored offset; `None` if it has no LSN.
+    /// Reads the position in PostgreSQL's write-ahead log from a stored Connect source offset.
+    /// Returns `None` if the offset has no LSN.
     pub(super) fn from_offset(offset: &Fields) -> Option<Self> {
         let number = |key| offset.get(key).and_then(Value::as_u64);
         let is_set = |key| {
@@ -94,8 +95,9 @@ impl Position {
         (!matches!(self.stage, Stage::New | Stage::InSnapshot)).then_some(self.lsn)
     }
 
-    /// Returns whether this position is within the transaction `xid`, at or past `event`. If so,
-    /// the server is resending an event that was already read.
+    /// Tells whether `event` of the transaction `xid` was already read, so that PostgreSQL is
+    /// resending it. That is so if this position lies within that transaction, at or past the
+    /// event.
     pub(super) fn covers(&self, xid: u32, event: Event) -> bool {
         matches!(self.stage, Stage::InTransaction(last, _) if self.xid == Some(xid.into()) && event <= last)
     }

@@ -70,6 +70,7 @@ pub(super) struct Relation {
 }
 
 impl Relation {
+    /// Returns the table's name as `schema.table`, unquoted.
     pub(super) fn full_name(&self) -> String {
         format!("{}.{}", self.schema, self.name)
     }
@@ -245,6 +246,7 @@ impl<'a> Reader<'a> {
         self.0.split_off(..length)
     }
 
+    /// Consumes the next byte of a PostgreSQL replication message, or returns `None` at its end.
     fn byte(&mut self) -> Option<u8> {
         self.0.split_off_first().copied()
     }

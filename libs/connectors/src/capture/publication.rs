@@ -17,7 +17,8 @@ const AUTOCREATE: &str = "publication.autocreate.mode";
 /// The first release that can publish generated columns.
 const GENERATED_VERSION: u32 = 180_000;
 
-/// A row of `pg_publication`. Older releases lack some of its columns.
+/// A PostgreSQL publication, which says which tables and kinds of change are replicated. It is read
+/// from `pg_publication`, which has fewer columns in older PostgreSQL versions.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Publication {
@@ -39,8 +40,8 @@ struct Member {
     rowfilter: Option<String>,
 }
 
-/// The columns and rows of a table that a snapshot reads, which are those that the publication
-/// streams.
+/// The columns and row filter with which a snapshot reads a table. They match the PostgreSQL
+/// publication's, so that the snapshot and the change stream cover the same data.
 pub(super) struct Selection {
     pub(super) table: Table,
     /// `FROM … WHERE …`
@@ -50,8 +51,9 @@ pub(super) struct Selection {
 }
 
 impl Publication {
-    /// Reads the configured publication and its tables; `None` if it does not exist or the
-    /// connector does not stream.
+    /// Loads the PostgreSQL publication that `publication.name` names, with its tables. Returns
+    /// `None` if it does not exist, or if the connector only takes a snapshot and so needs no
+    /// publication.
     pub(super) fn find(connection: &mut Connection, settings: &Settings) -> Result<Option<Self>> {
         let name = settings.config.string("publication.name");
         let found =
@@ -131,7 +133,8 @@ impl Publication {
     }
 }
 
-/// Lists the tables that belong in the publication: the captured tables and the signal table.
+/// Lists the tables that the PostgreSQL publication should hold: the captured tables, and the
+/// signal table through which users send the connector commands.
 fn wanted_tables(connection: &mut Connection, settings: &Settings) -> Result<Vec<CapturedTable>> {
     let mut tables = catalogue::all_tables(connection)?;
     tables.retain(|table| {
@@ -181,15 +184,16 @@ pub(super) fn prepare(connection: &mut Connection, settings: &Settings) -> Resul
     tables.iter().try_for_each(|table| set_identity(connection, table, lacks_generated, settings))
 }
 
-/// Returns whether the server is too old to publish generated columns, or the existing publication
-/// leaves them out.
+/// Tells whether PostgreSQL's replication stream will lack generated columns. It will if the server
+/// is too old to publish them, or if the existing publication `found` leaves them out.
 fn lacks_generated(found: Option<&Publication>, connection: &mut Connection) -> Result<bool> {
     Ok(connection.version()? < GENERATED_VERSION
         || found.is_some_and(|publication| !publication.has_generated_columns()))
 }
 
-/// Returns the `ALTER PUBLICATION` statements that make the publication hold `tables`. Another
-/// connector may share it, so other tables are removed only if no other slot exists.
+/// Returns the `ALTER PUBLICATION` statements that add the missing `tables` to the PostgreSQL
+/// publication. Surplus tables are dropped only if the database has no other replication slot,
+/// since another connector may share the publication.
 fn alter_publication_sql(
     connection: &mut Connection,
     tables: &[CapturedTable],
@@ -213,8 +217,9 @@ fn alter_publication_sql(
     Ok(statements)
 }
 
-/// Applies the `REPLICA IDENTITY` that `replica.identity.autoset.values` gives the table, if any.
-/// With `refuses_generated`, `FULL` is an error for a table that has generated columns.
+/// Sets the table's `REPLICA IDENTITY` as `replica.identity.autoset.values` specifies, if it
+/// matches the table. `refuses_generated` says that `FULL` would make PostgreSQL reject updates of
+/// a table with generated columns. That combination is then an error.
 fn set_identity(
     connection: &mut Connection,
     table: &CapturedTable,
@@ -277,8 +282,8 @@ pub(super) fn check_keys(connection: &mut Connection, settings: &Settings) -> Re
     Ok(())
 }
 
-/// Compares the publication with the captured tables. Warns of changes that will not arrive, and of
-/// published tables at risk, such as those whose updates fail for lack of a key.
+/// Warns if the PostgreSQL publication omits tables or operations that should be captured. Also
+/// warns of risks to published tables, such as updates that fail because a table has no key.
 pub(super) fn warn_of_mismatches(connection: &mut Connection, settings: &Settings) -> Result<()> {
     let (name, publication) = (
         settings.config.string("publication.name"),

@@ -76,6 +76,7 @@ impl Filter {
 }
 
 impl Settings {
+    /// Parses and validates the settings of the PostgreSQL change data capture connector.
     pub(super) fn new(config: &Config, context: &Context) -> Result<Self> {
         let config = &translate_legacy_keys(config)?;
         let is_inexact = |key: &&String| NOT_EXACT.iter().any(|start| key.starts_with(start));
@@ -125,13 +126,14 @@ impl Settings {
             && self.tables.accepts(&format!("{schema}.{table}"))
     }
 
-    /// Returns whether `message.key.columns` has an entry for the table.
+    /// Tells whether the user has chosen the table's record key columns with `message.key.columns`.
     pub(super) fn has_own_key(&self, table: &str) -> bool {
         self.keys.iter().any(|(tables, _)| tables.matches(table))
     }
 
-    /// Returns whether `ottla.exact.copies` is on. In that mode, a table is copied again after each
-    /// schema migration, and change events carry column values without loss.
+    /// Tells whether downstream copies must match the captured tables exactly
+    /// (`ottla.exact.copies`). If so, a table's rows are all sent again after each schema
+    /// migration, and change events carry column values without loss.
     pub(super) fn is_exact(&self) -> bool {
         self.config.boolean(exact::KEY)
     }
@@ -194,8 +196,9 @@ fn patterns(config: &Config, key: &str) -> Result<Patterns> {
     Patterns::new(key, &config.list(key).join(","))
 }
 
-/// Parses the setting `key` as `TABLE:VALUE` entries between separators. `TABLE` is a pattern, and
-/// `value` parses the rest.
+/// Parses a per-table setting, which is a list of `TABLE:VALUE` entries delimited by `separator`.
+/// `TABLE` is a pattern for table names. The function `value` is given `key` and each `VALUE` to
+/// parse.
 fn parse_table_entries<T>(
     config: &Config,
     key: &str,
@@ -209,7 +212,8 @@ fn parse_table_entries<T>(
     config.string(key).split(separator).filter(|entry| !entry.trim().is_empty()).map(entry).collect()
 }
 
-/// Converts a configured replica identity to the SQL that follows `REPLICA IDENTITY`.
+/// Converts a configured replica identity, such as `FULL` or `INDEX name`, to the SQL that follows
+/// `REPLICA IDENTITY`. `key` names the setting in the error for invalid `text`.
 fn replica_identity_sql(key: &str, text: &str) -> Result<String> {
     match text.split_once(' ') {
         Some((word, index)) if word.eq_ignore_ascii_case("INDEX") => {
@@ -255,7 +259,8 @@ fn adjust_name(name: &str, mode: &str, separators: &str) -> String {
     })
 }
 
-/// Replaces each invalid UTF-16 unit with `_`, or with `_uXXXX` if `escapes` is set.
+/// Sanitises `name`, replacing each character that fails `is_valid(index, character)` with `_`, or
+/// with `_uXXXX` if `escapes` is set. It works on UTF-16 code units, as Java does.
 fn replace_invalid_chars(name: &str, escapes: bool, is_valid: impl Fn(usize, char) -> bool) -> String {
     let mut replaced = String::new();
     for (index, unit) in name.encode_utf16().enumerate() {

@@ -65,7 +65,8 @@ pub(super) struct Condition {
 }
 
 impl Signal {
-    /// Parses a row of the signal table; `None` if its data is malformed.
+    /// Parses a command to the connector from the `type` and `data` columns of Debezium's signal
+    /// table. Returns `None` if the JSON in `data` is malformed.
     pub(super) fn from_row(kind: &str, data: &str) -> Option<Self> {
         let data = if data.trim().is_empty() { Data::default() } else { serde_json::from_str(data).ok()? };
         Some(Self { kind: kind.to_owned(), data })
@@ -77,8 +78,9 @@ impl Signal {
 pub(super) struct SignalTopic(Consumer);
 
 impl SignalTopic {
-    /// Creates a consumer of the signal topic, or returns `None` if the `kafka` signal channel is
-    /// not enabled. `next` is the offset of the first signal that was not carried out.
+    /// Creates a consumer of the Debezium signal topic, or returns `None` if the `kafka` signal
+    /// channel is disabled. It resumes at `next`, the offset of the first unprocessed signal, or
+    /// else reads from the beginning.
     pub(super) fn open(settings: &Settings, next: Option<i64>) -> Result<Option<Self>> {
         let Settings { config, context, .. } = settings;
         let other =
@@ -108,8 +110,8 @@ impl SignalTopic {
         Ok(Some(Self(consumer)))
     }
 
-    /// Returns the signals that have arrived for this connector, each with its Kafka offset,
-    /// without waiting. A malformed signal is `None`.
+    /// Returns the new Debezium signals (commands such as a snapshot request) for this connector,
+    /// without waiting. Each comes with its offset in the signal topic, and is `None` if malformed.
     pub(super) fn poll(&mut self, settings: &Settings) -> Vec<(i64, Option<Signal>)> {
         let Ok(polled) = links::wait(async { tokio::time::timeout(Duration::ZERO, self.0.poll()).await })
         else {

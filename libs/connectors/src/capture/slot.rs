@@ -30,6 +30,7 @@ pub(super) fn connect(settings: &Settings) -> Result<Connection> {
     Ok(connection)
 }
 
+/// Opens a connection to the source PostgreSQL database in logical replication mode.
 pub(super) fn connect_for_replication(settings: &Settings) -> Result<Connection> {
     open(settings, &[("replication", "database")])
 }

@@ -39,8 +39,8 @@ struct Scan {
     has_rows: bool,
 }
 
-/// A snapshot row that is held back until it is known whether it is the last of its table or of the
-/// snapshot.
+/// A row of a table snapshot, delayed until the next read. Its change event must say whether it is
+/// the last row of its table or of the whole snapshot.
 struct HeldRow {
     table: Rc<Table>,
     key: SchemaAndValue,

@@ -22,8 +22,8 @@ pub(super) const MESSAGES_VERSION: u32 = 140_000;
 /// PostgreSQL's errors for stored text that has no equivalent in UTF-8.
 const UNTRANSLATABLE: [&str; 2] = ["22P05", "22021"];
 
-/// A logical replication connection that reads a slot's changes, with the tables described so far
-/// and the LSNs received and confirmed.
+/// A reader of the changes in a PostgreSQL logical replication slot. It tracks the table
+/// definitions that the server has sent, and the LSNs received and confirmed.
 pub(super) struct Stream {
     connection: Connection,
     /// The described tables by OID; `None` for a table that is not captured.
@@ -89,8 +89,8 @@ impl Stream {
         Ok(self.connection.send_copy_data(&status)?)
     }
 
-    /// Returns whether the stream has reached `until`, the LSN at which it stops for a new snapshot
-    /// to be read. Returns `false` if no snapshot is waiting.
+    /// Tells whether the replication stream has reached the LSN of a pending table snapshot, so
+    /// that the snapshot can be read. Returns `false` if no snapshot is pending.
     pub(super) fn has_caught_up(&self) -> bool {
         self.until.is_some_and(|lsn| self.received >= lsn)
     }
@@ -149,9 +149,9 @@ impl Stream {
         Ok(Some(bytes.len()))
     }
 
-    /// Records that all transactions committed before `lsn` have arrived. Moves the connector's
-    /// `position` to `lsn`, unless a snapshot is waiting for the stream. If a transaction is partly
-    /// read, `position` keeps the progress within it, because that transaction commits after `lsn`.
+    /// Records that all transactions committed before `lsn` have arrived. Also moves the
+    /// connector's resume point `position` to `lsn`, unless a table snapshot is pending. Progress
+    /// within a partly read transaction is kept, since that transaction commits after `lsn`.
     fn advance(&mut self, lsn: u64, position: &mut Position) {
         self.received = self.received.max(lsn);
         if self.until.is_none() && lsn > position.lsn {
@@ -236,9 +236,8 @@ impl Stream {
         }
     }
 
-    /// Handles a replication message when `ottla.exact.copies` is on. Messages about tables and
-    /// rows are passed to `ExactCopies`. That emits the events which keep each downstream copy
-    /// identical to its source table.
+    /// Converts a PostgreSQL logical replication message to change events when `ottla.exact.copies`
+    /// is on. In that mode the events let a sink keep a table identical to its source table.
     fn handle_with_copies(
         &mut self,
         lsn: u64,
@@ -326,8 +325,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Rebuilds the cached schema of the captured table `oid` if the replicated row `tuple` shows
-    /// that this schema is outdated.
+    /// Rebuilds the cached schema of the table `oid` if the replicated row `tuple` does not fit it.
+    /// For example, the row may use a new enum label, which PostgreSQL does not announce.
     fn refresh(&mut self, oid: u32, tuple: &[Datum<'_>], reading: &mut StreamContext<'_>) -> Result<()> {
         if let Some(Some(table)) = self.tables.get_mut(&oid)
             && table.is_outdated_by(tuple)
@@ -383,7 +382,9 @@ impl Stream {
         self.finish_event(kind, length, reading)
     }
 
-    /// Moves on to the transaction's next event, numbering the events that share an LSN.
+    /// Records the position of the next change event in PostgreSQL's replication stream. Several
+    /// events of a transaction can have the same `lsn`, so those are numbered from 1 to tell them
+    /// apart.
     fn begin_event(&mut self, lsn: u64, reading: &mut StreamContext<'_>) {
         reading.events.source.lsn = lsn;
         if let Some((_, event)) = &mut self.transaction {
@@ -391,9 +392,10 @@ impl Stream {
         }
     }
 
-    /// Advances the replication stream's position past the current change event. If the event was
-    /// already read before a restart, drops its records instead, by truncating the buffer to its
-    /// earlier `length`. Such records are built only to keep the transaction's event counts right.
+    /// Advances the replication stream's position past the current change event, or discards the
+    /// event's records if it is a replay after a restart. `length` is the record buffer's length
+    /// before the event. Replayed events are processed only to keep the transaction's event counts
+    /// right.
     fn finish_event(&self, kind: &'static str, length: usize, reading: &mut StreamContext<'_>) -> Result<()> {
         let (xid, event) = self.transaction.ok_or_else(unexpected_response)?;
         if reading.position.covers(xid, event) {

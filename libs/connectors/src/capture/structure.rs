@@ -119,7 +119,8 @@ pub(super) struct Structure {
     pub(super) type_parts: Vec<TypePart>,
 }
 
-/// A table's entry in the connector's publication.
+/// A table's membership in the connector's PostgreSQL publication, including whether all its
+/// operations, rows and columns are published.
 #[derive(Clone, Deserialize)]
 pub(super) struct Membership {
     /// It changes if the table leaves the publication for a moment, or the publication is altered.
@@ -167,9 +168,10 @@ pub(super) struct TypePart {
     text: String,
 }
 
-/// Two digests that reveal whether a PostgreSQL table's column values were converted: one of its
-/// data files' numbers, and one of its columns' versions. `ALTER COLUMN … TYPE … USING` changes
-/// both, even if it keeps the type. `VACUUM FULL` and `TRUNCATE` change only the files.
+/// A fingerprint for detecting that `ALTER COLUMN … TYPE … USING` rewrote a PostgreSQL table's
+/// values, even if it kept the type. The first digest covers the table's data files, and the second
+/// its columns' versions. Such a rewrite changes both, whereas `VACUUM FULL` and `TRUNCATE` change
+/// only the first.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Rewrites(String, String);
 
@@ -232,6 +234,7 @@ impl Structure {
         format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name))
     }
 
+    /// Tells whether this is a partitioned table in PostgreSQL.
     pub(super) fn is_partitioned(&self) -> bool {
         self.kind == 'p'
     }
@@ -252,8 +255,8 @@ impl Structure {
         })
     }
 
-    /// Returns digests of the PostgreSQL table's data file numbers and column versions. Comparing
-    /// them later shows whether PostgreSQL has rewritten the table.
+    /// Returns two hashes for detecting later that PostgreSQL has rewritten the table. One covers
+    /// the table's data file numbers, and the other the transactions that last altered its columns.
     pub(super) fn rewrite_digests(&self) -> Rewrites {
         let files = Vec::from_iter(self.leaves().iter().map(|leaf| leaf.file));
         let versions = Vec::from_iter(self.columns.iter().map(|column| &column.version));
@@ -269,9 +272,8 @@ impl Attribute {
 }
 
 impl Rewrites {
-    /// Combines the fingerprints of several tables into one, which changes if PostgreSQL rewrites
-    /// any of the tables. A fingerprint consists of digests of a table's file numbers and column
-    /// versions.
+    /// Combines several tables' storage fingerprints into one. The result changes if PostgreSQL
+    /// rewrites any of the tables, as when a column's type is altered.
     pub(super) fn of_all<'a>(tables: impl Iterator<Item = &'a Self>) -> Self {
         let (files, versions): (Vec<_>, Vec<_>) = tables.map(|table| (&table.0, &table.1)).unzip();
         Self(digest(&files), digest(&versions))
@@ -290,20 +292,20 @@ pub(super) fn digest(value: &impl Serialize) -> String {
 }
 
 impl Schedule {
-    /// Creates the schedule for checking the tables' structure for changes, with the first check
-    /// due at once.
+    /// Creates the schedule of checks for schema changes in the captured tables, with the first
+    /// check due at once.
     pub(super) fn now() -> Self {
         Self::after_pause(Duration::ZERO, Duration::ZERO)
     }
 
-    /// Schedules the next check of the tables' definitions, after one that began at `started`. A
-    /// slow check leads to a longer pause.
+    /// Schedules the next check for changes to the captured tables' definitions. `started` is when
+    /// the previous check began: the longer it took, the longer the pause.
     pub(super) fn after(started: Instant) -> Self {
         Self::after_pause(started.elapsed() * CHECK_SHARE, CHECK_INTERVAL)
     }
 
-    /// Schedules the next check for changes to the tables' structure. It is due after `usual`, or
-    /// sooner if `expedite` is called, but never before `least` has passed.
+    /// Schedules the next check for changes to the captured tables' structure. `usual` is the
+    /// normal delay. `least` is the minimum delay, which holds even if an early check is requested.
     fn after_pause(least: Duration, usual: Duration) -> Self {
         Self { earliest: Instant::now() + least, due: Instant::now() + least.max(usual) }
     }

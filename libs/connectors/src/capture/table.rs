@@ -50,9 +50,9 @@ struct Column {
 }
 
 impl Table {
-    /// Builds a captured table's topic name and schemas from the columns in `relation` and their
-    /// current definitions in PostgreSQL's catalogue. A column that is null in `row` is made
-    /// optional, even if it is now declared `NOT NULL`.
+    /// Builds a captured table's topic name and schemas from its Relation message and PostgreSQL's
+    /// current catalogue. The changed `row` may predate a `NOT NULL` constraint, so any column that
+    /// is null in it is made optional.
     pub(super) fn new(
         oid: u32,
         relation: Relation,
@@ -63,9 +63,9 @@ impl Table {
         Self::with_later_columns(oid, relation, row, &|_| false, connection, settings)
     }
 
-    /// Builds a captured table's topic name and schemas. `is_later` tells whether a column was
-    /// added after the capture began, so that downstream copies may lack it. If a sink must not
-    /// fill older rows with such a column's default, the column's schema says so.
+    /// Builds the topic name and schemas for a captured table that may have gained columns.
+    /// `is_later` tells whether a column was added after the capture began. Such a column is
+    /// flagged in the schema if a sink must not backfill existing rows with its default.
     pub(super) fn with_later_columns(
         oid: u32,
         relation: Relation,
@@ -192,8 +192,9 @@ impl Table {
         })
     }
 
-    /// Returns whether the row's unchanged large (TOAST) values must be queried, because one is
-    /// part of the key or has no placeholder that consumers recognise.
+    /// Tells whether to query PostgreSQL for the large unchanged (TOAST) values that it omitted
+    /// from this row. A placeholder normally stands in for them. That fails for a key column, and
+    /// for a type with no placeholder that consumers recognise.
     pub(super) fn needs_toast_values(&self, tuple: &[Datum<'_>]) -> bool {
         let is_unchanged = |column: &&Column| tuple.get(column.index) == Some(&Datum::Unchanged);
         self.key.iter().any(|column| is_unchanged(&column))
@@ -204,10 +205,10 @@ impl Table {
                 .any(|column| column.unchanged.is_none() || column.form.lacks_known_placeholder())
     }
 
-    /// Queries the table for the large (TOAST) values that an update left unchanged and the log
-    /// omits. Returns `None` if the row or its table is gone. The values may be newer than the
-    /// update, in which case a later event reports them too. They are not newer if the result's
-    /// extra last column has the id of the update's transaction.
+    /// Fetches the large (TOAST) values that PostgreSQL leaves out of an update's event when they
+    /// are unchanged. Returns `None` if the row or table is gone. The values may come from a later
+    /// update, which has its own event. An extra last column holds the writing transaction's id, so
+    /// that the caller can rule that out.
     pub(super) fn read_unchanged(
         &self,
         tuple: &[Datum<'_>],
@@ -313,15 +314,17 @@ impl Table {
         Ok(Value::Struct(values))
     }
 
-    /// Warns that a `bit varying` column loses its leading zeros.
+    /// Warns that the leading zeros of a `bit varying` column's values are not preserved in change
+    /// events.
     fn warn_of_zeros(&self, column: &Column) {
         let name = format!("{}.{}", self.relation.full_name(), self.relation.columns[column.index].name);
         self.context
             .warn(&name, format!("Values of {name} begin with zeros, which its field does not keep."));
     }
 
-    /// Handles a value that its field cannot hold: returns null with a warning if that is allowed,
-    /// or else an error.
+    /// Handles a PostgreSQL column value that cannot be converted to its Connect field's type.
+    /// Returns null with a warning if the field is optional and the connector is set to tolerate
+    /// this. Fails otherwise.
     fn handle_unconvertible(&self, column: &Column, tuple: &[Datum<'_>]) -> Result<Value> {
         let name = format!("{}.{}", self.relation.full_name(), self.relation.columns[column.index].name);
         if !self.fails_on_values && column.schema.is_optional() {
@@ -349,7 +352,8 @@ impl Table {
     }
 }
 
-/// Builds the error for a key that includes a generated column.
+/// Builds the error for a record key that includes a generated column, whose values PostgreSQL's
+/// replication stream lacks.
 pub(super) fn generated_key_error(column: &str) -> Error {
     Error::setting(
         "message.key.columns",
@@ -359,10 +363,9 @@ pub(super) fn generated_key_error(column: &str) -> Error {
     )
 }
 
-/// Returns the indexes of the columns that form a table's record key. They come from
-/// `message.key.columns`, or else from `declared`, the columns of the current primary key or unique
-/// index. If the table has been dropped or changed since the replication stream described it as
-/// `relation`, its replica identity replaces `declared`.
+/// Returns the indexes of the columns of `relation` that form the record key. The first choice is
+/// `message.key.columns`. Next is `declared`, the table's current primary key or unique index. The
+/// replica identity is the fallback, as when the table has since been dropped or altered.
 fn key_indexes(
     relation: &Relation,
     declared: Vec<String>,
@@ -426,8 +429,9 @@ impl Column {
         })
     }
 
-    /// Adds `NO_BACKFILL` to the column's schema if its default must not be applied to rows that
-    /// predate the column. That is so if those rows hold another value in the source database.
+    /// Tells sinks not to fill existing rows with this column's default, where that would be wrong.
+    /// It adds the schema parameter `NO_BACKFILL` if source rows that predate the column hold a
+    /// value other than the default.
     fn with_backfill_marker(self, current: &CurrentColumn) -> Self {
         let older = text::parse_array(&current.older_value).and_then(|mut one| self.form.value(&one.pop()??));
         match self.schema.default_value().is_some_and(|default| Some(default) != older.as_ref()) {

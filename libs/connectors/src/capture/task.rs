@@ -60,8 +60,9 @@ pub(super) struct CaptureTask {
     heartbeat_due: Instant,
 }
 
-/// The capture task's database connections: for SQL queries, for a snapshot and for the replication
-/// stream. If both a snapshot and a stream are open, the stream catches up first.
+/// The capture task's PostgreSQL connections: one for SQL queries, and optionally one each for a
+/// table snapshot and the replication stream. If both are open, the stream catches up before the
+/// snapshot is read.
 struct Session {
     sql: Connection,
     snapshot: Option<Snapshot>,
@@ -69,6 +70,8 @@ struct Session {
 }
 
 impl CaptureTask {
+    /// Starts a task that captures PostgreSQL's changes, resuming from its stored source offset if
+    /// it has one.
     pub(super) fn start(settings: Settings, context: &Context) -> Result<Self> {
         settings.warn_of_ignored_keys();
         let offset = context.offset(&partition(&settings));
@@ -486,8 +489,8 @@ fn partition(settings: &Settings) -> serde_json::Value {
     json!({"server": settings.config.string("topic.prefix")})
 }
 
-/// Returns the LSN to confirm to the server, which is normally `saved`. Returns 0, meaning none, if
-/// `lsn.flush.mode` or `flush.lsn.source` turns confirmation off.
+/// Returns the WAL position to report to PostgreSQL as processed, normally `saved`. Returns 0,
+/// which confirms nothing, if `lsn.flush.mode` or `flush.lsn.source` turns confirmation off.
 fn lsn_to_confirm(settings: &Settings, saved: u64) -> u64 {
     let is_manual =
         settings.config.string("lsn.flush.mode") == "manual" || !settings.config.boolean("flush.lsn.source");

@@ -52,8 +52,9 @@ pub(super) fn field(column: &ColumnType, config: &Config) -> Option<(Schema, Con
     ))
 }
 
-/// Chooses a column's Connect schema and value conversion when `ottla.exact.copies` is set. Values
-/// of a type that Iceberg lacks are kept as strings in PostgreSQL's text format.
+/// Chooses a column's Connect schema and value conversion for lossless capture
+/// (`ottla.exact.copies`). The events may end up in an Iceberg table, so a type that Iceberg lacks
+/// is kept as PostgreSQL's text.
 pub(super) fn exact_field(column: &ColumnType) -> (Schema, Conversion) {
     /// Iceberg's widest decimal.
     const DIGITS_MAX: i32 = 38;
@@ -248,8 +249,9 @@ fn temporal(name: &str, digits: usize, config: &Config) -> (Schema, Conversion) 
     (schema, form)
 }
 
-/// Converts a column's SQL default `expression` to the text of its field's default value, as
-/// Debezium does. A function call such as `now()` gives the type's zero value.
+/// Extracts a constant default value, as text, from a column's SQL `DEFAULT` expression. As in
+/// Debezium, a function call such as `now()` gives the type's zero value. Returns `None` if there
+/// is no usable default.
 pub(super) fn default_text(column: &ColumnType, form: &Conversion, expression: &str) -> Option<String> {
     const WITH_DEFAULTS: [&str; 21] = [
         "bit",

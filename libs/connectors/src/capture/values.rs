@@ -84,7 +84,8 @@ pub(super) enum TemporalFormat {
 }
 
 impl Conversion {
-    /// Converts PostgreSQL's text; `None` if the field cannot hold the value.
+    /// Converts a column value from PostgreSQL's text format to its Connect value in a change
+    /// event. Returns `None` if the Connect type cannot represent it.
     pub(super) fn value(&self, text: &str) -> Option<Value> {
         Some(match self {
             Self::Boolean => matches!(text, "t" | "true" | "1").into(),
@@ -149,8 +150,8 @@ impl Conversion {
         })
     }
 
-    /// Converts the pairs of an `hstore` to a map or a JSON string, in the order of a Java
-    /// `HashMap`.
+    /// Converts the key-value pairs of a PostgreSQL `hstore` to a map or a JSON string, as
+    /// configured. They are ordered as in a Java `HashMap`, to match Debezium's output.
     fn hstore(&self, pairs: Vec<(Value, Value)>) -> Value {
         let pairs = java::hash_map(pairs);
         if matches!(self, Self::HstoreMap) {
@@ -176,17 +177,18 @@ impl Conversion {
         }
     }
 
-    /// Returns whether Debezium defines no placeholder for an unchanged TOAST value of this type, a
-    /// large value that PostgreSQL omits from an update. This applies to arrays and vectors of
-    /// `smallint` or of floats. For these types, consumers would mistake Ottla's own placeholder
-    /// for real data.
+    /// Tells whether consumers would mistake this type's "value unavailable" placeholder for real
+    /// data. The placeholder stands for a large unchanged (TOAST) value that PostgreSQL omits from
+    /// an update. Debezium defines none for arrays and vectors of `smallint` or floats, so
+    /// consumers do not know the one that Ottla uses.
     pub(super) fn lacks_known_placeholder(&self) -> bool {
         let (Self::Vector(element) | Self::Array { element, .. }) = self else { return false };
         matches!(**element, Self::Int16 | Self::Float32 | Self::Float64)
     }
 
-    /// Converts the placeholder for an unchanged large (TOAST) value to this field's type, or
-    /// returns `None` if the field cannot hold it.
+    /// Builds the value that stands in for an unchanged large (TOAST) column, which PostgreSQL
+    /// omits from updates. It is the configured `placeholder`, converted to the field's type.
+    /// Returns `None` if that type cannot hold it.
     pub(super) fn placeholder(&self, placeholder: &[u8], is_uuid: bool) -> Option<Value> {
         let text = || Value::from(&*String::from_utf8_lossy(placeholder));
         let bytes = placeholder.iter().map(|byte| byte.cast_signed());
@@ -221,8 +223,9 @@ pub(crate) struct Placeholder {
 }
 
 impl Placeholder {
-    /// Parses `unavailable.value.placeholder`, which stands for an unchanged large value. With the
-    /// prefix `hex:`, the setting gives its bytes in hexadecimal.
+    /// Parses the setting `unavailable.value.placeholder`. Change events use it in place of an
+    /// unchanged large (TOAST) value, which PostgreSQL does not send. With the prefix `hex:`, the
+    /// setting gives bytes in hexadecimal.
     pub(crate) fn new(setting: &str) -> Self {
         let bytes = setting
             .strip_prefix("hex:")
@@ -265,8 +268,9 @@ impl BinaryEncoding {
     }
 }
 
-/// Converts the text of a PostgreSQL `numeric` with the declared `scale` to the representation
-/// `number`. Returns `None` if that cannot hold the value.
+/// Converts the text of a PostgreSQL `numeric` to a Connect value. `number` selects the output
+/// format, such as a double or a string, and `scale` is the column's declared scale. Returns `None`
+/// if the format cannot hold the value.
 fn numeric(text: &str, number: DecimalFormat, scale: Option<i32>) -> Option<Value> {
     let exact = || {
         let exact = decimal::parse(text).ok()?;

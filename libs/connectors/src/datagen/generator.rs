@@ -99,8 +99,8 @@ struct RandomWriter<'a> {
 }
 
 impl RandomWriter<'_> {
-    /// Writes a random value of the schema node; `None` if the step budget runs out or the rule
-    /// gives no valid value.
+    /// Writes a random value of the Avro type `id`. Returns `None` if generating the record takes
+    /// too many steps, or if the type's constraints, such as a range, give no valid value.
     fn value(&mut self, id: NodeId) -> Option<()> {
         self.consume_budget(1)?;
         let (node, rule) = (&self.schema[id], self.rules.get(&id)?);
@@ -193,9 +193,9 @@ impl RandomWriter<'_> {
         self.bytes(&text)
     }
 
-    /// Encodes `value`, one of the choices in the `options` of `arg.properties`, as the Avro type
-    /// `id`. The value is JSON in the form of an Avro default. Returns `None` if it does not fit
-    /// the type or the size budget.
+    /// Encodes `value` as the Avro type `id`. The value is one of the fixed choices that a Datagen
+    /// schema lists under `options` in `arg.properties`, written like an Avro default. Returns
+    /// `None` if it does not fit the type or the size budget.
     fn write_option(&mut self, id: NodeId, value: &Json) -> Option<()> {
         self.consume_budget(1)?;
         let node = &self.schema[id];
@@ -300,8 +300,8 @@ impl RandomWriter<'_> {
         self.out.push(rest as u8);
     }
 
-    /// Deducts `steps` from the number of values and bytes that the record may still have. Returns
-    /// `None` if too few are left.
+    /// Charges `steps` to the budget that limits a generated record's size, counted in values and
+    /// bytes. Returns `None` if that would exceed the budget.
     fn consume_budget(&mut self, steps: usize) -> Option<()> {
         self.steps.checked_sub(steps).map(|left| self.steps = left)
     }
@@ -315,8 +315,9 @@ fn scale(node: &Node) -> i32 {
     }
 }
 
-/// Returns the default bounds for random values of an Avro `int` or `long`. Dates and times get a
-/// narrower range if `is_free`, which means that the schema has no generation rule for the value.
+/// Returns the default bounds for random values of an Avro `int` or `long`. `is_free` means that
+/// the schema has no generation rule for the value; dates and times are then kept to a plausible
+/// range.
 fn bounds(node: &Node, is_free: bool) -> [i64; 2] {
     match (node.logical.filter(|_| is_free), &node.kind) {
         (Some(Logical::Date), _) => [0, DAYS],

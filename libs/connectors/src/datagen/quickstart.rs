@@ -19,7 +19,8 @@ pub(super) fn names() -> Vec<&'static str> {
     ALL.keys().map(String::as_str).collect()
 }
 
-/// Returns a quickstart's Avro schema as JSON, and the name of its key field.
+/// Looks up the built-in sample data set that the datagen connector's `quickstart` setting names.
+/// Returns its Avro schema as JSON, and the name of its key field.
 pub(super) fn find(name: &str) -> Result<(String, &'static str), String> {
     let short = ALL.get(name).ok_or_else(|| {
         format!(

@@ -83,7 +83,9 @@ impl Rule {
         start + random.below(end - start)
     }
 
-    /// Generates an integer by this rule, within the `bounds` of its type.
+    /// Generates a sample value for an integer field: element number `iteration` of the rule's
+    /// sequence if it has one, or else a random number in its range. `bounds` holds the minimum and
+    /// maximum of the field's type.
     pub(super) fn integer(&self, random: &mut Rng, iteration: i64, bounds: [i64; 2]) -> i64 {
         if let Some(counted) = &self.iteration {
             let size = i128::from(bounds[1]) - i128::from(bounds[0]) + 1;
@@ -114,8 +116,9 @@ impl Rule {
 }
 
 impl Iteration {
-    /// Parses a schema's `iteration` property: `start`, and optionally `restart`, `step` and
-    /// `initial`. Returns `None` if it is invalid.
+    /// Parses the datagen connector's `iteration` rule, which makes a generated field count through
+    /// a sequence. The rule has `start`, and optionally `restart`, `step` and `initial`. Returns
+    /// `None` if it is invalid.
     fn new(given: &Json) -> Option<Self> {
         if let Some(start) = given["start"].as_bool() {
             return Some(Self {
@@ -162,8 +165,8 @@ pub(super) fn random_fraction(random: &mut Rng) -> f64 {
     (random.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// Reads the optional JSON member `key` with `read`. If that fails, the error says that it must be
-/// `expected`.
+/// Converts the member `key` of the JSON object `given` with `read`, or returns `None` if the
+/// member is absent. `expected` describes a valid value, for the error when `read` fails.
 fn field<'a, T>(
     given: &'a Json,
     key: &str,
@@ -185,7 +188,8 @@ fn parse_range(given: &Json) -> Option<[Option<Json>; 2]> {
     is_right.then_some(bounds)
 }
 
-/// Parses an exact length or a range of lengths; `None` if it is invalid.
+/// Parses the length of the values to generate, given as a number or as a range with `min` and
+/// `max`. Returns `None` if it is invalid.
 fn parse_length(given: &Json) -> Option<Range<u64>> {
     let count = |json: &Json| u64::try_from(json.as_i64()?).ok();
     if let Some(exact) = count(given) {

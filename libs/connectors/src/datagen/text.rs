@@ -11,8 +11,9 @@ pub(super) fn random_letters(random: &mut Rng, length: u64) -> impl Iterator<Ite
     (0..length).map(|_| b'a' + random.below(26) as u8)
 }
 
-/// Appends a random match of `pattern` in UTF-8. Returns `None` if `steps` runs out; each node and
-/// each literal byte costs one.
+/// Generates random text that matches the regex `pattern`, and appends it to `out` as UTF-8.
+/// `steps` is a work budget, from which each regex node and each literal byte takes one. Returns
+/// `None` if the budget runs out.
 pub(super) fn append_random_match(
     pattern: &Hir,
     random: &mut Rng,

@@ -146,8 +146,9 @@ impl Dialect {
         }
     }
 
-    /// Converts microseconds since 1970 to a timestamp parameter: local time in `zone`, or
-    /// milliseconds for SQLite. For PostgreSQL, the limits of `i64` are infinite.
+    /// Converts microseconds since 1970 to a SQL timestamp parameter. SQLite gets epoch
+    /// milliseconds, and other databases the local time in `zone` as text. For PostgreSQL,
+    /// `i64::MAX` and `i64::MIN` become `infinity` and `-infinity`.
     pub(super) fn timestamp(self, instant: i64, zone: &Zone) -> Cell<'static> {
         let offset = calendar::offset_at(zone, instant);
         let local = instant.saturating_add(offset);
@@ -267,7 +268,8 @@ fn infinity(is_future: bool) -> Cell<'static> {
     Cell::Text(if is_future { "infinity" } else { "-infinity" }.into())
 }
 
-/// Formats days since 1970 as a date followed by `rest`, and by `BC` before year 1.
+/// Formats days since 1970 as `YYYY-MM-DD` and appends `rest`, such as a time of day. For a date
+/// before year 1, the text ends in `BC`.
 fn date_with_suffix(days: i64, rest: &str) -> Cell<'static> {
     Cell::Text(match calendar::civil_from_days(days) {
         (year @ 1.., month, day) => format!("{year:04}-{month:02}-{day:02}{rest}").into(),

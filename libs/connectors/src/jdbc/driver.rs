@@ -82,8 +82,8 @@ impl Cell<'_> {
     }
 }
 
-/// A column of a query's result: its name, its SQL type, and whether the driver may return null for
-/// a value that is not null in the table.
+/// The name and SQL type of a column in a query's result. It also records whether the driver may
+/// turn values into null, as with MySQL's zero dates.
 #[derive(Debug)]
 pub(super) struct ResultColumn {
     pub(super) name: String,
@@ -128,8 +128,8 @@ pub(super) struct TableColumn {
     pub(super) kind: TypeCategory,
 }
 
-/// A category of SQL column types whose values need converting before they are written, or may be
-/// rounded. All remaining types are `Other`.
+/// The kind of a SQL column's type, such as money or date, which tells how values written to it are
+/// converted or rounded. Types that need neither are `Other`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum TypeCategory {
     /// An exact number with its number of decimals.
@@ -184,6 +184,7 @@ impl TypeCategory {
         }
     }
 
+    /// Tells whether the column holds dates, times, timestamps or intervals.
     pub(super) fn is_temporal(self) -> bool {
         matches!(self, Self::Date | Self::Clock(_) | Self::Instant(_))
     }

@@ -33,6 +33,7 @@ pub(super) struct MySql {
 }
 
 impl MySql {
+    /// Opens a connection to the MySQL server at `url`.
     pub(super) fn connect(url: &ServerUrl, context: &Context) -> Result<Self> {
         let (server, parameters, runtime) = (&url.server, &url.parameters, runtime()?);
         let variables = parameters.get("sessionVariables").map(|variables| format!("SET {variables}"));

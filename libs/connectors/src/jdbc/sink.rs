@@ -41,6 +41,7 @@ const MISSING_VALUE: [&str; 2] = ["23502", "1364"];
 const FIX_ZONE: &str = "SET @ottla_zone = @@session.time_zone, time_zone = CONCAT(IF(NOW() < UTC_TIMESTAMP(), '', '+'), \
                         TIME_FORMAT(TIMEDIFF(NOW(), UTC_TIMESTAMP()), '%H:%i'))";
 
+/// The JDBC sink connector, which writes Kafka records to database tables.
 pub(crate) struct JdbcSink;
 
 impl Connector for JdbcSink {
@@ -199,7 +200,8 @@ struct BatchProblems<'a> {
 }
 
 impl BatchProblems<'_> {
-    /// Returns whether the task has to fail: a record was refused, and errors are not tolerated.
+    /// Tells whether the sink task must fail, because a record of the batch was refused and errors
+    /// are not tolerated.
     fn end_the_task(&self) -> bool {
         !self.are_tolerated && !self.records.is_empty()
     }
@@ -238,8 +240,9 @@ impl SinkTask for Writer {
 }
 
 impl Writer {
-    /// Writes a batch of records in one transaction, after any changes that their tables need, and
-    /// returns those that were refused. A failure drops the connection, which ends its transaction.
+    /// Writes sink records to the database in one transaction, first creating or altering tables as
+    /// needed. Returns the records that could not be written. On an error the connection is
+    /// dropped, which ends the transaction.
     fn write<'a>(&mut self, records: &'a [SinkRecord]) -> Result<BatchProblems<'a>> {
         let mut driver =
             self.driver.take().map_or_else(|| self.tables.database().connect(true, &self.context), Ok)?;
@@ -283,9 +286,8 @@ impl Writer {
         Ok(refusals)
     }
 
-    /// Commits the transaction. On PostgreSQL, fails instead if the columns of one of the rows'
-    /// tables have changed. The writes may have waited for an `ALTER TABLE`, and then used the old
-    /// column types.
+    /// Commits the transaction that wrote `rows`. On PostgreSQL, fails if a target table's columns
+    /// were altered meanwhile, since the rows may have been written with outdated types.
     fn commit(&mut self, driver: &mut dyn Driver, rows: &[Row<'_>]) -> database::Result<()> {
         if self.tables.database().dialect == Dialect::Postgres
             && self.tables.has_changed(driver, rows.iter().map(|row| &row.layout))?
@@ -295,7 +297,8 @@ impl Writer {
         driver.run("COMMIT")
     }
 
-    /// Counts and warns of rounded values, and of updates that changed no row.
+    /// Reports a written batch's non-fatal problems as warnings and metrics. They are values that a
+    /// column has rounded, and updates that changed no row.
     fn report_warnings(&self, BatchProblems { rounded, missed, .. }: &BatchProblems<'_>) {
         for column in rounded {
             self.context.count("rounded_values", 1);
@@ -310,8 +313,9 @@ impl Writer {
         }
     }
 
-    /// Writes a batch again after a failure, with the tables' definitions reread, and isolates the
-    /// records that the database refuses. Rolls back if there are any and errors are not tolerated.
+    /// Retries a failed batch, bisecting it to find and return the records that the database
+    /// refuses. The other records are committed, unless a refusal must fail the task, in which case
+    /// all are rolled back.
     fn write_isolating_errors<'a>(
         &mut self,
         driver: &mut dyn Driver,
@@ -329,8 +333,8 @@ impl Writer {
         Ok(refusals)
     }
 
-    /// Writes the rows under a savepoint, halving them after each data error to isolate the records
-    /// that the database refuses.
+    /// Writes `rows`, and collects in `refusals` those that the database rejects. After a data
+    /// error, rolls back to a savepoint and retries each half separately.
     fn bisect<'a>(
         &self,
         driver: &mut dyn Driver,

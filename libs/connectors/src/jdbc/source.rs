@@ -29,6 +29,8 @@ use super::{Database, Dialect};
 const TABLES: &str = "ottla.tables";
 const POLL_WAIT: Duration = Duration::from_millis(100);
 
+/// The built-in `JdbcSourceConnector`, which polls database tables or a query and writes the rows
+/// to topics.
 pub(crate) struct JdbcSource;
 
 impl Connector for JdbcSource {
@@ -200,7 +202,8 @@ fn mode_keys() -> [ConfigKey; 10] {
     ]
 }
 
-/// Defines the configuration keys for the records' topic, batch size and types.
+/// Defines the JDBC source's settings for its output: the topic prefix, the batch size, and the
+/// mapping of numeric and timestamp types.
 fn record_keys() -> [ConfigKey; 5] {
     let mappings = ["none", "precision_only", "best_fit", "best_fit_eager_double"];
     [
@@ -253,8 +256,8 @@ struct Poller {
     context: Context,
 }
 
-/// A source's SQL query that runs on its own thread and sends batches of records through a channel.
-/// The thread exits when that channel, `polls`, is dropped.
+/// A handle to a JDBC source's SQL query, which runs on its own thread and delivers batches of
+/// records. Dropping the handle makes the thread exit.
 struct Query {
     polls: Receiver<Vec<SourceRecord>>,
     thread: JoinHandle<(Reader, Result<Box<dyn Driver>>)>,

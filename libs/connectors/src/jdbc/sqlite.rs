@@ -115,7 +115,8 @@ fn read_cell(value: ValueRef<'_>) -> Cell<'_> {
     }
 }
 
-/// Derives a column's type from its declaration, or for an expression from its first value.
+/// Maps a SQLite column's `declared` type name to a `SqlType`. A computed column has no declared
+/// type, so its `first` value decides.
 fn sql_type(declared: &str, first: &Cell<'_>) -> SqlType {
     let (name, size) = declared.split_once('(').unwrap_or((declared, ""));
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));

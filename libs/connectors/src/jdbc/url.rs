@@ -121,6 +121,7 @@ impl Url {
         }
     }
 
+    /// Returns the SQL dialect of the database that this JDBC URL names.
     pub(super) fn dialect(&self) -> Dialect {
         match self {
             Self::Postgres(_) => Dialect::Postgres,
@@ -131,6 +132,8 @@ impl Url {
 }
 
 impl ServerUrl {
+    /// Parses the `//HOST:PORT/DATABASE` part of a JDBC URL. A user or password in `parameters`
+    /// overrides that in `address`. Fails if there is no user.
     fn parse(dialect: Dialect, address: &str, parameters: Parameters) -> Result<Self> {
         let malformed =
             || invalid_url_error("The URL must go on with //HOST:PORT/DATABASE?NAME=VALUE&NAME=VALUE.");

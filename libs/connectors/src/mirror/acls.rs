@@ -58,16 +58,17 @@ pub(super) fn placeholder(topic: &str) -> Acl {
     Acl::deny("User:mm2-placeholder", Operation::Read, ResourceType::Topic, topic)
 }
 
-/// Tells whether an ACL is excluded from direct copying to the target cluster. It is excluded if
-/// its resource is not a literal topic name, or if it allows Write.
+/// Tells whether MirrorMaker must not copy this ACL as it is to the target cluster. Only ACLs on
+/// literal topic names are copied. Grants of Write are not, since clients should not write to a
+/// mirrored topic.
 pub(super) fn is_excluded(acl: &Acl) -> bool {
     (acl.resource_type, acl.pattern_type) != (ResourceType::Topic, PatternType::Literal)
         || (acl.permission, acl.operation) == (Permission::Allow, Operation::Write)
 }
 
-/// Builds the key of the record which says that an ACL was copied from the cluster `source_alias`.
-/// The record goes to an internal topic in the target cluster. The key uses the protocol's numeric
-/// codes.
+/// Builds the record key under which MirrorMaker remembers that it copied `acl` from the cluster
+/// `source_alias`. The record goes to an internal topic of the target cluster. The ACL's enums
+/// appear as their Kafka protocol codes.
 pub(super) fn key(source_alias: &str, acl: &Acl) -> String {
     let codes = [acl.resource_type as i8, acl.pattern_type as i8, acl.operation as i8, acl.permission as i8];
     format!(

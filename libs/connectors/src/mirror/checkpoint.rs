@@ -132,6 +132,8 @@ impl Connector for MirrorCheckpointConnector {
     }
 }
 
+/// The MirrorMaker 2 task that translates consumer groups' offsets from the source cluster to the
+/// target, and emits them as checkpoints.
 struct MirrorCheckpointTask {
     consumer: Consumer,
     syncs: TopicPartition,
@@ -189,9 +191,9 @@ struct Groups {
 }
 
 impl Groups {
-    /// Records a MirrorMaker offset sync, which maps a range of source offsets to target offsets.
-    /// If the topic ids have changed or the target offset went back, first drops the partition's
-    /// earlier syncs and checkpoints.
+    /// Records a MirrorMaker offset sync, `run`, which maps source offsets to target offsets.
+    /// Changed topic `ids` or a lower target offset mean that a topic was recreated or truncated,
+    /// so the partition's earlier syncs and checkpoints are dropped.
     fn add_offset_sync(&mut self, upstream: TopicPartition, run: OffsetRange, ids: Option<String>) {
         let at = TopicPartition::new(self.policy.target_topic(&upstream.topic), upstream.partition);
         let (runs, known) = self.runs.entry(upstream).or_default();
@@ -205,9 +207,9 @@ impl Groups {
         *known = ids;
     }
 
-    /// Returns the target cluster's partitions whose MirrorMaker offset syncs are still valid, and
-    /// drops the group checkpoints of all other partitions. Syncs can be stale if they are left
-    /// from an earlier trial of mirroring, or if a topic was recreated.
+    /// Drops MirrorMaker's group checkpoints for the target partitions whose source-to-target
+    /// offset mapping is stale. Returns the partitions that remain valid. A mapping is stale if a
+    /// topic was recreated, or if it is left from an earlier attempt at mirroring.
     fn retain_valid_partitions(&mut self) -> Result<HashSet<TopicPartition>> {
         let (source, target, mut current) =
             (self.source.topic_ids()?, self.target.topic_ids()?, HashSet::new());
@@ -277,10 +279,10 @@ impl Groups {
         Ok(records)
     }
 
-    /// Translates the group's committed offsets that are at or before the source partition's log
-    /// start. Each becomes the log start offset of the target partition, if `is_chosen` accepts
-    /// that partition. Offset syncs cannot translate these offsets, since the records before them
-    /// were never copied.
+    /// Finds the target cluster's offsets for the partitions in which `group` has read none of the
+    /// retained records. Each is the target partition's log start offset. MirrorMaker's offset
+    /// syncs cannot translate such commits, since the records before them were never copied.
+    /// `is_chosen` filters the target partitions.
     fn unread_start_offsets(
         &self,
         group: &str,
@@ -303,8 +305,9 @@ impl Groups {
         Ok(unread)
     }
 
-    /// Commits the translated offsets in the target, but never rewinds a group. The target refuses
-    /// if the group has members.
+    /// Commits each consumer group's translated offsets to the target cluster, where they are ahead
+    /// of the existing offsets. A group with active members there is skipped, since the cluster
+    /// refuses the commit.
     fn commit(&mut self) -> Result<()> {
         self.retain_valid_partitions()?;
         let target = &self.target;

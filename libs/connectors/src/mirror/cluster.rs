@@ -53,9 +53,9 @@ impl Side {
         Producer::new(&self.client(config, "producer")?).map_err(|error| self.bootstrap_error(&error))
     }
 
-    /// Builds the settings of a client of the source or target cluster. `kind` is `consumer`,
-    /// `producer` or `admin`. The source's consumer, for example, takes the keys under
-    /// `source.cluster.`, `consumer.` and `source.consumer.`, and a later prefix wins.
+    /// Builds the configuration of a `consumer`, `producer` or `admin` client (`kind`) of the
+    /// source or target cluster. More specific key prefixes win: for example, `source.consumer.`
+    /// overrides `consumer.`, which overrides `source.cluster.`.
     pub(super) fn client(self, config: &Config, kind: &str) -> Result<ottla_kafka::Config> {
         let side = self.name();
         // In `connect-mirror-maker` a cluster's keys hold those of the worker too.
@@ -160,8 +160,8 @@ impl Cluster {
         Ok(ends.into_keys().collect())
     }
 
-    /// Reads the last value of each key of a compacted topic. An authorization failure ends the
-    /// read without an error.
+    /// Reads a compacted topic into a map of each key's latest value. If access to the topic is
+    /// denied during the read, returns what has been read so far.
     pub(super) fn read_table(&self, topic: &str, config: &Config) -> Result<HashMap<String, String>> {
         let (mut table, partitions) = (HashMap::new(), self.non_empty_partitions(topic)?);
         if partitions.is_empty() {
@@ -206,8 +206,9 @@ impl Cluster {
         Ok(wanted.min(most) as i16)
     }
 
-    /// Creates a topic unless it exists. Having too few brokers is an outer error that names the
-    /// setting `factor_key`. Any other refusal by the cluster is returned as the inner error.
+    /// Creates a topic unless it exists. The inner `Result` holds a refusal by the cluster, for the
+    /// caller to handle. Having too few brokers fails the outer `Result` instead, and blames the
+    /// replication factor setting `factor_key`.
     pub(super) fn create(
         &self,
         topic: &NewTopic,

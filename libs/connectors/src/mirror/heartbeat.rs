@@ -58,6 +58,8 @@ impl Connector for MirrorHeartbeatConnector {
     }
 }
 
+/// The MirrorMaker source task that periodically emits heartbeat records, by which replication
+/// between two clusters can be monitored.
 struct MirrorHeartbeatTask {
     policy: Policy,
     emit: PeriodicJob,

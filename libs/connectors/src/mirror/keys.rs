@@ -57,8 +57,8 @@ pub(super) fn common() -> ConfigDef {
     })
 }
 
-/// Adds the keys for topic filters and offset syncs, which the source and checkpoint connectors
-/// use.
+/// Adds the settings that MirrorMaker's source and checkpoint connectors share to `definition`: the
+/// topic filters and the offset sync options.
 pub(super) fn with_topics(definition: ConfigDef) -> ConfigDef {
     definition
         .define(
@@ -86,8 +86,9 @@ pub(super) fn with_topics(definition: ConfigDef) -> ConfigDef {
         )
 }
 
-/// Adds the keys `NAME.enabled` and `NAME.interval.seconds` of a periodic job, with their defaults.
-/// `work` describes the job in their documentation.
+/// Defines the two settings of a periodic mirroring job, `NAME.enabled` and
+/// `NAME.interval.seconds`. `default` holds their defaults in that order. `work` describes the job
+/// in their help texts.
 pub(super) fn with_periodic_job(
     definition: ConfigDef,
     name: &str,
@@ -109,8 +110,8 @@ pub(super) fn with_periodic_job(
         )
 }
 
-/// Defines a configuration key for a replication factor; `topics` describes the topics in its
-/// documentation.
+/// Defines a configuration key for a replication factor. `topics` is the phrase in the key's help
+/// text that says which topics it applies to.
 pub(super) fn replication_factor(key: &str, default: i16, topics: &str) -> ConfigKey {
     let doc = format!("The replicas of {topics}. Unless it is set, there are no more than brokers.");
     ConfigKey::short(key).default(default).low().doc(doc)
@@ -123,7 +124,8 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// Builds the filter from the keys `NAME` and `NAME.exclude`.
+    /// Builds a MirrorMaker filter from the patterns to include, in the setting `name`, and those
+    /// to exclude: for example, from `topics` and `topics.exclude`.
     pub(super) fn new(config: &Config, name: &str) -> Result<Self> {
         Ok(Self { include: patterns(config, name)?, exclude: patterns(config, &format!("{name}.exclude"))? })
     }

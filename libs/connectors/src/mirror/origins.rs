@@ -38,15 +38,15 @@ struct TopicCopy<'a> {
 }
 
 impl TopicCopy<'_> {
-    /// Returns whether the replicated topic is the schema registry's topic, and keeps its name in
-    /// the target cluster.
+    /// Tells whether this mirrors the schema registry's topic to a topic of the same name in the
+    /// target cluster.
     fn is_of_schemas(&self) -> bool {
         self.route.topic == SCHEMAS && *self.route.destination == *SCHEMAS
     }
 
-    /// Lists the ids of the topics that were replicated into this copy's source topic, earlier in a
-    /// chain of mirrors. The source cluster records them in its origins topic, whose record keys
-    /// are in `upstream`.
+    /// Lists the ids of the topics from which the source topic was itself mirrored. In a chain from
+    /// A to B to C, the copy from B to C yields A's id. `upstream` holds the record keys of the
+    /// source cluster's internal topic that tracks such origins.
     fn origins<'a>(&self, upstream: &'a BTreeSet<String>) -> impl Iterator<Item = &'a str> {
         let prefixes = [key(self.original_id, ""), key(&placeholder_id(self.route.topic), "")];
         prefixes.into_iter().flat_map(|prefix| {
@@ -55,8 +55,8 @@ impl TopicCopy<'_> {
     }
 }
 
-/// A handle on MirrorMaker's source and target clusters, for the stored information on where each
-/// replicated topic and ACL came from.
+/// MirrorMaker's access to the records of where each replicated topic and ACL came from. The
+/// records are stored in the target cluster, and serve to prevent replication cycles.
 pub(super) struct Origins<'a> {
     pub(super) source: &'a Cluster,
     pub(super) target: &'a Cluster,
@@ -64,15 +64,15 @@ pub(super) struct Origins<'a> {
 }
 
 impl Origins<'_> {
-    /// Reads the keys of the internal topic in which a cluster records where its replicated topics
-    /// and ACLs came from.
+    /// Reads the records that say which source each of the mirrored topics and ACLs on `cluster`
+    /// came from, and returns their keys. MirrorMaker keeps these records in an internal topic.
     pub(super) fn read(&self, cluster: &Cluster) -> Result<BTreeSet<String>> {
         Ok(cluster.read_table(TOPIC, self.config)?.into_keys().collect())
     }
 
-    /// Adds `keys` to an internal topic of the target cluster, or removes them if `is_added` is
-    /// false. That topic records where the replicated topics and ACLs came from. A non-retriable
-    /// error only causes a warning.
+    /// Records where mirrored topics and ACLs came from, by writing `keys` to a compacted topic of
+    /// the target cluster. Writes tombstones for them instead if `is_added` is false. A
+    /// non-retriable error only causes a warning.
     pub(super) fn write(&self, keys: &BTreeSet<String>, is_added: bool) -> Result<()> {
         if keys.is_empty() {
             return Ok(());
@@ -98,8 +98,9 @@ impl Origins<'_> {
         }
     }
 
-    /// Records in the target cluster which source topic each destination is replicated from. Fails
-    /// if one would form a replication cycle, or clash with the target's schema ids.
+    /// Stores in the target cluster which source topic each of the mirrored topics in `routes`
+    /// comes from. Fails if a route would form a replication cycle, or would mirror a schema
+    /// registry's topic whose schema ids clash with the target's.
     pub(super) fn record_origins(&self, routes: &[Route<'_>]) -> Result<()> {
         if routes.is_empty() {
             return Ok(());
@@ -147,9 +148,9 @@ impl Origins<'_> {
         refuse_circle(&self.read(self.source)?).or_else(|circle| self.write(&keys, false).and(Err(circle)))
     }
 
-    /// Fails if `circle` is `Some`, meaning that this topic's records would be replicated back to
-    /// the cluster that they came from. Such a cycle is accepted if the configuration allows
-    /// reverse replication, or filters records by a header.
+    /// Fails if mirroring would send a topic's records back to the cluster that they came from.
+    /// `circle` is that topic, if one was found. The cycle is tolerated if the configuration allows
+    /// reverse replication or filters records by a header.
     fn refuse_cycle(&self, circle: Option<&TopicCopy<'_>>) -> Result<()> {
         let is_allowed = self.config.boolean(ALLOWS_REVERSE) || self.filters_by_header();
         let Some(topic) = circle.filter(|_| !is_allowed).map(|copy| copy.route.topic) else { return Ok(()) };
@@ -164,9 +165,9 @@ impl Origins<'_> {
         ))
     }
 
-    /// Returns whether the replication flow filters records by a header. This lets two flows in
-    /// opposite directions share a topic name. Each marks its own records with `InsertHeader`, and
-    /// drops those that the other has marked.
+    /// Tells whether this MirrorMaker flow has a `Filter` transform that drops records by header.
+    /// This prevents loops when two clusters mirror the same topic name to each other. Each
+    /// direction marks its records with `InsertHeader`, and drops the other's.
     fn filters_by_header(&self) -> bool {
         let setting = |key: String| self.config.originals().get(&key).map_or("", |value| value.trim());
         super::assigned_items(self.config, "transforms").map(str::trim).any(|alias| {
@@ -176,9 +177,10 @@ impl Origins<'_> {
         })
     }
 
-    /// Finds a topic among `copies` that was earlier replicated the opposite way, from the target
-    /// to the source, without its origin being recorded. Java's MirrorMaker, earlier releases and
-    /// `ottla migrate` leave such topics. `of_source` yields the source's topic names.
+    /// Finds a topic in `copies` that would be mirrored back to the cluster it came from. This
+    /// catches source topics copied from the target by tools that record no origin: Java's
+    /// MirrorMaker, earlier releases and `ottla migrate`. `of_source` lists the source cluster's
+    /// topics.
     fn find_unrecorded_copy<'a, 'b>(
         &self,
         copies: &[&'a TopicCopy<'a>],
@@ -208,10 +210,10 @@ impl Origins<'_> {
         Ok(None)
     }
 
-    /// Fails if a schema id means different schemas in the two clusters' `_schemas` topics. Before
-    /// the first replication (`is_first`), it also fails on an id that only the target has, since
-    /// the source could later assign that id. Afterwards such an id is allowed, since the source
-    /// may just have deleted the schema.
+    /// Fails if one schema id means different schemas in the source's and the target's `_schemas`
+    /// topic. Before the first replication (`is_first`), an id found only in the target fails too,
+    /// since the source could assign it later. Afterwards such an id is allowed, since the source
+    /// may have deleted that schema.
     fn refuse_other_schemas(&self, is_first: bool) -> Result<()> {
         let schemas = |cluster: &Cluster| {
             let values =
@@ -238,7 +240,8 @@ impl Origins<'_> {
     }
 }
 
-/// Returns a placeholder id for a topic that does not exist yet.
+/// Returns `name:TOPIC`, which stands in for the id of a target topic that does not exist yet, so
+/// that the mirror can already record where its data comes from.
 fn placeholder_id(topic: &str) -> String {
     format!("name:{topic}")
 }

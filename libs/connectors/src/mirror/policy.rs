@@ -42,8 +42,9 @@ impl Policy {
         }
     }
 
-    /// Returns the target topic with the records of `topic`: its remote topic, or its original if
-    /// `topic` was itself replicated from the target.
+    /// Returns the name in the target cluster of the source cluster's `topic`. When mirroring from
+    /// `A` to `B`, `orders` normally becomes `A.orders`. `B.orders` came from the target, and so
+    /// maps back to `orders`.
     pub(super) fn target_topic(&self, topic: &str) -> String {
         match topic.split_once(&self.separator) {
             Some((alias, original)) if alias == self.target && self.has_aliases(topic) => original.to_owned(),
@@ -92,9 +93,9 @@ impl Policy {
         ["mm2-offset-syncs", other, "internal"].join(&self.internal_separator)
     }
 
-    /// Tells whether the replication policy treats prefixes in this topic's name as source cluster
-    /// aliases, such as `east` in `east.orders`. The identity policy does so only for names that
-    /// end with `heartbeats`.
+    /// Tells whether a prefix of this topic's name would denote a source cluster, like `east` in
+    /// `east.orders`. Under `IdentityReplicationPolicy` that holds only for heartbeat topics, since
+    /// other topics are not renamed.
     fn has_aliases(&self, topic: &str) -> bool {
         !self.separator.is_empty() && (!self.is_identity || topic.ends_with(HEARTBEATS))
     }

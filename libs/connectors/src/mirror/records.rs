@@ -10,8 +10,8 @@ const RUN_HEADER: &[u8] = b"ottla.run.v1";
 const IDS_HEADER: &[u8] = b"ottla.topic.ids.v1";
 const VERSION_0: [u8; 2] = [0, 0];
 
-/// Encodes a Kafka protocol string. Topics, groups and offset metadata fit, since they arrived as
-/// such strings.
+/// Encodes a Kafka protocol string, with a 16-bit length prefix. Text beyond 32,767 bytes is cut
+/// off, which never happens to topic names, group ids or offset metadata received from Kafka.
 fn encode_string(text: &str) -> Vec<u8> {
     let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
     [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
@@ -52,14 +52,16 @@ pub(super) fn offset_sync(topic: &str, upstream: &TopicPartition, run: OffsetRan
     record
 }
 
-/// Adds a header with the ids of the source topic and the remote topic to an offset sync record.
+/// Tags a MirrorMaker offset sync record with a header that identifies its topics. `ids` holds the
+/// id of the source topic, and then that of its mirrored copy.
 pub(super) fn with_topic_ids(mut sync: ProducerRecord, ids: &[String; 2]) -> ProducerRecord {
     sync.headers.push((IDS_HEADER.into(), Some(ids.join(":").into())));
     sync
 }
 
-/// Returns the text of the header in which a MirrorMaker offset sync record carries its topic ids.
-/// Records from Java's MirrorMaker and from earlier releases have none.
+/// Returns the source and target topic ids, as `SOURCE:TARGET`, from the header of a MirrorMaker
+/// offset sync record. Records written by Java's MirrorMaker or by earlier Ottla releases give
+/// `None`.
 pub(super) fn topic_ids(sync: &ConsumerRecord) -> Option<String> {
     let (_, ids) = sync.headers.iter().find(|(key, _)| key == IDS_HEADER)?;
     String::from_utf8(ids.as_ref()?.to_vec()).ok()
@@ -73,8 +75,9 @@ pub(super) fn read_offset_sync(record: &ConsumerRecord) -> Option<(TopicPartitio
     decode_offset_sync(record.key.as_ref()?, record.value.as_ref()?, first)
 }
 
-/// Decodes an offset sync into its source partition and range of offsets. `first` is the optional
-/// header with the range's first source offset. Returns `None` if the key or value is malformed.
+/// Decodes a MirrorMaker offset-sync record, which maps offsets of a source partition to offsets in
+/// the target. `first` is an optional header that extends the mapping to a range, by giving its
+/// first source offset. Returns `None` if the key or value is malformed.
 fn decode_offset_sync(
     key: &[u8],
     value: &[u8],

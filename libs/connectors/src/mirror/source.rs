@@ -34,9 +34,8 @@ const EXCLUDED_SETTINGS: &str = "follower.replication.throttled.replicas, leader
     message.timestamp.difference.max.ms, message.timestamp.before.max.ms, message.timestamp.after.max.ms, \
     message.timestamp.type, unclean.leader.election.enable, min.insync.replicas";
 
-/// MirrorMaker 2's connector that replicates topics. Its field holds the periodic jobs that keep
-/// remote topics in sync. It is `None` before the connector starts, or if the connector is
-/// disabled.
+/// MirrorMaker 2's connector that replicates topics. While it is started and enabled, it holds the
+/// periodic jobs that keep the target cluster's topics in sync.
 #[derive(Default)]
 pub(crate) struct MirrorSourceConnector(Option<Mutex<TopicSync>>);
 
@@ -169,9 +168,10 @@ struct Partition {
 }
 
 impl Partition {
-    /// Returns where to start consuming: after the saved offset, or else at the committed one. If a
-    /// topic's id has changed since the offset was saved, starts at the beginning. Offsets saved by
-    /// Java's MirrorMaker or by earlier releases have no ids to compare.
+    /// Returns where mirroring of this partition resumes: after the source offset that Connect
+    /// saved, or else at the consumer's committed offset. It restarts from the beginning if the
+    /// topic ids saved with the offset show that a topic was recreated. Java's MirrorMaker and
+    /// earlier releases saved no such ids.
     fn start_offset(&self, context: &Context) -> Offset {
         let saved = context.offset(&self.source_partition).unwrap_or_default();
         let ids = saved.get(TOPIC_IDS).and_then(|ids| ids.as_str()).unwrap_or_default();
@@ -195,8 +195,8 @@ impl Partition {
         );
     }
 
-    /// Builds the Connect source offset that records mirroring progress at the Kafka offset
-    /// `offset`, together with the topic ids. The result is always `Some`.
+    /// Builds the Connect source offset that saves mirroring progress: `offset`, plus the source
+    /// and target topic ids, which reveal a recreated topic. Always returns `Some`.
     fn offset(&self, offset: i64) -> Option<SourceOffset> {
         Some(SourceOffset::new(
             self.source_partition.clone(),
@@ -256,7 +256,8 @@ impl MirrorSourceTask {
         })
     }
 
-    /// Reports lost offsets, and restarts partitions whose source or remote topic was recreated.
+    /// Restarts the mirroring of partitions whose topic was recreated in the source or target
+    /// cluster. Also warns of source records that were lost before they could be mirrored.
     fn handle_topic_changes(&mut self) -> Result<()> {
         for gap in self.consumer.take_gaps() {
             let Some(&index) =
@@ -291,7 +292,8 @@ impl MirrorSourceTask {
         Ok(())
     }
 
-    /// Resets a partition's progress, and forgets the source offsets of its records in flight.
+    /// Resets the mirroring progress of the partition at `index`, and returns that partition. Its
+    /// records still in flight will no longer count as progress when they are acknowledged.
     fn reset_partition(&mut self, index: usize) -> &mut Partition {
         self.unacknowledged.iter_mut().filter(|(of, _)| *of == index).for_each(|(_, offset)| *offset = None);
         self.partitions[index].progress = Progress::default();
@@ -395,8 +397,8 @@ impl SyncWriter {
         self.send(partition, run);
     }
 
-    /// Sends an offset sync for the range of replicated offsets in `run`, if there is one. The sync
-    /// is dropped if too many are in flight.
+    /// Sends a MirrorMaker offset sync, the record that maps the source offsets in `run` to target
+    /// offsets. Does nothing if `run` is `None`, or if too many syncs are in flight.
     fn send(&mut self, partition: &Partition, run: Option<OffsetRange>) {
         if let Some(run) = run.filter(|_| self.in_flight.len() < MAX_SYNCS_IN_FLIGHT) {
             let sync = records::offset_sync(&self.topic, &partition.upstream, run);

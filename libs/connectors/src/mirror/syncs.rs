@@ -18,8 +18,9 @@ pub(super) struct OffsetRange {
     pub(super) last_downstream: i64,
 }
 
-/// The state from which MirrorMaker decides when to write a partition's next offset sync. It holds
-/// the latest range of consecutively replicated offsets, and the range reported in the last sync.
+/// The state that decides when MirrorMaker writes a partition's next offset sync, which maps source
+/// offsets to target offsets. It compares the latest gapless range of replicated offsets with the
+/// range last reported.
 #[derive(Default)]
 pub(super) struct Progress {
     run: Option<OffsetRange>,
@@ -27,9 +28,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Records that the source offset `upstream` was written at the target offset `downstream`. A
-    /// jump in either offset ends the current range of consecutive offsets. That range is returned
-    /// for an offset sync, unless the last sync is within `lag_max` records of it.
+    /// Records that the source offset `upstream` was mirrored to the target offset `downstream`. If
+    /// either offset has jumped, returns the preceding run of consecutive offsets, to be published
+    /// as an offset sync. The run is not returned if the last sync is within `lag_max` records.
     pub(super) fn copied(&mut self, upstream: i64, downstream: i64, lag_max: i64) -> Option<OffsetRange> {
         let first = self.run.filter(|run| (run.last + 1, run.last_downstream + 1) == (upstream, downstream));
         let ended = if first.is_none() { self.take_due_range(lag_max) } else { None };
@@ -41,8 +42,9 @@ impl Progress {
         ended
     }
 
-    /// Returns the latest range of replicated offsets if it needs an offset sync, and marks it as
-    /// sent. Returns `None` if the last sync is within `lag_max` records.
+    /// Takes the latest range of mirrored offsets if MirrorMaker should publish an offset sync for
+    /// it, and marks it as published. Returns `None` while the last published sync is at most
+    /// `lag_max` records behind.
     pub(super) fn take_due_range(&mut self, lag_max: i64) -> Option<OffsetRange> {
         let run = self.run.filter(|_| self.run != self.told)?;
         let is_near = |told: OffsetRange| {
@@ -58,8 +60,8 @@ impl Progress {
 pub(super) struct OffsetRanges(Vec<OffsetRange>);
 
 impl OffsetRanges {
-    /// Adds a range of replicated offsets from an offset sync. Source offsets that were replicated
-    /// more than once map to their newest target offsets.
+    /// Records which target offsets a range of source offsets was mirrored to, as an offset sync
+    /// reports. If a source offset was mirrored more than once, the newest mapping wins.
     pub(super) fn add(&mut self, run: OffsetRange) {
         self.0.truncate(self.0.partition_point(|known| known.first < run.first));
         // Target offsets only grow, so the known runs belong to an earlier remote topic.
@@ -79,7 +81,9 @@ impl OffsetRanges {
         self.0.last().map(|run| run.last_downstream)
     }
 
-    /// Translates a group's committed source offset to a target offset that skips no record.
+    /// Translates a group's committed offset in the source cluster, `upstream`, to an offset in the
+    /// target. A consumer that resumes there may reread records, but misses none. Returns `None` if
+    /// no known mapping goes back that far.
     pub(super) fn translate(&self, upstream: i64) -> Option<i64> {
         let run = self.0[..self.0.partition_point(|run| run.first <= upstream)].last()?;
         Some(run.last_downstream + (upstream - run.last).min(1))

@@ -104,8 +104,9 @@ impl Flow {
         (is_heartbeats || self.filter.accepts(topic)) && self.policy.may_copy(topic)
     }
 
-    /// Creates missing remote topics and partitions, and returns the ready topics' partition
-    /// counts. A topic that the target refuses is retried at the next refresh, and blocks no other.
+    /// Creates the mirrored topics and partitions that the target cluster lacks. Returns how many
+    /// partitions of each source topic can now be mirrored. A topic that the target refuses is
+    /// retried at the next refresh, and blocks no other.
     fn ensure_remote_topics(&self) -> Result<BTreeMap<String, usize>> {
         let counts = |cluster: &Cluster| -> Result<BTreeMap<String, usize>> {
             let topics = cluster.get(cluster.admin.list_topics())?;
@@ -169,9 +170,9 @@ impl Flow {
         Origins { source: &self.source, target: &self.target, config: &self.config }
     }
 
-    /// Creates the mirror of `topic` in the target cluster, from the definition `bare` and the
-    /// source topic's configs. If the target rejects those configs as invalid, it creates the topic
-    /// without them and then sets them separately.
+    /// Creates the mirror of `topic` in the target cluster, adding the source topic's configs to
+    /// the definition `bare`. If the target finds the configs invalid, they are set separately
+    /// after creation. The inner error is a cluster's refusal.
     fn create(&self, topic: &str, bare: NewTopic) -> Result<Result<(), Refusal>> {
         // Without its retention, a copy could lose the old records that it is about to get.
         let settings = match self.fetch_settings(topic)? {
@@ -195,7 +196,8 @@ impl Flow {
         }
     }
 
-    /// Fetches a source topic's settings, without read-only, sensitive and excluded ones.
+    /// Fetches the source topic's settings that may be mirrored, omitting read-only, sensitive and
+    /// excluded settings. The inner error is the source cluster's refusal.
     fn fetch_settings(&self, topic: &str) -> Result<Result<Entries, Refusal>> {
         let entries =
             self.source.block_on_call(self.source.admin.describe_configs(ConfigResource::Topic(topic)))?;
@@ -207,9 +209,9 @@ impl Flow {
         }))
     }
 
-    /// Returns the settings that a remote topic should have, given the source topic's (`original`)
-    /// and its own (`copy`). `None` unsets a key. An override on the remote topic is kept if it
-    /// equals the source's default, since the target's default may differ.
+    /// Returns the settings that a mirrored topic should have, where `None` unsets a key.
+    /// `original` is the source topic's configuration, and `copy` the mirror's. A mirror's override
+    /// that equals the source's default is kept, since the target cluster's default may differ.
     fn wanted_settings(&self, original: &Entries, copy: &Entries) -> Settings {
         let copies_defaults = self.config.string("use.defaults.from") == "source";
         let wanted = |(key, entry): (&String, &ConfigEntry)| {
@@ -219,8 +221,9 @@ impl Flow {
         original.iter().map(wanted).collect()
     }
 
-    /// Warns if a topic's copy has a different retention or cleanup policy from the original
-    /// because it uses the target cluster's defaults.
+    /// Warns if a mirrored topic may lose records because the target cluster's defaults give it
+    /// another retention or cleanup policy. `original` and `copy` are the two topics'
+    /// configurations, and `wanted` is what MirrorMaker sets on the copy.
     fn compare_defaults(&self, topic: &str, original: &Entries, copy: &Entries, wanted: &Settings) {
         let difference = |key: &&str| {
             let (old, new) = (original.get(*key)?.value.as_ref()?, copy.get(*key)?.value.as_ref()?);
@@ -269,8 +272,8 @@ impl Flow {
         Ok(())
     }
 
-    /// Alters a topic's settings in one request, since some depend on each other. If that fails,
-    /// tries each one alone.
+    /// Alters a mirrored topic's settings in the target cluster; `None` deletes a setting. They go
+    /// in one request, since some depend on each other. If that fails, each setting is tried alone.
     fn set<'a>(
         &self,
         topic: &str,
@@ -315,9 +318,10 @@ impl Flow {
         Ok(())
     }
 
-    /// Deletes from the target the Allow ACLs that this flow has copied and the source has since
-    /// revoked. Deny ACLs stay, since other Allow ACLs may rely on them. Then records the Allow
-    /// ACLs in `wanted` as copied, before the caller creates them.
+    /// Deletes mirrored Allow ACLs from the target cluster once they are gone from the source's
+    /// ACLs, `originals`. Deny ACLs stay, since they may restrict other Allow ACLs. The Allow ACLs
+    /// in `wanted`, which the caller creates next, are recorded as mirrored so that they can be
+    /// revoked later.
     fn revoke(&self, originals: &[Acl], wanted: &BTreeSet<Acl>) -> Result<()> {
         let Some(copies) = list_acls(&self.target)? else { return Ok(()) };
         let (origins, key) = (self.origins(), |acl: &Acl| acls::key(&self.policy.source, acl));

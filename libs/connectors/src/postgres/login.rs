@@ -132,8 +132,8 @@ fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
     ClientConnection::new(config, name).map_err(io::Error::other)
 }
 
-/// Reads a key or certificate file as PEM, wrapping a DER file under `label`. PostgreSQL's Java
-/// driver needs keys in DER, so its users have such files.
+/// Reads a key or certificate file as PEM text. A DER file is converted, with `label` in its
+/// `BEGIN` and `END` lines. DER is accepted because PostgreSQL's Java driver requires it for keys.
 fn pem(path: &str, label: &str) -> io::Result<String> {
     let bytes = fs::read(path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
     Ok(String::from_utf8(bytes).unwrap_or_else(|der| {

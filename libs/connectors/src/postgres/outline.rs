@@ -9,7 +9,8 @@ const AFTER_FROM: [&str; 9] =
 /// These keywords look up an operator by its name.
 const OPERATORS: [&str; 7] = ["like", "ilike", "similar", "between", "case", "natural", "distinct"];
 
-/// The facts about some SQL statements that decide whether their search path is safe.
+/// A summary of user-supplied SQL: the tables that it names, and whether it calls any function or
+/// operator. It serves to decide whether PostgreSQL's `search_path` is safe for that SQL.
 pub(crate) struct Outline {
     /// The parts of each table's name, as the catalogue spells them.
     pub(super) tables: Vec<Vec<String>>,
@@ -20,6 +21,8 @@ pub(crate) struct Outline {
 }
 
 impl Outline {
+    /// Scans SQL text to find which tables it names, whether it may call functions, and whether it
+    /// is a single statement.
     pub(crate) fn new(sql: &str) -> Self {
         let owned = tokens(sql);
         let all = Vec::from_iter(owned.iter().map(String::as_str));
@@ -32,7 +35,8 @@ impl Outline {
     }
 }
 
-/// The place that a scan has reached within one pair of parentheses.
+/// The part of a SQL statement that the search for table names is in: a plain expression, a query,
+/// or its `FROM` clause. It is tracked for each level of parentheses.
 #[derive(Clone, Copy, PartialEq)]
 enum Clause {
     /// No query has begun, so a `FROM` is that of a function such as `extract`.
@@ -41,7 +45,8 @@ enum Clause {
     From,
 }
 
-/// Lists the tables that one statement names.
+/// Lists the tables named in a SQL statement's `tokens`. Each name is split into its parts, such as
+/// schema and table.
 fn tables(tokens: &[&str]) -> Vec<Vec<String>> {
     let (mut found, mut outer, mut clause) = (Vec::new(), Vec::new(), Clause::Expression);
     for (index, &token) in tokens.iter().enumerate() {
@@ -75,8 +80,9 @@ fn tables(tokens: &[&str]) -> Vec<Vec<String>> {
     found
 }
 
-/// Reads the table's name with which `tokens` begin. A name before a parenthesis is a function's,
-/// unless a list of columns may follow.
+/// Parses a possibly qualified table name at the start of SQL `tokens`, and returns its parts.
+/// `name(` is taken for a function call and gives `None`, unless `may_have_columns` is set, as for
+/// `INSERT INTO t (a, b)`.
 fn table_name(tokens: &[&str], may_have_columns: bool) -> Option<Vec<String>> {
     let mut parts = Vec::new();
     for pair in tokens[usize::from(tokens.first() == Some(&"only"))..].chunks(2) {
@@ -91,6 +97,8 @@ fn table_name(tokens: &[&str], may_have_columns: bool) -> Option<Vec<String>> {
     None
 }
 
+/// Tells whether a SQL statement certainly calls no function or operator. Only a `SET` or a simple
+/// query such as `SELECT a, b FROM t` qualifies.
 fn calls_nothing(tokens: &[&str]) -> bool {
     let is_plain = |pair: &[&str]| {
         matches!(pair, [_, "," | "."] | ["select" | ",", "*"] | ["select", "distinct"])
@@ -111,6 +119,8 @@ fn identifier(token: &str) -> Option<String> {
     }
 }
 
+/// Tells whether the character is an ASCII letter, a digit, `_` or non-ASCII, all of which may
+/// occur in an unquoted SQL identifier.
 fn is_letter(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_' || !letter.is_ascii()
 }
@@ -147,7 +157,8 @@ fn token_length(sql: &str) -> Option<usize> {
     }
 }
 
-/// Measures a block comment, which may contain others.
+/// Returns the length in bytes of the SQL block comment at the start of `bytes`, including nested
+/// comments.
 fn comment_length(bytes: &[u8]) -> Option<usize> {
     let (mut length, mut depth) = (2_usize, 1_usize);
     while depth > 0 {
@@ -160,7 +171,8 @@ fn comment_length(bytes: &[u8]) -> Option<usize> {
     Some(length)
 }
 
-/// Measures a string or a quoted name, whose first byte is its quote.
+/// Returns the length, including quotes, of the SQL string or quoted name at the start of `bytes`,
+/// or `None` if it is unterminated. `has_escapes` enables backslash escapes.
 fn quoted_length(bytes: &[u8], has_escapes: bool) -> Option<usize> {
     let mut length = 1_usize;
     loop {

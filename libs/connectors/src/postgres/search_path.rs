@@ -17,13 +17,16 @@ pub(crate) const UNSUPPORTED: [&str; 5] = ["42883", "42P01", "42703", "42704", "
 const OPEN_SCHEMAS: &str = include_str!("open_schemas.sql");
 
 impl Connection {
-    /// Fails if `sql` could call code in an open schema of the session's search path.
+    /// Guards against running another user's code with the connector's privileges. Fails if a
+    /// function or operator in `sql` could resolve to a schema on the search path where an
+    /// untrusted user has, or can create, an overload.
     pub(crate) fn refuse_overloads(&mut self, sql: &str) -> Result<()> {
         self.refusal(&Outline::new(sql))?.map_or(Ok(()), Err)
     }
 
-    /// Runs statements from a setting, unless they could call code in an open schema. A single
-    /// statement without tables is first tried with only `pg_catalog` in the path.
+    /// Runs SQL from a connector setting. Refuses if another database user could hijack it by
+    /// defining a function or operator in the search path. Before refusing a single statement
+    /// without tables, tries it with only `pg_catalog` in the path.
     pub(crate) fn run_configured(&mut self, sql: &str) -> Result<()> {
         let outline = Outline::new(sql);
         let Some(refusal) = self.refusal(&outline)? else { return self.command(sql).map(drop) };
@@ -36,9 +39,10 @@ impl Connection {
         }
     }
 
-    /// Removes the open schemas from the search path for a query of one table, and returns their
-    /// quoted names. Call it in a transaction, immediately before the query, because any call to
-    /// [`Self::rows`] restores the session's search path.
+    /// Removes from the search path the schemas in which an untrusted user could overload a
+    /// function used in a query of `table`. Returns their quoted names. Call it in a transaction,
+    /// immediately before the query, because any call to [`Self::rows`] restores the session's
+    /// search path.
     pub(crate) fn hide_open_schemas(&mut self, schema: &str, table: &str) -> Result<Vec<String>> {
         if self.trusts_search_path {
             return Ok(Vec::new());
@@ -52,7 +56,10 @@ impl Connection {
         Ok(hidden)
     }
 
-    /// Returns the error for SQL that could call code in an open schema, or `None` if it is safe.
+    /// Checks whether the statement that `outline` summarises could run an untrusted user's
+    /// function with the connector's permissions. That can happen if such a user has or can create
+    /// overloads in a schema on `search_path`. Returns the error with which to refuse the
+    /// statement, or `None` if it may run.
     fn refusal(&mut self, outline: &Outline) -> Result<Option<DatabaseError>> {
         if self.trusts_search_path || outline.calls_nothing && outline.tables.is_empty() {
             return Ok(None);
@@ -74,8 +81,9 @@ impl Connection {
         Ok(Some(DatabaseError::new(Cause::Other, message)))
     }
 
-    /// Returns each schema of the search path with a reason why it is open and the SQL that cures
-    /// that, once for each reason. Both are empty for a schema that is not open.
+    /// Checks whether other database users could hijack a query by defining functions or operators
+    /// in the schemas of the search path. Returns one `[schema, risk, SQL that fixes it]` row for
+    /// each risk. A safe schema has one row, whose last two fields are empty.
     fn path_risks(&mut self, tables: &[Vec<String>], calls_nothing: bool) -> Result<Vec<[String; 3]>> {
         let path = self.rows_in_session_path::<1>("SELECT pg_catalog.current_setting('search_path')", &[])?;
         let path = path.into_flattened().concat();

@@ -34,6 +34,8 @@ pub(super) struct Socket {
 }
 
 impl Socket {
+    /// Opens a TCP connection to PostgreSQL, without TLS so far. Each of the host's addresses is
+    /// tried for up to `timeout`.
     pub(super) fn connect(host: &str, port: u16, timeout: Duration, context: &Context) -> Result<Self> {
         let mut tcp = Err(io::Error::other("the name has no address"));
         for address in (host, port).to_socket_addrs()? {
@@ -83,8 +85,8 @@ impl Socket {
         Ok(())
     }
 
-    /// Writes all of `output` to the server, reading responses whenever the write stalls so that
-    /// neither side deadlocks.
+    /// Sends all buffered output to the PostgreSQL server. Whenever the write stalls, it reads the
+    /// server's responses to avoid a deadlock.
     pub(super) fn send(&mut self) -> Result<()> {
         while !self.output.is_empty() || self.tls.as_ref().is_some_and(|tls| tls.wants_write()) {
             let written = match &mut self.tls {
@@ -158,8 +160,9 @@ impl Socket {
         Ok(())
     }
 
-    /// Fails if the login's deadline has passed or the task is stopping. It is called only after
-    /// the server has been silent, so a stopping task still completes calls that are answered.
+    /// Checks whether to keep waiting for a silent PostgreSQL server. Fails if the login has timed
+    /// out or the task is stopping. It is not called while the server responds, so a stopping task
+    /// can still finish such calls.
     fn check_may_wait(&self) -> Result<()> {
         self.check_deadline()?;
         if self.context.is_stopping() { Err(DatabaseError::stopped()) } else { Ok(()) }

@@ -52,8 +52,8 @@ pub(crate) fn parse_bytea(text: &str) -> Option<Vec<u8>> {
     hex::decode(text.strip_prefix("\\x")?).ok()
 }
 
-/// Converts the locale's text of a `money` amount to a decimal such as `-1234E-2`. Every locale
-/// prints exactly `digits` digits after its point.
+/// Converts a locale-formatted PostgreSQL `money` value to scientific notation: `-$12.34` becomes
+/// `-1234E-2`. `digits` is the number of decimal places, which every locale prints in full.
 pub(crate) fn parse_money(text: &str, digits: i32) -> String {
     let sign = text.contains(['-', '(', '−']).then_some('-');
     format!(

@@ -153,12 +153,14 @@ impl Format {
         Ok(Self { part, extension: [infix, extension, gzip.map_or("", |_| ".gz")].concat(), kind, gzip })
     }
 
-    /// Returns whether an object holds only one schema, so that a schema change forces a rotation.
+    /// Tells whether all records in one S3 object must share a schema, so that a schema change
+    /// starts a new object.
     pub(super) fn has_one_schema(&self) -> bool {
         self.part == Part::Value || matches!(self.kind, Kind::Avro { .. } | Kind::Parquet(_))
     }
 
-    /// Appends one encoded record to `out`. For Parquet, only validates it.
+    /// Appends one record to `out` in the S3 object's format. Parquet is not written record by
+    /// record, so for it the record is only validated.
     pub(super) fn encode(&mut self, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<()> {
         match (&mut self.kind, &data.value) {
             (Kind::Json(mapping), value) => {
@@ -190,8 +192,9 @@ impl Format {
         Ok(())
     }
 
-    /// Starts the contents of a new S3 object, for records of the schema last passed to `encode`.
-    /// The bytes are reproducible: they depend only on `name` and the records.
+    /// Creates the buffer in which a new S3 object is built, with any file header. An Avro header
+    /// uses the schema last passed to `encode`. The object's bytes are reproducible: they depend
+    /// only on `name` and the records.
     pub(super) fn begin(&self, name: &str, schema: Option<&Schema>) -> Result<Content> {
         Ok(match (&self.kind, self.gzip) {
             (Kind::Parquet(codec), _) => Content::Parquet(parquet::File::new(schema, *codec)?),
@@ -247,7 +250,7 @@ impl Content {
         }?)
     }
 
-    /// Returns the buffer of the S3 object's bytes that are fully encoded and can be uploaded.
+    /// Returns the part of the S3 object that is already encoded and ready to upload.
     pub(super) fn ready(&mut self) -> &mut Vec<u8> {
         match self {
             Self::Plain(out) | Self::Avro(Container { out, .. }) => out,

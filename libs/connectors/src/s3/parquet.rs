@@ -77,8 +77,8 @@ impl File {
     }
 }
 
-/// Fails if Parquet cannot store a value exactly: it has no schema, a decimal has too many digits,
-/// or a map has a null key. A null needs no schema.
+/// Checks that Parquet can store a value exactly. Fails for a non-null value without a schema, a
+/// decimal with too many digits, or a map with a null key.
 pub(super) fn check(SchemaAndValue { schema, value }: &SchemaAndValue) -> Result<()> {
     match schema {
         None if value.is_null() => Ok(()),

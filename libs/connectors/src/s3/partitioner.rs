@@ -90,6 +90,8 @@ enum TimestampExtractor {
 }
 
 impl Partitioner {
+    /// Creates the partitioner that chooses each record's S3 folder, from `partitioner.class` and
+    /// related settings.
     pub(super) fn new(config: &Config) -> Result<Self> {
         let delimiter = config.string("directory.delim");
         let units = ["'year'=YYYY", "'month'=MM", "'day'=dd", "'hour'=HH"];
@@ -128,6 +130,8 @@ impl Partitioner {
         matches!(self.folders, FolderScheme::Time { .. })
     }
 
+    /// Tells whether time-based S3 paths use the current time rather than a timestamp from the
+    /// record.
     pub(super) fn uses_wall_clock(&self) -> bool {
         matches!(self.clock, TimestampExtractor::Wall)
     }

@@ -42,9 +42,9 @@ pub(super) enum Part {
 }
 
 impl Part {
-    /// Returns two strings for this part of a record: its key, value or headers. The first is the
-    /// setting that selects the part's format, such as `keys.format.class`. The second precedes the
-    /// extension in the names of its S3 objects, such as `.keys`.
+    /// Returns the format setting and the S3 object name suffix for this part of a record (key,
+    /// value or headers). For keys, they are `keys.format.class` and `.keys`. The suffix goes
+    /// before the file extension.
     pub(super) fn key_and_suffix(self) -> (&'static str, &'static str) {
         match self {
             Self::Value => ("format.class", ""),
@@ -64,8 +64,8 @@ impl Part {
     }
 }
 
-/// Converts headers to key and value strings, like Confluent's sink. A value that is not UTF-8 goes
-/// into a third field, `bytes`.
+/// Converts a record's headers to an array of structs with the strings `key` and `value`, as
+/// Confluent's S3 sink does. A value that is not UTF-8 goes into an extra field, `bytes`.
 fn headers(headers: &[Header]) -> SchemaAndValue {
     let entry = |Header { key, data }: &Header| {
         let key = key.as_str().into();

@@ -147,9 +147,9 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    /// Prepares an upload to `path`. If another topic's object is already at `path`, the upload
-    /// goes to `own_path` instead. `is_contested` says that another task may write to the same name
-    /// at the same time.
+    /// Prepares an S3 upload to `path`. `own_path` is the fallback name, used if another topic's
+    /// object occupies `path`. Set `is_contested` if another task may write `path` concurrently, so
+    /// that the upload takes care not to overwrite its object.
     pub(super) fn new([path, own_path]: [Path; 2], topic_id: &str, is_contested: bool) -> Self {
         Self { path, own_path, topic_id: topic_id.to_owned(), is_contested, parts: None }
     }
@@ -197,9 +197,9 @@ impl Store {
         Ok(store)
     }
 
-    /// Checks whether an S3 object with the upload's name exists, and if so whether it came from
-    /// the same topic. The topic id stored with the object decides. Objects from earlier releases
-    /// and from Confluent's sink have none, so their first bytes are compared with `start`, the
+    /// Checks whether the upload would overwrite an S3 object, and whether that object came from
+    /// the same topic. Compares the topic id stored with the object. Earlier releases and
+    /// Confluent's sink store no id, so their objects' first bytes are compared with `start`, the
     /// upload's first bytes.
     fn check_existing(&self, upload: &Upload, start: &[u8]) -> Result<ExistingObject> {
         if upload.path == upload.own_path {
@@ -244,9 +244,8 @@ impl Store {
         })
     }
 
-    /// Uploads the remaining bytes and completes the S3 object. Returns true if the object was
-    /// stored under its fallback name, which includes the topic id. That name is used to avoid
-    /// overwriting another topic's object.
+    /// Uploads `rest`, the last bytes, and completes the S3 object. Returns true if the topic id
+    /// had to be added to the object's name, to avoid overwriting another topic's object.
     pub(super) fn finish(&self, mut upload: Upload, rest: Vec<u8>) -> Result<bool> {
         let Some(mut parts) = upload.parts.take() else { return self.put(&upload, &rest.into()) };
         if !rest.is_empty() {
@@ -294,8 +293,8 @@ impl Store {
         }
     }
 
-    /// Blocks on an S3 request. An error restarts the task, which then writes the same objects
-    /// again.
+    /// Blocks until the S3 request `call` for the object `path` completes. A failed request is
+    /// reported as an outage, so the sink task restarts and writes the same objects again.
     fn call<T>(&self, path: &Path, call: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         let ended = block_unless_stopped(&self.runtime, &self.context, call);
         ended.ok_or_else(|| Error::failed("The task was stopped during an upload."))?.map_err(|error| {

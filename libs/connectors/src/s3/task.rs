@@ -78,6 +78,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// Parses and validates the S3 sink task's settings.
     pub(super) fn new(config: &Config) -> Result<Self> {
         let parts = [
             (Part::Value, true),
@@ -123,8 +124,9 @@ impl Settings {
         path.ok_or_else(|| Error::record(format!("{} cannot be the name of an object.", java::quoted(&name))))
     }
 
-    /// Returns the time of the next scheduled rotation: the next multiple of the interval since
-    /// midnight, or the next midnight.
+    /// Returns when the S3 sink next rotates its files by the clock, or `None` without
+    /// `rotate.schedule.interval.ms`. Rotations fall on multiples of that interval after midnight,
+    /// and on the next midnight.
     fn next_scheduled(&self, now_ms: i64) -> Option<i64> {
         let since_midnight =
             (now_ms + self.partitioner.zone.offset_ms(now_ms).unwrap_or(0)).rem_euclid(DAY_MS);
@@ -171,8 +173,8 @@ struct Object {
     parts: usize,
 }
 
-/// A sink record that is encoded and ready to append, with its folder, its timestamp and whether
-/// the partition's open objects must be closed first.
+/// A record that the S3 sink has encoded but not yet appended to an S3 object. It carries its
+/// destination folder, its timestamp, and whether the partition must rotate to new objects first.
 struct PreparedRecord<'a> {
     /// The record's topic and folder.
     key: (String, String),
@@ -195,9 +197,9 @@ impl Writer {
         }
     }
 
-    /// Encodes a record, and decides whether its partition's open S3 objects must be closed before
-    /// it is written. The caller does the closing, so a record that is refused here closes nothing.
-    /// That keeps object boundaries the same in a replay that starts after the refused record.
+    /// Encodes a record and decides whether it must start new S3 objects, without closing the open
+    /// objects yet. A rejected record thus never affects object boundaries, so a replay that starts
+    /// after it produces the same objects.
     fn prepare<'a>(&mut self, record: &'a SinkRecord, now_ms: i64) -> Result<PreparedRecord<'a>> {
         let (Settings { config, formats, partitioner, interval_ms, .. }, has_value) =
             (&self.settings, !record.value.value.is_null());
@@ -236,9 +238,9 @@ impl Writer {
         Ok(PreparedRecord { key, time, parts, begins_batch })
     }
 
-    /// Returns whether a record's value, key and headers, given in `parts`, match the schemas of
-    /// the S3 objects being written. If only the value's schema differs, tries to convert the value
-    /// in place, unless `schema.compatibility` is `NONE`.
+    /// Tells whether a record's schemas let it join `batch`, the S3 objects being written. `parts`
+    /// holds the record's value, key and headers. If only the value's schema differs, first tries
+    /// to convert the value in place, unless `schema.compatibility` is `NONE`.
     fn fit_batch_schemas(&self, parts: &mut [Option<Cow<'_, SchemaAndValue>>; 3], batch: &Batch) -> bool {
         let differs = [0, 1, 2].map(|index| {
             parts[index].as_ref().zip(batch.schemas[index].as_ref()).is_some_and(|(data, schema)| {

@@ -40,8 +40,9 @@ struct Audit {
 }
 
 impl Caller {
-    /// Creates a caller that has no credentials yet. `addresses` are the IP addresses of its
-    /// request, with `None` for an unknown one.
+    /// Creates the identity of an HTTP client that has not presented credentials yet. `addresses`
+    /// lists the IP addresses that its request is attributed to, with `None` for an unknown
+    /// address.
     pub(super) fn new(cluster: &Arc<Cluster>, addresses: Vec<Option<IpAddr>>) -> Self {
         let (cluster, audit) = (Arc::clone(cluster), Arc::default());
         Self {
@@ -54,7 +55,8 @@ impl Caller {
         }
     }
 
-    /// Fails unless the caller's ACLs allow this on the cluster. Without logins all is allowed.
+    /// Fails unless the ACLs allow the caller `operation` on the cluster. If authentication is
+    /// disabled, everything is allowed.
     pub async fn need_on_cluster(&self, operation: Operation) -> Result<(), Refusal> {
         let allowed = self.filter_authorized(operation, ResourceKind::Cluster, [CLUSTER].into()).await?;
         if allowed.is_empty() {
@@ -101,9 +103,9 @@ impl Caller {
         self.filter_authorized(Operation::Describe, ResourceKind::Group, groups.collect()).await
     }
 
-    /// Returns whether the caller's Kafka requests may be passed straight to brokers. Brokers would
-    /// see this service's address instead of the caller's, so it is false if a host-specific ACL
-    /// restricts the caller.
+    /// Tells whether this service may relay the caller's raw Kafka requests to the brokers.
+    /// Relaying hides the caller's IP address, so it is refused if a host-specific ACL restricts
+    /// the caller.
     #[doc(hidden)]
     pub async fn may_tunnel(&self) -> Result<bool, Refusal> {
         if self.credentials.is_none() {
@@ -113,15 +115,16 @@ impl Caller {
         Ok(!acls.map_err(|_| Refusal::Unreachable)??.restrict(self))
     }
 
-    /// Returns the user name that the caller has logged in with. A token has none.
+    /// Returns the HTTP caller's user name if it logged in with a password. Returns `None`
+    /// otherwise, as for an OAuth bearer token.
     pub fn name(&self) -> Option<&str> {
         let of_password =
             self.credentials.as_ref().filter(|credentials| credentials.mechanism != Mechanism::OAuthBearer);
         of_password.map(|credentials| credentials.name.as_str())
     }
 
-    /// Returns the caller's user name, or its token's subject. A broker may use another claim as
-    /// the principal.
+    /// Returns the HTTP caller's user name, or the `sub` claim of its OAuth token. This may differ
+    /// from its Kafka principal, which a broker can take from another claim.
     #[doc(hidden)]
     pub fn user(&self) -> Option<String> {
         self.name().map(str::to_owned).or_else(|| oauth::subject(&self.credentials.as_ref()?.secret))

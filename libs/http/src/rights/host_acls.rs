@@ -30,8 +30,8 @@ const WILDCARD: &str = "*";
 pub(super) struct Acls(Vec<DescribeAclsResource>);
 
 impl Acls {
-    /// Fetches the ACLs that apply to `resources` with DescribeAcls, or all ACLs for `None`. The
-    /// result may also include the ACLs of other resources.
+    /// Fetches ACLs from the broker `target`: at least those that apply to `resources`, or all for
+    /// `None`. DescribeAcls can filter by only one name, so other resources' ACLs may be included.
     pub(super) async fn describe(
         dialer: &Dialer,
         target: &Target,
@@ -59,8 +59,9 @@ impl Acls {
         Ok(Self(response.resources))
     }
 
-    /// Applies the host-specific ACLs of the resource `name` to the bit set `operations`. Returns
-    /// the operations that the caller may do from every one of its addresses.
+    /// Removes from the bit set `operations` whatever host-specific ACLs deny the caller on the
+    /// resource `name`. An operation remains only if it is allowed from all of the caller's
+    /// addresses.
     pub(super) fn narrow(&self, caller: &Caller, name: &str, operations: i32) -> i32 {
         let covering = self.0.iter().filter(|resource| match resource.pattern_type {
             PREFIXED => name.starts_with(&*resource.resource_name),
@@ -73,7 +74,8 @@ impl Acls {
             .fold(operations, |left, at| left & !denied_operations(&acls, caller.name(), *at, operations))
     }
 
-    /// Returns whether these ACLs deny the caller any operation because of its IP addresses.
+    /// Tells whether these host-specific ACLs deny any operation to `caller` because of the IP
+    /// address that it connects from.
     pub(super) fn restrict(&self, caller: &Caller) -> bool {
         self.0.iter().any(|resource| {
             let acls: Vec<_> = resource.acls.iter().collect();
@@ -83,8 +85,9 @@ impl Acls {
 }
 
 /// Returns the bit set of operations that host-specific ACLs deny to `user` at `address`. `verdict`
-/// is the bit set of operations that the broker has authorised. Without a `user`, every user's ACLs
-/// are assumed to apply; without an `address`, every host's Deny ACLs are assumed to apply.
+/// is the bit set that the broker has authorised, and serves to recognise super users, who are
+/// denied nothing. If `user` is unknown, every user's ACLs apply. If `address` is unknown, every
+/// host's Deny ACLs apply.
 fn denied_operations(
     acls: &[&AclDescription],
     user: Option<&str>,
@@ -115,7 +118,8 @@ fn denied_operations(
     if is_super_user { 0 } else { denied | allowed_elsewhere & !allowed_here }
 }
 
-/// Returns the bits of the operations that an ACL covers, including those that an Allow implies.
+/// Returns the operations that an ACL covers, as a bit mask indexed by operation code. Implied
+/// operations are included: allowing Read also allows Describe, for example.
 fn operation_bits(acl: &AclDescription) -> i32 {
     use Operation::{Alter, Delete, Describe, Read, Write};
     let implied = match acl.operation {

@@ -11,7 +11,8 @@ use ottla_protocol::{Decoder, Encoder, ErrorCode, Message as _, Request, Respons
 
 use super::{Operation, ResourceKind};
 
-/// Fetches, as a bit set for each resource, the operations that the dialer's user may do.
+/// Asks a broker which ACL operations are allowed for the user that `dialer` logs in as. Returns
+/// one bit set for each named resource.
 pub(super) async fn fetch_authorized_operations(
     dialer: &Dialer,
     target: &Target,
@@ -28,9 +29,9 @@ pub(super) async fn fetch_authorized_operations(
     }
 }
 
-/// Fetches the bit set of authorised operations for each group, in the order given. Only the
-/// Describe bit is ever set. Any broker can check that permission, whereas only a group's
-/// coordinator reports the others.
+/// Checks whether the client may describe each group, and returns Kafka's authorised-operations bit
+/// sets in the order of `groups`. Only the Describe bit is ever set: any broker can check that
+/// permission, but the others would need each group's coordinator.
 async fn operations_on_groups(dialer: &Dialer, target: &Target, groups: &[&str]) -> io::Result<Vec<i32>> {
     let request = DescribeGroupsRequest {
         groups: groups.iter().map(|id| (*id).into()).collect(),

@@ -148,7 +148,7 @@ impl Acl {
         }
     }
 
-    /// Denies an operation on the resource of this name, from any host.
+    /// Builds an ACL that denies `principal` an operation on the named resource, from any host.
     pub fn deny(
         principal: &str,
         operation: Operation,

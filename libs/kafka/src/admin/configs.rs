@@ -48,7 +48,8 @@ impl ConfigResource<'_> {
     }
 }
 
-/// The value of a setting.
+/// A setting as DescribeConfigs reports it: its value, and whether it is overridden on the
+/// resource, read-only or sensitive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConfigEntry {

@@ -133,8 +133,9 @@ impl Admin {
         starts.await
     }
 
-    /// Sends a request to the leader of each partition. After a retriable error, it looks the
-    /// leaders up again and retries.
+    /// Sends one request to each leader of `partitions`, and merges the results. `request` builds a
+    /// leader's request, and `judge` extracts the results or an error from its response. After a
+    /// retriable error, it looks the leaders up again and retries.
     async fn send_to_leaders<R: Request + Clone + Send + Sync + 'static, T>(
         &self,
         partitions: &[(TopicPartition, i64)],

@@ -51,7 +51,8 @@ impl NewTopic {
     }
 }
 
-/// A topic as a broker knows it.
+/// The admin client's description of a topic: its name, id and partitions, and whether it is
+/// internal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicDescription {

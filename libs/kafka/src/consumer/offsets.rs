@@ -105,9 +105,9 @@ impl Consumer {
         self.worker.with_client(|reading, _| reading.consumer.lag(&to_partition_pair(partition))).ok()?
     }
 
-    /// Returns the gaps found since the last call: recreated topics and deleted offsets. The first
-    /// call turns this reporting on. All records polled so far precede the gaps. After a gap,
-    /// fetching waits for the next call.
+    /// Takes the reports of records that this consumer has missed, because they were deleted or
+    /// their topic was recreated. Reporting starts with the first call. Fetching then pauses at
+    /// each gap until the next call, so all records polled so far precede the returned gaps.
     #[doc(hidden)]
     pub fn take_gaps(&mut self) -> Vec<crate::Gap> {
         let gaps = self.worker.with_client(|reading, clock| {
@@ -143,6 +143,8 @@ impl Consumer {
         Ok(start..self.list_offset(partition, OffsetSpec::Latest).await?)
     }
 
+    /// Asks the cluster for the partition's offset that `spec` selects, such as the earliest or
+    /// latest.
     async fn list_offset(&self, partition: &TopicPartition, spec: OffsetSpec) -> Result<i64, Error> {
         let listed = self.admin()?.list_offsets(&[(partition.clone(), spec)]).await?;
         Ok(listed.get(partition).ok_or(ErrorCode::OffsetNotAvailable)?.offset)
@@ -193,6 +195,7 @@ impl Consumer {
     }
 }
 
+/// Builds the error for using committed offsets on a consumer that has no `group.id`.
 fn no_group_error() -> Error {
     Error::Invalid("committed offsets need a group.id".into())
 }

@@ -83,15 +83,15 @@ impl std::fmt::Debug for Delivery {
     }
 }
 
-/// The delivery results that the futures of sent records wait for. Consecutive records share one
-/// `Page` of results, which is stored by page number with its count of pending records. A page is
-/// removed when that count reaches zero.
+/// The slots through which the futures of sent records receive their delivery results. Consecutive
+/// records share a `Page` of slots. The map gives, by page number, each page that still has pending
+/// records, and their count.
 #[derive(Debug, Default)]
 pub(super) struct Deliveries(BTreeMap<u64, (Arc<Page>, u64)>);
 
 impl Deliveries {
-    /// Returns a future that resolves to the delivery outcome of the record `id`. Successive calls
-    /// must pass consecutive ids.
+    /// Registers the sent record `id`, and returns a future for its delivery outcome. Successive
+    /// calls must pass consecutive ids.
     pub(super) fn expect(&mut self, id: RecordId) -> Delivery {
         let (number, index) = (id.0 / PAGE_RECORDS, (id.0 % PAGE_RECORDS) as usize);
         if let Some((_, (page, _))) = self.0.last_key_value().filter(|(last, _)| **last == number) {
@@ -102,7 +102,9 @@ impl Deliveries {
         Delivery { page, index }
     }
 
-    /// Sets the outcome of each record of a batch, derived from that of its first record.
+    /// Completes the delivery of a batch's records, `ids`. `first` is the first record's result;
+    /// the others get the following offsets, or the same error. The tasks to wake are added to
+    /// `wakers`.
     pub(super) fn complete_batch(
         &mut self,
         ids: &[RecordId],
@@ -130,6 +132,8 @@ impl Deliveries {
         }
     }
 
+    /// Fails every pending record delivery with `error`. Adds the waiting tasks' wakers to
+    /// `wakers`, for the caller to wake.
     pub(super) fn fail_all(&mut self, error: Error, wakers: &mut Vec<Waker>) {
         let failed = Slot::Failed(Arc::new(error));
         for (page, _) in std::mem::take(&mut self.0).into_values() {

@@ -102,8 +102,9 @@ impl Producer {
         .await
     }
 
-    /// Calls `step` whenever the transaction's status is ready or open, until it returns a result.
-    /// Fails after `max.block.ms`, or if the producer has failed.
+    /// Runs `step` once the producer is not busy with another transactional operation. If `step`
+    /// returns `None`, it is called again later. Fails after `max.block.ms`, or if the producer has
+    /// failed.
     async fn when_ready_or_open(
         &self,
         step: impl Fn(&mut ProducerState, TransactionStatus) -> Option<Result<(), Error>>,

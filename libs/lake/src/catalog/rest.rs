@@ -86,7 +86,8 @@ impl Rest {
         .map_err(Error::Catalog)
     }
 
-    /// Sends one request, after logging in if `logs_in` is set or there is no session.
+    /// Sends one request to the Iceberg REST catalogue, without retrying. Logs in first if there is
+    /// no session, or if `logs_in` forces a fresh login.
     async fn call_once(
         &self,
         logs_in: bool,
@@ -201,7 +202,8 @@ fn path(name: &TableName) -> String {
     format!("/namespaces/{}/tables/{table}", name.namespace)
 }
 
-/// Parses the table's metadata from a catalog response; status 409 becomes `Error::Conflict`.
+/// Parses an Iceberg REST catalog's response into the table's current version: its metadata, and
+/// that file's location. Status 409 becomes `Error::Conflict`.
 fn parse_version(answer: &HttpResponse) -> Result<Version> {
     #[derive(Deserialize)]
     #[serde(rename_all = "kebab-case")]

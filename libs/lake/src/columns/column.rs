@@ -214,7 +214,8 @@ fn take_primitive_array<T: ArrowPrimitiveType>(
     Arc::new(PrimitiveArray::<T>::new(take(values).into(), nulls).with_data_type(kind.clone()))
 }
 
-/// Finishes the member columns, and combines them into an Arrow struct array.
+/// Builds an Arrow struct array from the values buffered in `members`, which has one column for
+/// each field of the struct type `kind`.
 fn take_struct_array(
     members: &mut [Column],
     rows: usize,

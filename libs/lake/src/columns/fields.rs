@@ -38,8 +38,8 @@ pub(super) struct Fields {
     folded: Vec<String>,
 }
 
-/// The state that governs how a table's schema grows: the field ids given out, the counts that
-/// limits apply to, and the columns that may not change.
+/// The bookkeeping for adding and widening a lake table's columns as records arrive. It assigns
+/// field ids, counts columns against the limits, and knows which columns must keep their type.
 #[derive(Debug)]
 pub(super) struct SchemaEvolution {
     last_id: i32,
@@ -87,9 +87,9 @@ impl Fields {
         }
     }
 
-    /// Finds or adds the extra column of type `kind` for values that do not fit the original column
-    /// of the field `name`. It is named after the field and the type. Returns `None` if it cannot
-    /// be added.
+    /// Finds or adds a column for values of the field `name` whose type, `kind`, does not fit the
+    /// field's own column. For example, strings in a numeric field `price` go to `price__string`.
+    /// Returns `None` if the column cannot be added.
     #[cold]
     pub(super) fn fallback_column(
         &mut self,
@@ -103,8 +103,9 @@ impl Fields {
         Some(&mut self.columns[index])
     }
 
-    /// Adds a column and returns its index. Returns `None` if the table has too many fields, or the
-    /// name is invalid, reserved or could be confused with another column's.
+    /// Adds an optional column at nesting level `depth`, and returns its index. `growth` assigns
+    /// its field ids. Returns `None` if the table has too many fields, or the name is invalid,
+    /// reserved or could be confused with another column's.
     pub(super) fn add(
         &mut self,
         name: &str,
@@ -141,8 +142,8 @@ pub(super) fn suffix(kind: &Type) -> String {
     }
 }
 
-/// Returns whether `column` holds values of `field`: it has the field's name, alone or with a type
-/// suffix.
+/// Returns whether `column` stores values of `field`. That is the column of the same name, or one
+/// whose name adds a type suffix, for values of another type.
 pub(crate) fn is_column_of(column: &str, field: &str) -> bool {
     const TYPES: &str =
         "boolean int long float double decimal date timestamp timestamptz string binary struct list map";
@@ -156,8 +157,8 @@ pub(super) fn is_valid_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
 }
 
-/// Returns whether two column names are equal, or one looks nested in the other. Iceberg joins the
-/// names of nested fields with dots, so `a.b` cannot stand beside `a`.
+/// Tells whether two column names cannot coexist in an Iceberg table. They conflict if they are
+/// equal, or like `a` and `a.b`, since Iceberg would take `a.b` for a field of `a`.
 fn names_conflict(one: &str, other: &str) -> bool {
     let is_inside = |outer, inner: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('.'));
     one == other || is_inside(one, other) || is_inside(other, one)
@@ -173,8 +174,8 @@ pub(super) fn count_fields(field: &NestedField) -> usize {
     }
 }
 
-/// Builds a struct type with one optional field. Further fields are added later, as a table's
-/// columns are.
+/// Builds an Iceberg struct type with the single optional field `name`. Schema evolution may add
+/// more fields later.
 pub(super) fn struct_of(name: &str, kind: Type) -> Type {
     Type::Struct(StructType::new(vec![NestedField::optional(0, name, kind).into()]))
 }
@@ -231,8 +232,8 @@ impl SchemaEvolution {
         column.field.id > self.written_id
     }
 
-    /// Reserves room in the batch for one more element of a list or map; false if there is no room.
-    /// Only elements that are structs count towards the limit.
+    /// Counts one more list or map element against the batch's limit on cells, and returns false if
+    /// it does not fit. Only structs count, since each needs a cell for every field.
     #[inline]
     pub(super) fn try_reserve_element(&mut self, element: &Column) -> bool {
         if !element.field.field_type.is_struct() {
@@ -243,7 +244,8 @@ impl SchemaEvolution {
         has_room
     }
 
-    /// Marks all columns as written, and returns whether the schema has changed during the batch.
+    /// Ends a batch of rows, and returns whether it changed the schema. All columns now count as
+    /// written to a data file, so their types can no longer change freely.
     pub(super) fn end_batch(&mut self) -> bool {
         (self.written_id, self.structs) = (self.last_id, 0);
         std::mem::take(&mut self.has_changed)

@@ -51,8 +51,9 @@ impl<'a> Object<'a> {
 }
 
 impl Fields {
-    /// Reads a record's JSON object into a row, and returns the JSON of any values that fit no
-    /// column.
+    /// Stores the fields of a record's JSON object in the columns, at row number `row`. `growth`
+    /// tracks any columns added for new fields. Returns the JSON of the values that fit no column,
+    /// if any.
     pub(super) fn read_record(
         &mut self,
         row: usize,
@@ -108,10 +109,10 @@ impl Fields {
         self.columns.len() >= MEMBERS_MAX || growth.count >= NESTED_FIELDS_MAX
     }
 
-    /// Tries to store a JSON value that does not fit column `index` in an extra column of a
-    /// suitable type. If that fails, returns the value's JSON for the overflow column `_rest`. A
-    /// value of another kind, such as text for a number, is always returned, since it is likely a
-    /// producer's mistake.
+    /// Handles a JSON value that does not fit column `index`, by trying to store it in an extra
+    /// column of a suitable type. Returns the JSON if it must go to the overflow column `_rest`.
+    /// That is so if storing fails, and always for a likely producer mistake, such as text in place
+    /// of a number.
     #[cold]
     fn read_fallback(
         &mut self,
@@ -148,7 +149,8 @@ impl Fields {
 }
 
 impl Column {
-    /// Reads JSON text into the column, and returns the JSON of any part that does not fit.
+    /// Parses `json` and stores it as this column's value in `row`. Returns, as JSON, whatever the
+    /// column's type could not hold.
     pub(super) fn read_text(
         &mut self,
         row: usize,
@@ -230,8 +232,8 @@ impl Column {
     }
 
     /// Reads a JSON array's elements into this column, and appends the list's end offset to `ends`.
-    /// If some elements do not fit the column, returns a JSON array that has them at their original
-    /// positions, and null in place of those that were stored.
+    /// Returns any elements that do not fit, as JSON with null for each stored element. For an
+    /// integer column, `[1,"a"]` leaves `[null,"a"]`.
     fn read_list(
         &mut self,
         ends: &mut Vec<i32>,

@@ -15,7 +15,8 @@ pub(crate) const TIMESTAMP: &str = "_kafka.timestamp";
 /// The end of the year 9999. Python has no later time, and would refuse the whole table.
 const TIMESTAMP_MS_MAX: i64 = 253_402_300_799_999;
 
-/// Defines the Iceberg field of the `_kafka` column.
+/// Defines a lake table's `_kafka` column, an Iceberg struct with each record's Kafka metadata,
+/// such as its partition, offset, key and headers.
 pub(super) fn field() -> NestedField {
     let members = |members: Vec<NestedField>| {
         Type::Struct(StructType::new(members.into_iter().map(Into::into).collect()))
@@ -41,8 +42,8 @@ pub(super) fn has_expected_fields(column: &Column) -> bool {
     type_text(&column.field.field_type) == type_text(&field().field_type)
 }
 
-/// Appends a record's partition, offset, timestamp, key and headers, with the topic id `id`, to the
-/// `_kafka` column. Returns the record's size in bytes.
+/// Appends a record's Kafka metadata to the lake table's `_kafka` column: topic id `id`, partition,
+/// offset, timestamp, key, headers and tombstone flag. Returns the record's size in bytes.
 pub(super) fn push(column: &mut Column, id: &str, record: &ConsumerRecord) -> usize {
     let Data::Struct(members) = &mut column.data else { return 0 };
     let [topic_id, partition, offset, timestamp, key, headers, tombstone] = &mut *members.columns else {

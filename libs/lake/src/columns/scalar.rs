@@ -13,8 +13,9 @@ const DAY_NS: i128 = 86_400_000_000_000;
 const DAYS: Range<i128> = -719_162..2_932_897;
 
 impl Column {
-    /// Appends a value of a logical type, such as a date or timestamp. Returns `None` if it does
-    /// not fit the column, `Some(false)` if nanoseconds were cut, and else `Some(true)`.
+    /// Appends a value of a logical type, such as a date or timestamp. Returns whether it was
+    /// stored without loss; timestamps are truncated to microseconds. Returns `None` if it does not
+    /// fit the column.
     pub(super) fn push_exact(&mut self, exact: Exact) -> Option<bool> {
         let ns = match exact {
             Exact::Date { days } => i128::from(days) * DAY_NS,
@@ -31,8 +32,9 @@ impl Column {
         Some(ns % 1_000 == 0)
     }
 
-    /// Appends a scalar, converted to the column's type. Returns `None` if it does not fit,
-    /// `Some(false)` if nanoseconds were cut, and else `Some(true)`.
+    /// Appends a scalar, converted to the column's type, and returns whether it was stored exactly.
+    /// `Some(false)` means that a time lost its nanoseconds. `None` means that the value does not
+    /// fit the column.
     pub(super) fn push_scalar(&mut self, value: &Value) -> Option<bool> {
         let whole =
             || if let Value::Decimal(number) = value { decimal::to_i64(number) } else { value.as_i64() };
@@ -76,8 +78,8 @@ impl Column {
         Some(true)
     }
 
-    /// Appends one string or binary value to the column. Always returns `Some(true)`, meaning
-    /// "stored without loss", so that `push_scalar` can return the result as its own.
+    /// Appends a string or binary value to the column. Always returns `Some(true)`, which in
+    /// `push_scalar`'s convention means that the value was stored without loss.
     fn push_scalar_bytes(&mut self, bytes: &[u8]) -> Option<bool> {
         self.push_bytes(Some(bytes));
         Some(true)

@@ -42,8 +42,8 @@ impl MappingContext {
 }
 
 impl Fields {
-    /// Adds or widens the columns for a record's schema. A schema that is no struct gets a single
-    /// column.
+    /// Adds or widens the lake table's columns so that they can hold records with this `schema`. A
+    /// struct gets a column for each field, and any other schema a single column.
     pub(super) fn declare_record(&mut self, schema: &Schema, is_json: bool, growth: &mut SchemaEvolution) {
         let level = MappingContext { is_json, ..MappingContext::at_depth(0, growth) };
         match schema.kind() {
@@ -52,8 +52,8 @@ impl Fields {
         }
     }
 
-    /// Adds or widens a column for each field of a struct, unless the struct represents a logical
-    /// type.
+    /// Ensures that the lake table has a wide enough column for each field of the struct `schema`.
+    /// Does nothing if the struct merely encodes one value of a logical type.
     fn declare_members(&mut self, schema: &Schema, level: MappingContext, growth: &mut SchemaEvolution) {
         if Meaning::of(schema).is_none() {
             schema
@@ -75,7 +75,8 @@ impl Fields {
         self.declare(name, schema, MappingContext::at_depth(depth, growth), growth);
     }
 
-    /// Finds or adds the named column, and extends it to fit the schema where possible.
+    /// Makes sure that the table has a column `name` for values of `schema`, adding or widening the
+    /// column where possible.
     fn declare(&mut self, name: &str, schema: &Schema, level: MappingContext, growth: &mut SchemaEvolution) {
         let index =
             self.find(name, 0).or_else(|| self.add(name, iceberg_type(schema, level)?, level.depth, growth));
@@ -84,8 +85,8 @@ impl Fields {
         }
     }
 
-    /// Writes a record's typed value into a row, and returns the JSON of any values that fit no
-    /// column.
+    /// Spreads a Kafka record's decoded value over the table's columns, at row number `row`.
+    /// Returns any fields that fit no column, as JSON.
     pub(super) fn set_record(
         &mut self,
         row: usize,
@@ -99,7 +100,8 @@ impl Fields {
         }
     }
 
-    /// Writes typed values into a row, and returns the JSON of any that fit no column.
+    /// Stores a struct's `members` in the columns of the same names, at `row`. Returns, as JSON,
+    /// the members that no column could hold.
     pub(super) fn set<'a>(
         &mut self,
         row: usize,
@@ -137,9 +139,9 @@ impl Fields {
         rest
     }
 
-    /// Stores a value in an extra column, because it does not fit the type of its field's original
-    /// column. The column types tried are the schema's type, a decimal with the number's own scale,
-    /// and text, in that order.
+    /// Stores a value that does not fit its field's column, `first`, in an extra column of another
+    /// type. Tries the type that `schema` declares, then a decimal with the value's own scale, then
+    /// text.
     #[cold]
     fn set_fallback(
         &mut self,
@@ -188,8 +190,8 @@ fn members<'a>(
 }
 
 impl Column {
-    /// Extends the column to fit the schema, by adding members or widening its type where that is
-    /// allowed.
+    /// Evolves the lake column so that it can hold values of `schema`, by adding struct fields or
+    /// widening its type where that is allowed.
     fn declare(&mut self, schema: &Schema, level: MappingContext, growth: &mut SchemaEvolution) {
         match (&mut self.data, schema.value_schema()) {
             (Data::Struct(members), _) => members.declare_members(schema, level.nested(), growth),
@@ -238,9 +240,9 @@ impl Column {
         }
     }
 
-    /// Writes a typed value into this column at `row`, or returns `None` if it does not fit. If
-    /// only part of it fits, returns the JSON of the remainder, which belongs in the overflow
-    /// column `_rest`. For a list or map of structs, that JSON is the whole value.
+    /// Stores a Connect value in this column at `row`. Returns `Some(None)` if all of it fits the
+    /// column's type, and `None` if it does not fit. A partial fit returns JSON for the overflow
+    /// column `_rest`: the part left over, or the whole value if it is a list or map of structs.
     fn set(
         &mut self,
         row: usize,
@@ -305,9 +307,8 @@ impl Column {
     }
 }
 
-/// Maps a Connect schema to the Iceberg type of a new column, or returns `None` if there is no
-/// equivalent. A struct type gets only its first usable field here; the others are added
-/// afterwards.
+/// Maps a Connect schema to the Iceberg type of a new column; `None` if there is no equivalent. A
+/// struct starts with only its first convertible field, and the caller adds the rest later.
 fn iceberg_type(schema: &Schema, level: MappingContext) -> Option<Type> {
     let inner =
         |schema: Option<&Schema>| iceberg_type(schema?, level.nested()).filter(|_| level.depth < DEPTH_MAX);

@@ -8,7 +8,8 @@ const FIELD: &str = "ottla_v1";
 /// Ends the name of the key's schema where a table has no key, and equal rows have equal keys.
 pub(super) const ROW_DIGEST: &str = ".RowDigest";
 
-/// A decoded event of `ottla capture`.
+/// A database change event, decoded from a topic written by `ottla capture`, the change data
+/// capture tool.
 pub(crate) struct CaptureEvent {
     pub(crate) kind: Kind,
     /// Rises, as text, with each change after a copy.

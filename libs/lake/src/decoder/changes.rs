@@ -21,9 +21,9 @@ pub(super) enum Change {
     Truncate,
 }
 
-/// Classifies a value as a Debezium upsert, delete or truncate; a plain row is an upsert. For an
-/// upsert event, replaces `row` with the event's `after` row. Values that the event omits become
-/// null.
+/// Unwraps a Debezium change event, and returns whether it is an upsert, delete or truncate. For an
+/// upsert, `row` becomes the event's `after` row, with null for any value that the event omits. A
+/// plain row counts as an upsert.
 pub(super) fn unwrap_event(row: &mut Row<'_>) -> Result<Change, RowError> {
     let json = match row {
         Row::Decoded(decoded) if decoded.schema.is_some() && !decoded.has_unread => {
@@ -64,8 +64,9 @@ pub(super) fn unwrap_event(row: &mut Row<'_>) -> Result<Change, RowError> {
     Ok(Change::Upsert { unchanged })
 }
 
-/// Determines the kind of change in a Debezium event that has a schema. For an upsert, leaves the
-/// new row in `decoded`. Debezium's placeholders for unchanged values become nulls.
+/// Unwraps a Debezium change event that was decoded with a schema, and returns its kind, such as
+/// upsert or delete. For an upsert, `decoded` is replaced by the new row. Columns that hold
+/// Debezium's placeholder for an unchanged value become null, and the result lists them.
 fn unwrap_typed_event(decoded: &mut Decoded<'_>) -> Result<Change, RowError> {
     if let (Some(schema), Value::Struct(values)) = (decoded.schema.clone(), &mut decoded.value) {
         let field = |name| schema.field(name).map(|field| &values[field.index()]);
@@ -108,8 +109,9 @@ fn unwrap_typed_event(decoded: &mut Decoded<'_>) -> Result<Change, RowError> {
     Ok(Change::Upsert { unchanged })
 }
 
-/// Classifies a Debezium change event by its field `names` and the value of `op`. An ordinary row
-/// gives `None`, even if it has a column `op`.
+/// Returns whether a Debezium change event is an upsert, a deletion or a truncation, according to
+/// `op`. Returns `None` unless the field `names` look like a Debezium envelope, so an ordinary row
+/// with a column `op` is not mistaken for one.
 fn operation<'a>(mut names: impl Iterator<Item = &'a str> + Clone, op: Option<&str>) -> Option<Change> {
     let change = match op? {
         "c" | "r" | "u" => Change::Upsert { unchanged: Vec::new() },

@@ -31,8 +31,9 @@ struct Part {
 }
 
 impl KeyShape {
-    /// Compares a record key's fields and types with those of the earlier keys, and notes any
-    /// change. With `has_zeros`, a field whose value is zero is treated as null.
+    /// Notes whether a record key's type name or structure differs from that of earlier keys. Set
+    /// `has_zeros` for Protobuf keys, in which a default value such as `0` counts as an absent
+    /// field.
     pub(super) fn observe(&mut self, type_name: &str, key: &Json, has_zeros: bool) {
         self.has_changed = self.has_changed
             || self.type_name.get_or_insert_with(|| type_name.to_owned()).as_str() != type_name
@@ -42,8 +43,10 @@ impl KeyShape {
 
 impl Part {
     /// Returns whether `value`, a record key or a part of one, has the same JSON type and fields as
-    /// in earlier keys. Also remembers its type and fields for later keys. A field that has only
-    /// ever been null may be absent. `count` is the number of fields tracked for the whole key.
+    /// in earlier keys. Remembers its structure for later calls. A field that has only ever been
+    /// null may be absent. With `has_zeros`, a Protobuf default such as `0` counts as null until
+    /// the field's type is known. `count` is the whole key's number of tracked fields, which is
+    /// capped.
     fn admit(&mut self, value: &Json, has_zeros: bool, count: &mut usize) -> bool {
         let is_first = self.kind.is_none();
         let kind = match value {

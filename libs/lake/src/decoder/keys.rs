@@ -33,8 +33,9 @@ pub(super) enum Key<'a> {
 }
 
 impl KeyDecoder {
-    /// Creates a decoder of record keys, given the key field names known so far. Of the two
-    /// `readers`, the second accepts only schemas registered under the topic's own subject.
+    /// Creates a decoder of record keys, with `names` as the key fields known so far. The first of
+    /// `readers` is the usual one. The second accepts only the topic's own schemas, and is for keys
+    /// such as longs that may only appear to begin with a schema id.
     pub(super) fn new(readers: [Reader; 2], names: Names) -> Self {
         Self {
             readers,
@@ -44,9 +45,9 @@ impl KeyDecoder {
         }
     }
 
-    /// Decodes a record's key with the field names of the schema that it was written with. A
-    /// renamed field is not matched with its name in earlier schemas. This suits tables in which
-    /// renaming a key field replaces all rows.
+    /// Decodes a record's key with the field names of the schema that it was written with, without
+    /// tracking renames across schema versions. Tables whose rows are all replaced when a key field
+    /// is renamed need no such tracking.
     pub(super) fn read_as_named<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Result<Key<'a>, RowError> {
         Ok(match self.readers[0].read(bytes, headers).transpose()? {
             Some(Decoded { schema: Some(schema), value, origin, .. }) => Key::Typed(schema, value, origin),
@@ -97,7 +98,8 @@ impl Key<'_> {
         }
     }
 
-    /// Writes the key into the current row's key columns, unless it is plain bytes.
+    /// Writes a decoded record key into the key columns of the table row being built. Does nothing
+    /// for a key that is only raw bytes.
     pub(super) fn set(&self, columns: &mut Columns) {
         match self {
             Self::Typed(schema, value, _) => columns.set_key(schema, value),
@@ -106,8 +108,8 @@ impl Key<'_> {
         }
     }
 
-    /// Returns the canonical bytes by which record keys are compared. Also adds this key's types
-    /// and fields to `shape`, which tracks those of all the table's keys.
+    /// Returns the record key in a canonical form, for comparison with other keys. Also records its
+    /// structure in `shape`, which detects changes in the format of a table's keys.
     pub(super) fn id(&self, shape: Option<&mut KeyShape>) -> Vec<u8> {
         match self {
             Self::Typed(schema, value, _) => self.canonical_id(&topic::to_json(Some(schema), value), shape),
@@ -121,16 +123,18 @@ impl Key<'_> {
         }
     }
 
-    /// Returns the canonical bytes of the row's previous key, from the header `__debezium.oldkey`
-    /// that Debezium adds when an update changes the primary key.
+    /// Returns the row's id from before an update changed its primary key, or `None` for any other
+    /// event. The id is the key in canonical form. Debezium sends the old key in the
+    /// `__debezium.oldkey` header.
     pub(super) fn former_id(&self, headers: &Headers) -> Option<Vec<u8>> {
         let bytes = headers.iter().find(|(name, _)| name == "__debezium.oldkey")?.1.as_deref()?;
         let decoded = Envelopes::default().read(bytes).map(|key| key.to_json());
         Some(self.canonical_id(&decoded.unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned()), None))
     }
 
-    /// Builds the bytes that identify this key, from its normalised `json` and, for an Avro or
-    /// Protobuf struct, its type name. Also records the key's structure in `shape`, if given.
+    /// Builds an id that is equal for equal record keys, however their `json` is formatted. It
+    /// includes the type name of an Avro or Protobuf struct, since a topic may have several key
+    /// types. Also records the key's structure in `shape`, if given.
     fn canonical_id(&self, json: &str, shape: Option<&mut KeyShape>) -> Vec<u8> {
         // A topic may have keys of several types. Debezium's have one name in every format.
         let name = match self {
@@ -149,8 +153,8 @@ impl Key<'_> {
 }
 
 /// Normalises a record key's JSON, so that the key compares equal across schema versions. It sorts
-/// the fields, drops those without a value, and strips trailing zeros from fractions. With
-/// `has_zeros`, a field with a zero value is dropped too.
+/// the fields, drops null fields, and strips trailing zeros from fractions. Set `has_zeros` for
+/// Protobuf, to also drop fields that hold its defaults: `0`, `""`, `false` and `[]`.
 fn canonical(json: Json, has_zeros: bool) -> Json {
     match json {
         Json::Object(mut fields) => {
@@ -176,15 +180,15 @@ fn canonical(json: Json, has_zeros: bool) -> Json {
     }
 }
 
-/// Returns whether a key's field with this value is ignored when keys are compared. Null always is.
-/// With `has_zeros`, so are Protobuf's defaults: `0`, `""`, `false` and `[]`.
+/// Tells whether a field of a record key counts as unset, and so is ignored when keys are compared.
+/// Null counts as unset. If `has_zeros`, Protobuf's defaults do too: `0`, `""`, `false` and `[]`.
 pub(super) fn is_absent(json: &Json, has_zeros: bool) -> bool {
     json.is_null() || has_zeros && ["0", "\"\"", "false", "[]"].contains(&&*json.to_string())
 }
 
-/// Builds the id that stands for a record key: the letter `kind`, which also versions the id's
-/// format, followed by `bytes`. If `bytes` is longer than `ID_BYTES_MAX`, its SHA-256 hash is used
-/// instead, and the letter is put in upper case.
+/// Builds an id of bounded length for a record key: the tag `kind`, then the key's `bytes`. The tag
+/// is a letter that names the id's format and version. A key longer than `ID_BYTES_MAX` is replaced
+/// by its SHA-256 hash, which an upper-case tag indicates.
 fn bounded_id(kind: u8, bytes: &[u8]) -> Vec<u8> {
     match bytes.len() > ID_BYTES_MAX {
         true => [&[kind.to_ascii_uppercase()], digest(&SHA256, bytes).as_ref()].concat(),

@@ -19,12 +19,14 @@ use crate::table::Table;
 
 type HandlerResult = Result<Response<Body>, ErrorResponse>;
 
-/// Returns the HTTP routes that add and remove a database capture, and the one for a table's rows.
+/// Returns the lake's HTTP routes for database change capture: `PUT` and `DELETE` on
+/// `/captures/{name}`, and `GET /tables/{topic}/rows`.
 pub(super) fn routes() -> Router<Arc<Service>> {
     Router::new().route("/captures/{name}", put(add).delete(remove)).route("/tables/{topic}/rows", get(rows))
 }
 
-/// Handles `PUT /captures/{name}`, which registers a capture with its settings.
+/// Handles `PUT /captures/{name}`, which registers a database's change data capture with the lake.
+/// The body is a JSON object of settings.
 async fn add(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

@@ -213,7 +213,8 @@ async fn table(
     Ok(([(header::CACHE_CONTROL, "no-store")], loaded).into_response())
 }
 
-/// Rejects an unsupported request: a read with 404, anything else with 403.
+/// Rejects a request that the Iceberg REST catalog has no route for. A read gets 404. A write gets
+/// 403, since the catalog is read-only.
 async fn reject_unsupported(_: CatalogCaller, method: Method) -> ErrorResponse {
     match method {
         Method::GET | Method::HEAD => {
@@ -227,8 +228,9 @@ async fn reject_unsupported(_: CatalogCaller, method: Method) -> ErrorResponse {
 }
 
 impl Service {
-    /// Lists the Iceberg catalog's namespaces. Ordinary topics share two: one for their tables of
-    /// records, and one for their tables of errors. Each captured database has its own such pair.
+    /// Lists the Iceberg catalog's namespaces. They come in pairs: one for data tables and one for
+    /// error tables. All ordinary topics share a pair, and each database under change data capture
+    /// has its own.
     async fn namespaces(&self) -> Result<BTreeSet<String>, Error> {
         self.lake.state.catch_up().await?;
         let tables = self.lake.state.read();

@@ -14,7 +14,8 @@ pub(super) const LIFETIME_S: i64 = 3_600;
 /// Tells a token of the lake from one that the brokers judge.
 pub(super) const TOKEN_PREFIX: &str = "ottla.";
 
-/// This process's secret keys, from which readers' catalog tokens and S3 credentials are made.
+/// The secret keys with which this process issues catalog tokens and S3 credentials to clients that
+/// read the lake's tables.
 #[derive(Debug)]
 pub(super) struct ReaderKeys {
     of_tokens: LessSafeKey,
@@ -22,8 +23,8 @@ pub(super) struct ReaderKeys {
 }
 
 impl ReaderKeys {
-    /// Generates the random secrets from which this process makes readers' catalog tokens and S3
-    /// keys.
+    /// Generates this process's random secret keys. They are used to issue Iceberg catalog tokens
+    /// and S3 credentials to the clients that read the lake's tables.
     pub(super) fn new() -> Result<Self, Unspecified> {
         let random = SystemRandom::new();
         let key: [u8; 32] = generate(&random)?.expose();
@@ -33,8 +34,9 @@ impl ReaderKeys {
         })
     }
 
-    /// Encrypts an `Authorization` header into an expiring catalog token, so that the brokers can
-    /// check the login again at each use.
+    /// Issues an expiring bearer token for the Iceberg catalog. The token holds the client's
+    /// `Authorization` header in encrypted form, so that the brokers can check the login again at
+    /// each use.
     pub(super) fn token(&self, authorization: &str, now_s: i64) -> Result<String, Unspecified> {
         let nonce: [u8; NONCE_LEN] = generate(&SystemRandom::new())?.expose();
         let mut sealed = format!("{} {authorization}", now_s + LIFETIME_S).into_bytes();
@@ -46,8 +48,9 @@ impl ReaderKeys {
         Ok(format!("{TOKEN_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat())))
     }
 
-    /// Decrypts the `Authorization` header in a catalog token; `None` if the token has expired or
-    /// is not from this process.
+    /// Recovers a client's original `Authorization` header from the Iceberg catalog token in which
+    /// this server encrypted it. Returns `None` if the token has expired or was not issued by this
+    /// process.
     pub(super) fn decrypt_token(&self, token: &str, now_s: i64) -> Option<String> {
         let mut bytes = BASE64_URL_SAFE_NO_PAD.decode(token.strip_prefix(TOKEN_PREFIX)?).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
@@ -72,8 +75,8 @@ impl ReaderKeys {
     }
 }
 
-/// Splits an S3 access key id into its expiry, in Unix seconds, and its table as
-/// `NAMESPACE.FOLDER`.
+/// Parses a temporary S3 access key id that the lake issued for one table. Returns its expiry, in
+/// Unix seconds, and the table as `NAMESPACE.FOLDER`.
 pub(super) fn parse_access_key(key: &str) -> Option<(i64, &str)> {
     let (expiry, table) = key.split_once('.')?;
     Some((expiry.parse().ok()?, table))

@@ -24,7 +24,8 @@ pub(super) struct Signature<'a> {
 }
 
 impl<'a> Signature<'a> {
-    /// Parses the signature in the `Authorization` header; `None` if it is missing or malformed.
+    /// Parses the AWS Signature Version 4 in the `Authorization` header; `None` if it is missing or
+    /// malformed.
     pub(super) fn from_headers(headers: &'a HeaderMap) -> Option<Self> {
         let fields = headers.get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix(ALGORITHM)?;
         let field =

@@ -153,8 +153,8 @@ impl Service {
         Ok(json_response(status, &table.ok_or_else(|| unknown_table_error(topic))?))
     }
 
-    /// Describes a topic's table in JSON, hiding the last error's message unless `may_read`; `None`
-    /// if there is no table.
+    /// Describes a topic's lake table in JSON, or returns `None` if it has no table. The last
+    /// error's message may quote a record, so it is hidden unless the caller `may_read` the topic.
     fn describe(
         &self,
         topic: &str,

@@ -19,6 +19,7 @@ pub(crate) fn parse_columns(text: &str) -> Option<Vec<(String, Type)>> {
     split_items(text).map(column).collect()
 }
 
+/// Parses an Iceberg column type from a setting, such as `long`, `decimal(9,2)` or `list<string>`.
 fn parse_column_type(text: &str) -> Option<Type> {
     let inside = |start, end| text.strip_prefix(start)?.strip_suffix(end);
     if let Some(element) = inside("list<", '>') {

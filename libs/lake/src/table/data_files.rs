@@ -46,8 +46,8 @@ pub(crate) struct DataFiles {
     statistics: usize,
 }
 
-/// The indexes of a batch's rows that were written to one data file, with the file's URL and the
-/// position of the first of them in it.
+/// A record of which rows of a batch went into one data file, and at which row position they start
+/// in that file.
 pub(crate) struct WrittenRows {
     pub(super) url: String,
     pub(super) start: usize,
@@ -89,8 +89,8 @@ impl DataFiles {
         Ok(written)
     }
 
-    /// Returns the size in bytes of the data file at `url`, closing it first if it is still being
-    /// written. Returns `None` unless the file was written for the table's next commit.
+    /// Returns the final size in bytes of the data file at `url`, closing it first if it is still
+    /// open. Returns `None` if it is not among the files written for the table's next commit.
     pub(super) async fn size(&mut self, table: &Table, url: &str) -> Result<Option<u64>> {
         let index = self.open.iter().position(|(_, file)| file.current_file_path() == url);
         if let Some(index) = index {

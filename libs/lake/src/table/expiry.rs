@@ -15,9 +15,9 @@ const SNAPSHOTS_MAX: usize = 1_000;
 const SWEEP_INTERVAL_MS_MAX: i64 = 3_600_000;
 
 impl Table {
-    /// Returns the ids of the snapshots to expire. Iceberg's "Snapshot Retention Policy" applies if
-    /// the table's owner has set one, and otherwise the lake's retention. Age counts from when a
-    /// snapshot was replaced, since a reader may have started on it just before.
+    /// Returns the ids of the Iceberg snapshots that are due to expire. The table's own "Snapshot
+    /// Retention Policy" applies if set, and otherwise the configured retention. A snapshot's age
+    /// counts from its replacement, since a reader may have opened it just before.
     pub(super) fn expired_snapshots(&self) -> Vec<i64> {
         let mut snapshots: Vec<_> = self.metadata().snapshots().filter(|_| self.is_gc_enabled()).collect();
         snapshots.sort_by_key(|snapshot| snapshot.sequence_number());

@@ -14,8 +14,9 @@ pub(crate) const HINT: &str = "version-hint.text";
 pub(crate) const METADATA: &str = ".metadata.json";
 const RANDOM_BITS: u32 = 96;
 
-/// The name of a file that the lake writes: a sequence number and a unique id. The number shows
-/// which commit the file is for, and so whether it can still be committed.
+/// The name of a file in an Iceberg table: a unique id, and the sequence number of the commit that
+/// the file was written for. Once the table has reached that number, a file that no snapshot names
+/// can never be committed, and is safe to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileName {
     sequence: i64,
@@ -31,9 +32,9 @@ impl FileName {
         Self { sequence: table.next_sequence_number(), id: table.uuid().as_u128() << RANDOM_BITS | random }
     }
 
-    /// Returns the name of the table's next metadata file, numbered one above the previous one.
-    /// Metadata files are numbered separately, since an engine that opens the table by its path
-    /// reads the highest-numbered one.
+    /// Returns the name of the Iceberg table's next metadata file. Its number is always one above
+    /// the previous metadata file's, since an engine that opens the table by path reads the
+    /// highest-numbered one.
     pub(crate) fn for_metadata(table: &TableMetadata) -> Self {
         let last = table.metadata_log().last().and_then(|entry| Self::parse(&entry.metadata_file, table));
         Self { sequence: last.map_or(0, |name| name.sequence + 1), ..Self::new(table) }

@@ -109,8 +109,8 @@ impl LatestRows {
         }
     }
 
-    /// Restores the index from keys to rows that the previous writer saved, or rebuilds it from the
-    /// table's data files.
+    /// Loads the index that locates each key's latest row in a lake table. It uses the previous
+    /// writer's checkpoint if possible, and otherwise scans the data files.
     pub(crate) async fn load(table: &Table) -> Result<Self> {
         let mut latest = Self::new(table);
         if let Some(Checkpoint { numbers, last_number, .. }) =
@@ -127,8 +127,8 @@ impl LatestRows {
         Ok(latest)
     }
 
-    /// Saves the index from keys to rows for the table's next writer. All rows have to be
-    /// committed.
+    /// Saves the index from record keys to rows, so that the table's next writer need not rebuild
+    /// it. Call it only after all rows are committed.
     pub(crate) fn close(self, table: &Table) -> Result {
         let Some(snapshot_id) = table.metadata().current_snapshot_id() else { return Ok(()) };
         let checkpoint = Checkpoint { snapshot_id, numbers: self.numbers, last_number: self.last_number };
@@ -183,8 +183,9 @@ impl LatestRows {
         Ok(())
     }
 
-    /// Finds or registers the data file at `url`, and extends its bitmap of live rows to at least
-    /// `rows`. Returns its number and its state.
+    /// Returns the number and tracking state of the data file at `url`, registering the file if it
+    /// is new. The state is extended to cover at least `rows` rows, and added rows count as not
+    /// deleted.
     fn file(&mut self, url: &str, rows: usize) -> (u32, &mut File) {
         let number = *self.numbers.entry(url.to_owned()).or_insert(self.last_number + 1);
         self.last_number = self.last_number.max(number);
@@ -208,13 +209,13 @@ impl LatestRows {
         (file.bytes, file.spec, file.partition) = (data.file_size_in_bytes(), spec, data.partition().clone());
     }
 
-    /// Recomputes `rows`, the number of live rows.
+    /// Updates the cached count of the rows in the table's data files that have not been deleted.
     fn count_rows(&mut self) {
         self.rows = self.files.values().map(|file| (file.is_live.len() - file.deleted) as u64).sum();
     }
 
-    /// Updates the key index after `batch` has been written. Each row that is still the latest for
-    /// its key is entered with its data file and position.
+    /// Records the data file and position of each key's latest row, after `batch` has been written.
+    /// Rows that are already superseded are skipped.
     pub(super) fn index(&mut self, batch: &RecordBatch, written: &[WrittenRows]) -> Result {
         let Some(ids) = batch.column_by_name(ID).and_then(|column| column.as_binary_opt::<i64>()) else {
             return Ok(());

@@ -102,8 +102,8 @@ pub(super) async fn write(
     Ok([output.written, kept].concat())
 }
 
-/// Writes a snapshot's manifest list. Returns its URL, and the manifests with the sequence number
-/// assigned to the new ones.
+/// Writes an Iceberg snapshot's manifest list, and returns its URL with the manifests. Manifests
+/// that had no sequence number are given the snapshot's.
 pub(super) async fn write_list(
     table: &Table,
     snapshot_id: i64,

@@ -41,25 +41,26 @@ struct Candidate {
 }
 
 impl Table {
-    /// Tells whether a data file should be rewritten to drop its expired rows, given its oldest
-    /// row's timestamp. That is so once the row is older than the retention period plus a margin,
-    /// which is that period divided by `REWRITES_MAX`.
+    /// Tells whether a data file should be rewritten to drop expired rows, given its oldest row's
+    /// timestamp. To limit how often a file is rewritten, that row must be overdue by `1 /
+    /// REWRITES_MAX` of the retention period.
     pub(super) fn has_expired(&self, oldest_us: i64) -> bool {
         self.row_retention_ms.is_some_and(|ms| {
             oldest_us / 1_000 < now_ms().saturating_sub(ms).saturating_sub(ms / REWRITES_MAX)
         })
     }
 
-    /// Returns the record timestamp in a data file's lower or upper bounds, in microseconds, or
-    /// `i64::MAX` if it is missing.
+    /// Returns a data file's earliest or latest record timestamp in microseconds, or `i64::MAX` if
+    /// unknown. `bounds` is the file's Iceberg `lower_bounds` or `upper_bounds`, keyed by field id.
     pub(super) fn time_bound(&self, bounds: &HashMap<i32, Datum>) -> i64 {
         let bound =
             self.metadata().current_schema().field_id_by_name(TIMESTAMP).and_then(|id| bounds.get(&id));
         if let Some(PrimitiveLiteral::Long(us)) = bound.map(Datum::literal) { *us } else { i64::MAX }
     }
 
-    /// Runs one bounded round of compaction, which merges small files and drops deleted or expired
-    /// rows. Returns whether there was anything to do.
+    /// Runs one bounded round of Iceberg compaction, which merges small files and drops deleted or
+    /// expired rows. `latest` is the key index of a table that keeps each key's latest row. Returns
+    /// whether there was anything to do.
     pub(super) async fn merge(&mut self, mut latest: Option<&mut LatestRows>) -> Result<bool> {
         let cutoff_us =
             self.row_retention_ms.map_or(i64::MIN, |ms| now_ms().saturating_sub(ms).saturating_mul(1_000));
@@ -133,8 +134,9 @@ impl Table {
         Ok(partitions.into_values().collect())
     }
 
-    /// Copies a file's live rows to `merged`, except those older than `cutoff_us`. Returns whether
-    /// any row was dropped as expired.
+    /// Copies a data file's rows to `merged`, as part of compacting the table. Drops expired rows,
+    /// which are older than `cutoff_us`, and rows that the key index `latest` shows to be
+    /// superseded. Returns whether any row had expired.
     async fn copy_live_rows(
         &self,
         file: &Candidate,

@@ -15,7 +15,8 @@ use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataR
 /// The requests to the store that are under way at one time.
 const READS_MAX: usize = 16;
 
-/// A Parquet file reader that fetches single pages without the bytes between them.
+/// A Parquet file reader that fetches only the requested pages. Iceberg's own reader would also
+/// fetch all bytes between them.
 pub(super) struct PageReader {
     pub(super) file: Box<dyn FileRead>,
     pub(super) size: u64,

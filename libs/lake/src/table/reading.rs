@@ -95,8 +95,9 @@ pub(super) fn conform_batch(batch: RecordBatch, schema: &SchemaRef) -> Result<Re
     )?)
 }
 
-/// Converts the columns of an older schema to `fields`. They are matched by field id, and new ones
-/// are null.
+/// Converts the Arrow columns in `old`, written under an earlier table schema, to the current
+/// schema's `fields`. Columns are matched by Iceberg field id. A field added since is filled with
+/// nulls.
 fn conform_members(old: &StructArray, fields: &Fields) -> Result<Vec<ArrayRef>, ArrowError> {
     let by_id: HashMap<_, _> = old.fields().iter().map(|field| id(field)).zip(old.columns()).collect();
     let member = |field: &Field| match by_id.get(&id(field)) {
@@ -106,7 +107,7 @@ fn conform_members(old: &StructArray, fields: &Fields) -> Result<Vec<ArrayRef>, 
     fields.iter().map(|field| member(field)).collect()
 }
 
-/// Converts an array to the given type, descending into structs, lists and maps.
+/// Casts an Arrow array to the type `kind`, including the values nested in structs, lists and maps.
 fn conform(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
     let nulls = old.nulls().cloned();
     Ok(match (old.data_type(), kind) {

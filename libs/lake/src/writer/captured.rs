@@ -12,8 +12,8 @@ use crate::decoder::{CaptureEvent, Kind, RowError};
 use crate::table::Update;
 
 impl TopicTables {
-    /// Applies an `ottla capture` change event to the table's pending rows. Returns whether the
-    /// event has put a new row's values into the column buffers.
+    /// Applies a database change event from `ottla capture` to the lake table's unwritten rows.
+    /// Returns true if the event added a row to the column buffers.
     pub(super) fn add_captured(
         &mut self,
         event: CaptureEvent,

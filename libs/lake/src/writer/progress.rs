@@ -127,9 +127,10 @@ impl Progress {
             .collect()
     }
 
-    /// Advances each partition's read position to its log start offset in `starts`, if it is
-    /// behind. Returns how many unread offsets were lost that way. A topic that was recreated with
-    /// a new id is read from its beginning.
+    /// Adjusts the lake writer's saved read positions before it resumes, and returns how many
+    /// offsets were deleted unread. A position below its partition's log start offset, in `starts`,
+    /// moves up to it. If `topic_id` shows that the topic was recreated, reading restarts at
+    /// `starts`.
     pub(super) fn resume(&mut self, topic_id: &str, starts: &[i64]) -> u64 {
         if self.topic_id != topic_id {
             self.former_topic_id = std::mem::replace(&mut self.topic_id, topic_id.to_owned());
@@ -148,8 +149,9 @@ impl Progress {
 }
 
 impl RejectedOffsets {
-    /// Parses the offset ranges of rejected records from an Iceberg table's properties. Returns no
-    /// ranges if the properties were stored for another topic id.
+    /// Loads the offset ranges of the records that could not be written to an Iceberg table, from
+    /// that table's properties. Ranges saved under a different `topic_id`, as before the topic was
+    /// recreated, are ignored.
     pub(super) fn read(properties: &Properties, topic_id: &str) -> Result<Self> {
         let is_same_topic = properties.get(TOPIC_ID).is_some_and(|id| id == topic_id);
         let runs = properties.get(REJECTED).filter(|_| is_same_topic).map_or("[]", String::as_str);
@@ -167,6 +169,7 @@ impl RejectedOffsets {
         all.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
     }
 
+    /// Tells whether the record at `offset` was already rejected and written to the errors table.
     pub(super) fn contains(&self, partition: i32, offset: i64) -> bool {
         let before = self.runs.range(..=(partition, offset)).next_back();
         before.is_some_and(|((of, _), end)| *of == partition && offset < *end)
@@ -181,8 +184,8 @@ impl RejectedOffsets {
         }
     }
 
-    /// Drops the ranges of rejected offsets that end at or before the main table's committed
-    /// `offsets`, which are by partition.
+    /// Forgets the ranges of rejected records that the lake's data table has already committed
+    /// past. `offsets` holds that table's committed offsets, indexed by partition.
     pub(super) fn forget_before(&mut self, offsets: &[i64]) {
         self.runs
             .retain(|(partition, _), end| offsets.get(*partition as usize).is_none_or(|next| *end > *next));

@@ -17,7 +17,8 @@ pub(crate) struct Retention {
     pub(crate) tombstone_ms: Option<i64>,
 }
 
-/// The reason why a table that keeps each key's latest row may differ from its source.
+/// A reason why an Iceberg table that keeps each key's latest row may no longer match its source,
+/// such as a failed copy or a rejected change event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DivergenceRisk {
     Records,
@@ -44,8 +45,8 @@ impl Retention {
         }
     }
 
-    /// Returns the time of the oldest deletion that a table has to remember at `time_ms`. That is
-    /// as far back as the topic keeps deletions, and at least a day.
+    /// Returns the cutoff time before which a lake table may forget that a key was deleted. It
+    /// precedes `time_ms` by as long as the topic retains tombstones, and by at least a day.
     pub(crate) fn oldest_deletion_ms(self, time_ms: i64) -> i64 {
         let kept_ms = self.record_ms.into_iter().chain(self.tombstone_ms).min().unwrap_or(i64::MAX);
         time_ms.saturating_sub(kept_ms.max(TOMBSTONE_MS))
@@ -56,7 +57,8 @@ impl DivergenceRisk {
     pub(super) const ALL: [Self; 6] =
         [Self::Records, Self::Tombstones, Self::FailedCopy, Self::RejectedEvent, Self::Keys, Self::Deletions];
 
-    /// Returns the name under which this risk is recorded in the Iceberg table's properties.
+    /// Returns the keyword, such as `tombstones`, that an Iceberg table's properties use for this
+    /// reason why the table may differ from its source.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Records => "records",

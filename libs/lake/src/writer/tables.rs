@@ -129,9 +129,10 @@ impl TopicTables {
         })
     }
 
-    /// Adjusts the stored read positions to the topic's current id and log start offsets, noting
-    /// lost records or a recreated topic. Fails if `topic_id` is that of an earlier, deleted topic
-    /// of the same name, since reading that again would duplicate rows.
+    /// Prepares to continue copying a topic into its lake tables, by reconciling the saved offsets
+    /// with the log start offsets `starts`. Reports records that were deleted unread, and a
+    /// recreated topic. Fails if `topic_id` belongs to a deleted predecessor of the topic, since
+    /// rereading that would duplicate rows.
     pub(crate) fn resume(&mut self, topic_id: &str, starts: &[i64], retention: Retention) -> Result {
         // Reading it again would double its rows.
         if topic_id == self.progress.former_topic_id {
@@ -171,9 +172,10 @@ impl TopicTables {
         Ok(())
     }
 
-    /// Tells whether the handling of tombstones requires the writer to track when it last caught up
-    /// with its topic. This is so if compaction may remove tombstones before they are read. It is
-    /// also so if the table remembers deleted keys, which are kept until the writer has caught up.
+    /// Tells whether the lake writer must track when it last caught up with its topic, to handle
+    /// deletions correctly. It must if compaction could remove tombstones before they are read. It
+    /// also must if the table remembers deleted keys, which it keeps until the writer has caught
+    /// up.
     pub(crate) fn needs_tombstones(&self) -> bool {
         self.retention.tombstone_ms.is_some()
             || self.records.latest.as_ref().is_some_and(|latest| latest.has_partitions)
@@ -185,8 +187,9 @@ impl TopicTables {
         self.seen_caught_up_ms = time_ms;
     }
 
-    /// Advances a partition's next offset to `offset`. Marks the table as possibly stale if
-    /// compaction may have removed a tombstone among the skipped offsets.
+    /// Advances the next offset to consume from `partition` to `offset`. If the writer has been
+    /// behind for longer than tombstones are retained, flags that the table may have missed
+    /// deletes.
     pub(crate) fn advance_to(&mut self, partition: usize, offset: i64) {
         if offset > self.progress.offsets[partition] {
             self.progress.offsets[partition] = offset;
@@ -197,8 +200,9 @@ impl TopicTables {
         }
     }
 
-    /// Decodes records into rows, and writes full batches to data files. The inner error says why a
-    /// record cannot be taken; those before it can still be committed.
+    /// Decodes records into rows, and writes full batches to data files. An outer error means that
+    /// writing failed. An inner error means that a record was rejected; the records before it can
+    /// still be committed.
     pub(crate) async fn write(&mut self, mut records: &[ConsumerRecord]) -> Result<Result> {
         while !records.is_empty() {
             let taken = match self.decoder.may_block() {
@@ -218,8 +222,8 @@ impl TopicTables {
         Ok(Ok(()))
     }
 
-    /// Decodes records into the pending batches of rows and of errors until one is full. Returns
-    /// how many records it consumed.
+    /// Decodes records into rows for the topic's table, diverting bad records to its error table.
+    /// Stops once either table's pending batch is full. Returns how many records were consumed.
     fn decode_records(&mut self, records: &[ConsumerRecord]) -> Result<usize> {
         self.decoder.choose_mode(records)?;
         for (index, record) in records.iter().enumerate() {
@@ -276,8 +280,8 @@ impl TopicTables {
         Ok(())
     }
 
-    /// Adds a bad record to the topic's error table. If the setting is `errors=stop`, returns an
-    /// error instead. A record that is being read again after a rollback is ignored.
+    /// Adds a bad record to the topic's error table, or fails if `errors=stop` is set. Skips a
+    /// record that was handled before and is only being read again after a table rollback.
     fn reject(&mut self, record: &ConsumerRecord, reason: &str) -> Result {
         if self.furthest.topic_id == self.progress.topic_id
             && Some(&record.offset) < self.furthest.offsets.get(record.partition as usize)
@@ -311,8 +315,8 @@ impl TopicTables {
         self.is_replacing && !self.is_full()
     }
 
-    /// Returns whether `ottla capture` is waiting for the next commit: a new source position (LSN)
-    /// has been read and can be committed.
+    /// Tells whether the lake table has an uncommitted PostgreSQL log position (LSN) that can be
+    /// committed now. The `ottla capture` command waits for such a commit.
     pub(crate) fn capture_awaits_commit(&self) -> bool {
         self.progress.lsn != self.committed.lsn && !self.should_defer_commit()
     }
@@ -389,8 +393,8 @@ impl TopicTables {
             .await
     }
 
-    /// Compacts files and expires snapshots in the records table and the errors table. All rows
-    /// have to be committed.
+    /// Compacts files and expires snapshots in a topic's two Iceberg tables, one for its records
+    /// and one for errors. Commit all written rows before calling this.
     pub(crate) async fn maintain(&mut self) -> Result {
         self.records.table.maintain(self.records.latest.as_mut()).await?;
         self.errors.table.maintain(None).await
@@ -441,8 +445,8 @@ impl TopicTables {
 }
 
 impl PendingTable {
-    /// Applies the configured columns and partitioning to the table, and loads its index of keys
-    /// for `keep=latest`.
+    /// Prepares an Iceberg table for writing by applying its configured columns and partitioning.
+    /// If the table keeps only each key's latest row (`keep=latest`), also loads its index of keys.
     async fn open(mut table: Table, settings: &TableSettings) -> Result<Self> {
         let columns_of =
             |table: &Table| Columns::for_table(table.metadata(), settings.has_logical_types == Some(true));
@@ -468,8 +472,8 @@ impl PendingTable {
         self.columns.is_full() || self.latest.as_ref().is_some_and(LatestRows::is_full)
     }
 
-    /// Writes the buffered rows to data files, without committing. Returns how many partial updates
-    /// omit values that the table cannot supply.
+    /// Writes the buffered rows to data files, without committing. Returns the number of partial
+    /// updates whose omitted values could not be filled in from the table's existing rows.
     async fn flush(&mut self) -> Result<u64> {
         let batch = self.columns.take_batch()?;
         match &mut self.latest {
@@ -479,9 +483,8 @@ impl PendingTable {
     }
 }
 
-/// Adds all field names nested in the Iceberg type `kind` to `names`. This lets a field alias in a
-/// record's schema match an existing table column, even one whose name has not appeared in any
-/// record's schema so far.
+/// Adds all field names nested in the Iceberg type `kind` to `names`. A record field's alias can
+/// then match an existing table column, even if no record read so far has used that column's name.
 fn add_names(names: &mut Names, kind: &Type) {
     match kind {
         Type::Struct(members) => {

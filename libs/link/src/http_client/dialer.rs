@@ -51,8 +51,9 @@ pub(super) struct Stream {
     is_forwarded: bool,
 }
 
-/// A shared flag that is set once a pooled connection has carried a response. A safe request that
-/// fails on such a connection is retried.
+/// A shared flag that marks a pooled HTTP connection as having served a response before. The server
+/// may have closed such a connection since, so a safe request, such as GET, that fails on it is
+/// retried.
 #[derive(Clone, Default)]
 pub(super) struct UsedFlag(Arc<AtomicBool>);
 
@@ -67,7 +68,8 @@ impl Proxies {
         Self { matcher: Some(Arc::new(Matcher::from_env())), includes_local: false }
     }
 
-    /// Uses the proxy at `url` for all hosts except `excluded`. Returns `None` for an invalid URL.
+    /// Creates proxy settings that send HTTP requests through the proxy at `url`. `excluded` lists
+    /// the hosts to reach directly, as in `NO_PROXY`. Returns `None` for an invalid URL.
     pub fn named(url: &str, excluded: &str) -> Option<Self> {
         // The matcher ignores a URL that it cannot parse, and requests would bypass the proxy.
         Matcher::builder().all(url).build().intercept(&Uri::from_static("http://localhost"))?;
@@ -170,12 +172,13 @@ impl Service<Uri> for Dialer {
 }
 
 impl UsedFlag {
-    /// Marks the connection as having been used.
+    /// Records that the pooled connection has carried a response, so that a safe request that later
+    /// fails on it is retried.
     pub(super) fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether the connection is marked as having been used.
+    /// Tells whether the pooled HTTP connection has already carried a response.
     pub(super) fn is_set(connection: &Connected) -> bool {
         let mut extras = Extensions::new();
         connection.get_extras(&mut extras);
@@ -184,6 +187,7 @@ impl UsedFlag {
 }
 
 impl Stream {
+    /// Wraps an open socket as a connection of the HTTP client.
     fn new(socket: impl Socket + 'static) -> Self {
         Self { socket: TokioIo::new(Box::new(socket)), is_forwarded: false }
     }

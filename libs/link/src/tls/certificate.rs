@@ -105,6 +105,7 @@ impl Certificate {
         })
     }
 
+    /// Tells whether the certificate's subject equals its issuer. The signature is not checked.
     pub fn is_self_issued(&self) -> bool {
         self.subject == self.issuer
     }
@@ -162,8 +163,9 @@ impl Certificate {
         flag.is_some_and(|flag| matches!(flag.0, [1..=0xff])) || (self.is_version_1 && self.is_self_issued())
     }
 
-    /// Checks that this certificate may sign other certificates. `is_trusted` says whether it is in
-    /// the trust store.
+    /// Checks that this certificate may act as a CA and sign other certificates. An X.509 version 1
+    /// certificate has no CA flag, so it can qualify only if it is in the trust store
+    /// (`is_trusted`).
     pub fn check_authority(&self, is_trusted: bool) -> Result<(), String> {
         const CERTIFICATE_SIGNING: u8 = 0x04;
         if !self.is_authority() || (self.is_version_1 && !is_trusted) {
@@ -237,8 +239,8 @@ impl Certificate {
         self.extensions.iter().find(|extension| extension.oid == oid).map(|extension| Der(&extension.value))
     }
 
-    /// Returns the contents of the extension with this OID; `None` if it is missing or is no
-    /// `SEQUENCE`.
+    /// Returns the contents of the X.509 extension with this OID. Returns `None` if the extension
+    /// is missing or is not a DER `SEQUENCE`.
     fn sequence(&self, oid: &str) -> Option<Der<'_>> {
         self.extension(oid)?.take(SEQUENCE)
     }
@@ -280,7 +282,8 @@ impl Extension {
 }
 
 impl Time {
-    /// Parses `YYMMDDhhmm[ss]Z` or `YYYYMMDDhhmm[ss[.fff]]Z`.
+    /// Reads the next time of an X.509 certificate's validity period: `YYMMDDhhmm[ss]Z` or
+    /// `YYYYMMDDhhmm[ss[.fff]]Z`.
     fn parse(validity: &mut Der<'_>) -> Option<Self> {
         const UTC_TIME: u8 = 0x17;
         let (tag, Der(text)) = validity.any()?;

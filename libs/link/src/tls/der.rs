@@ -22,7 +22,8 @@ const NESTING_MAX: usize = 8;
 pub struct Der<'a>(pub &'a [u8]);
 
 impl<'a> Der<'a> {
-    /// Reads the next value's tag and contents.
+    /// Reads the next ASN.1 value, whatever its type. Returns its tag and a reader over its
+    /// contents.
     pub fn any(&mut self) -> Option<(u8, Self)> {
         let (tag, length, rest) = header(self.0)?;
         let (contents, rest) = match length {
@@ -82,7 +83,7 @@ impl<'a> Der<'a> {
         bytes.copied().try_fold(0_u32, |number, byte| Some(number.checked_mul(256)? | u32::from(byte)))
     }
 
-    /// Reads an object identifier, as `2.5.4.3`.
+    /// Reads an ASN.1 object identifier, and returns it in dotted form, such as `2.5.4.3`.
     pub fn oid(&mut self) -> Option<String> {
         let (mut arcs, mut arc) = (Vec::new(), 0_u128);
         for byte in self.take(OID)?.0 {
@@ -110,7 +111,8 @@ impl<'a> Der<'a> {
         std::iter::from_fn(|| (!self.0.is_empty()).then(|| read(&mut self))).collect()
     }
 
-    /// Reads a bit string of whole bytes.
+    /// Reads an ASN.1 `BIT STRING` as bytes. Returns `None` if the next value is of another type,
+    /// or its length is not a multiple of eight bits.
     pub fn bits(&mut self) -> Option<&'a [u8]> {
         self.take(BIT_STRING)?.0.strip_prefix(&[0])
     }
@@ -135,8 +137,9 @@ fn header(bytes: &[u8]) -> Option<(u8, Option<usize>, &[u8])> {
     }
 }
 
-/// Splits the contents of a value of indefinite length from the bytes after its two closing zeros.
-/// It counts the depth instead of recursing, so that no file can overflow the stack.
+/// Finds the end of a BER value of indefinite length, which two zero bytes mark. Returns the
+/// value's contents and the bytes after that marker. It does not recurse, so deep nesting cannot
+/// overflow the stack.
 fn split_at_end_marker(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (mut rest, mut depth) = (bytes, 0_usize);
     loop {

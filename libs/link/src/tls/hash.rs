@@ -64,6 +64,7 @@ impl Hash {
         with_digest!(self, D => D::output_size())
     }
 
+    /// Returns the hash algorithm's input block size in bytes, such as 64 for SHA-256.
     pub fn block_bytes(self) -> usize {
         with_digest!(self, D => <D as hmac::digest::common::BlockSizeUser>::block_size())
     }
@@ -84,6 +85,7 @@ impl Hash {
         })
     }
 
+    /// Derives a key of `length` bytes from a password by PBKDF2, using the HMAC of this hash.
     pub fn pbkdf2(self, password: &[u8], salt: &[u8], rounds: u32, length: usize) -> Option<Vec<u8>> {
         let mut key = vec![0; length];
         with_digest!(self, D => pbkdf2::pbkdf2::<SimpleHmac<D>>(password, salt, rounds, &mut key)).ok()?;

@@ -32,8 +32,9 @@ pub struct Identity {
 pub struct Identities(Vec<Identity>);
 
 impl Identity {
-    /// Pairs the private key of a key store entry with its certificate chain. `opened` is the
-    /// result of decrypting the key. `password_advice` is added to the error for a wrong password.
+    /// Creates a TLS identity, a private key with its certificate chain, from a key store entry.
+    /// `opened` is the decrypted key, or the reason why decryption failed. `password_advice` is
+    /// added to the error for a wrong password.
     pub fn new(
         store: &Store,
         entry: &KeyEntry,
@@ -77,9 +78,9 @@ impl Identity {
         own.into_iter().chain(faults).filter_map(Result::err)
     }
 
-    /// Returns whether any certificate in this identity's chain has one of `issuers` as its issuer
-    /// or subject. `issuers` are the certificate authorities that a server accepts. Subjects are
-    /// compared too, since the server may trust that certificate directly.
+    /// Returns whether this client certificate comes from one of `issuers`, the authorities that a
+    /// server accepts. The issuer of any certificate in the chain may match. So may its subject,
+    /// since the server may trust that certificate directly.
     fn is_by_one_of(&self, issuers: &[Name]) -> bool {
         let mut names = self.chain.iter().flat_map(|certificate| [&certificate.issuer, &certificate.subject]);
         names.any(|name| issuers.contains(name))
@@ -106,9 +107,9 @@ impl Identities {
         Self(identities)
     }
 
-    /// Chooses the private key and certificate chain for a handshake. As in Java, keys are ranked
-    /// by the order of the peer's signature `schemes`, and the first key wins a tie. Unlike in
-    /// Java, a key ranks last if a peer would refuse it or it is not meant for `role`.
+    /// Chooses the private key and certificate chain for a TLS handshake. Unlike Java, it prefers
+    /// keys that suit `role` (client or server) and that the peer would accept. After that, as in
+    /// Java, the order of the peer's signature `schemes` decides, and then the keys' own order.
     fn choose(
         &self,
         role: Role,
@@ -154,8 +155,9 @@ impl ResolvesClientCert for Identities {
     }
 }
 
-/// Appends a chain's missing issuer certificates from `all`. If an issuer is cross-signed, one full
-/// path comes first. The alternatives follow, so that the peer can choose.
+/// Appends the issuer certificates that `chain` lacks, taking them from `all`. Cross-signing can
+/// give several paths to a root. One whole path is then appended first, followed by the other
+/// paths' certificates, so that the peer can choose.
 fn complete_chain(chain: &mut Vec<Certificate>, all: &[Certificate]) {
     let given = chain.len();
     while let Some(issuer) = next_issuer(chain, chain.len() - 1, all) {

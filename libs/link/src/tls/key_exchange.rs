@@ -8,7 +8,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
-/// The TLS key exchange group for the curve P-521, which ring lacks.
+/// TLS key exchange on the elliptic curve P-521, which the crypto library `ring` does not provide.
 #[derive(Debug)]
 pub struct P521;
 

@@ -138,13 +138,13 @@ impl Connector {
         Arc::clone(&self.0)
     }
 
-    /// Creates a connector from the `ssl.*` keys of a client, or of the listener that a node
-    /// connects to.
+    /// Creates the client side of TLS from the `ssl.*` settings in `keys`. For a connection between
+    /// nodes, pass the settings of the listener being connected to.
     pub fn new(keys: &Keys) -> Result<Self, String> {
         Self::with_identities(keys, settings::identities(keys, false)?.unwrap_or_default())
     }
 
-    /// Creates a connector from the `ssl.*` keys that never presents a client certificate.
+    /// Creates a TLS connector that presents no client certificate, from the `ssl.*` settings.
     pub fn nameless(keys: &Keys) -> Result<Self, String> {
         Self::with_identities(keys, Identities::default())
     }

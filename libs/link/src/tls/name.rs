@@ -66,6 +66,7 @@ impl Name {
         self.attribute_values(COMMON_NAME).last()
     }
 
+    /// Iterates over the `emailAddress` attributes of this X.509 distinguished name.
     pub fn email_addresses(&self) -> impl Iterator<Item = &str> {
         self.attribute_values(EMAIL_ADDRESS)
     }

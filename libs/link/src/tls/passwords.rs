@@ -91,7 +91,8 @@ impl Budget {
 }
 
 impl Password<'_> {
-    /// Decrypts a value that consists of an algorithm identifier and the encrypted bytes.
+    /// Decrypts a private key or key store content with this password. `encrypted` holds the DER
+    /// algorithm identifier followed by the ciphertext.
     pub fn decrypt(self, mut encrypted: Der<'_>) -> Result<Vec<u8>, Failure> {
         let (algorithm, mut parameters) = encrypted.identified().ok_or(Failure::Malformed)?;
         let sealed = encrypted.octets().ok_or(Failure::Malformed)?;
@@ -214,8 +215,8 @@ impl Password<'_> {
         Ok(hash.iterated(&[self.utf8(), salt].concat(), rounds)[..16].to_vec())
     }
 
-    /// Derives the key and IV of Sun's `PBEWithMD5AndTripleDES`. Each half of the salt makes half
-    /// of the result.
+    /// Derives from this password the key and IV that decrypt a private key in a JCEKS key store,
+    /// by Sun's `PBEWithMD5AndTripleDES`. `parameters` holds the salt and iteration count.
     fn jceks(self, mut parameters: Der<'_>) -> Result<Vec<u8>, Failure> {
         let (salt, rounds) = self.read_salt_and_rounds(&mut parameters)?;
         let mut salt: [u8; 8] = salt.try_into().map_err(|_| Failure::Malformed)?;
@@ -244,14 +245,15 @@ impl Password<'_> {
         (hash(&key) == check).then_some(key).ok_or(Failure::Password)
     }
 
-    /// Reads the salt and iteration count of a password-based key derivation. The count is deducted
-    /// from the total number of iterations allowed.
+    /// Reads the salt and iteration count of a password-based key derivation. The count is charged
+    /// to a budget, so that a key store cannot demand unbounded CPU time.
     fn read_salt_and_rounds<'a>(self, parameters: &mut Der<'a>) -> Result<(&'a [u8], u32), Failure> {
         let salt = parameters.take(OCTET_STRING).ok_or(Failure::Malformed)?.0;
         Ok((salt, self.budget.spend(parameters.number())?))
     }
 
-    /// Derives bytes from the password as in RFC 7292, appendix B.2.
+    /// Derives `length` bytes of a key, IV or MAC key, as `purpose` selects, with the PKCS #12 key
+    /// derivation function (RFC 7292, appendix B.2).
     fn derive(self, hash: Hash, purpose: Purpose, (salt, rounds): (&[u8], u32), length: usize) -> Vec<u8> {
         let block = hash.block_bytes();
         let filled = |bytes: &[u8]| -> Vec<u8> {
@@ -294,8 +296,8 @@ impl Cipher {
         }
     }
 
-    /// Decrypts the bytes, which have to be one DER sequence. `secret` is the key followed by the
-    /// IV.
+    /// Decrypts password-protected key store data. `secret` is the key followed by the IV. Reports
+    /// a wrong password unless the plaintext is exactly one DER sequence.
     fn decrypt(self, secret: &[u8], bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
         let (key, iv) = secret.split_at(self.key_bytes());
         let plain = match self {

@@ -124,7 +124,9 @@ impl<'a> Search<'a> {
         self.steps_left.checked_sub(1).map(|left| self.steps_left = left).is_some()
     }
 
-    /// Verifies a path from the anchor down, so that no key is used before a CA has vouched for it.
+    /// Verifies the certificate chain `path`, which lists the leaf first, against the trusted CA
+    /// certificate `anchor`. It works from the CA towards the leaf, so that no key is used before
+    /// its certificate is verified.
     fn check(&mut self, anchor: &Certificate, path: &[&Certificate]) -> Result<(), Refusal> {
         let mut issuer = anchor;
         for (at, certificate) in path.iter().enumerate().rev() {
@@ -156,7 +158,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Checks a path, which begins with the leaf, against the constraints that its CAs have set.
+/// Checks a certificate chain against its CAs' path length, name and policy constraints. `path`
+/// begins with the leaf certificate, and leads up to the trusted root `anchor`.
 pub fn check_constraints(anchor: &Certificate, path: &[&Certificate], role: Role) -> Result<(), String> {
     for (at, authority) in path.iter().copied().chain([anchor]).enumerate().skip(1) {
         let mut between = path[1..at].iter().filter(|below| !below.is_self_issued());

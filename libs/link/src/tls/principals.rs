@@ -70,7 +70,9 @@ impl Rule {
         Ok((rule, rest.split_once(',').map_or("", |(_, rest)| rest)))
     }
 
-    /// Maps a subject to a user name, or returns `None` if the rule does not match.
+    /// Applies one rule of `ssl.principal.mapping.rules` to a certificate's subject. Returns the
+    /// user name, or `None` if the rule does not match. Fails if its regular expression takes too
+    /// many steps.
     fn name(&self, subject: &str) -> Result<Option<String>, TooManySteps> {
         match self {
             Self::Default => Ok(Some(subject.to_owned())),

@@ -48,8 +48,8 @@ pub struct KeyPair(pub Arc<PrivateKey>, pub PublicKey);
 struct SchemeSigner(Arc<PrivateKey>, SignatureScheme, Algorithm);
 
 impl PrivateKey {
-    /// Parses a private key in PKCS #8, PKCS #1 or SEC 1. The error is a phrase that completes the
-    /// message "the key is".
+    /// Parses a DER private key in PKCS #8, PKCS #1 or SEC 1 format. The error is a short
+    /// description of the unusable key, such as `DSA`, for the caller to put after "the key is".
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let mut fields = Der(bytes).take(SEQUENCE).ok_or(MALFORMED)?;
         fields.take(INTEGER).ok_or(MALFORMED)?;
@@ -88,8 +88,8 @@ impl PrivateKey {
         Ok(Self { secret, public: n.to_vec() })
     }
 
-    /// Parses an EC key. Java omits the public point, and has written the scalar with varying
-    /// numbers of leading zeros.
+    /// Parses a DER-encoded ECDSA private key. To accept keys written by Java, it derives a missing
+    /// public point, and tolerates any number of leading zeros in the scalar.
     fn ecdsa(key_type: KeyType, bytes: &[u8]) -> Option<Self> {
         let fields = Der(bytes).take(SEQUENCE)?;
         let scalar = without_leading_zeros(fields.all().nth(1)?.1.0);

@@ -29,9 +29,9 @@ struct LoadedStore {
     budget: Budget,
 }
 
-/// Loads the key store's private keys with their certificates; `None` if no key store is
-/// configured. Warns of keys that cannot be used. With `is_needed`, a store without a private key
-/// is always an error.
+/// Loads the key store's private keys with their certificates, and warns of unusable keys. Returns
+/// `None` if no key store is configured. Unless `is_needed`, a Java key store may have no private
+/// key, since clients may reuse their trust store as one.
 pub fn identities(keys: &Keys, is_needed: bool) -> Result<Option<Identities>, String> {
     let inline = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
     let Some(LoadedStore { store, place, budget }) = load_store(keys, &inline, KEY_STORE)? else {
@@ -65,8 +65,8 @@ pub fn identities(keys: &Keys, is_needed: bool) -> Result<Option<Identities>, St
 }
 
 /// Loads the trusted certificates from `ssl.truststore.*`, or else Java's trust store, or else the
-/// system's. If they are to authenticate clients (`vouches_for_clients`), using the system's logs a
-/// warning.
+/// system's. Set `vouches_for_clients` if they will authenticate clients. Falling back to the
+/// system's store then logs a warning, since any public authority could issue a client certificate.
 pub fn anchors(keys: &Keys, vouches_for_clients: bool) -> Result<Anchors, String> {
     let found = match load_store(keys, &["ssl.truststore.certificates"], TRUST_STORE)? {
         None => java_trust_store()?,
@@ -121,8 +121,8 @@ fn java_trust_store() -> Result<Option<LoadedStore>, String> {
     read_store(&keys, JAVA_TRUST_STORE, password.as_deref().filter(|password| !password.is_empty()))
 }
 
-/// Copies Java's default key store settings into `keys`. Kafka uses them only for connections to an
-/// identity provider.
+/// Sets the TLS key store and its password in `keys` from Java's `javax.net.ssl.keyStore*` system
+/// properties. Kafka honours those properties only when it connects to an OAuth identity provider.
 pub fn use_java_key_store(keys: &mut Keys) {
     for (property, key) in [("keyStore", KEY_STORE), ("keyStorePassword", "ssl.keystore.password")] {
         let found = java_options::find(&format!("javax.net.ssl.{property}"));
@@ -153,7 +153,8 @@ fn load_store(keys: &Keys, inline: &[&str], location: &str) -> Result<Option<Loa
     parse_store(text.as_bytes(), None, keys.blame(key, "PEM"))
 }
 
-/// Reads the store file that the setting `key` names, or returns `None` if it is not set.
+/// Loads the TLS keystore or truststore whose path is in the setting `key`. Returns `None` if that
+/// is not set.
 fn read_store(keys: &Keys, key: &str, password: Option<&str>) -> Result<Option<LoadedStore>, String> {
     let Some(path) = keys.get(key) else { return Ok(None) };
     let place = keys.blame(key, path);
@@ -166,8 +167,8 @@ fn read_store(keys: &Keys, key: &str, password: Option<&str>) -> Result<Option<L
     }
 }
 
-/// Parses the bytes of a key store or trust store. A successful result is always `Some`. `place`
-/// names the store's origin in error messages.
+/// Parses a key store or trust store, whose origin `place` names in errors. The store is always
+/// wrapped in `Some`, to suit callers for which a store is optional.
 fn parse_store(file: &[u8], password: Option<&str>, place: String) -> Result<Option<LoadedStore>, String> {
     let budget = Budget::default();
     match Store::parse(file, password, &budget) {

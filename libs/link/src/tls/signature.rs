@@ -106,8 +106,8 @@ impl PublicKey {
             }
     }
 
-    /// Returns whether the signature algorithm suits this key's type, and the hash that an RSA-PSS
-    /// key may be bound to.
+    /// Tells whether this key can verify signatures made with `algorithm`. The key's type must
+    /// match, and so must the hash function if an RSA-PSS key is restricted to one.
     fn permits(&self, algorithm: Algorithm) -> bool {
         match (self.key_type, algorithm) {
             (KeyType::RsaPss, Algorithm::Pss(hash, _)) => self.only_hash.is_none_or(|only| only == hash),
@@ -138,8 +138,8 @@ impl PublicKey {
         })
     }
 
-    /// Verifies the signature of `text` with the RustCrypto crates rather than the `ring` crate.
-    /// Returns `None` if it is invalid or unsupported.
+    /// Verifies the signature of `text` with the RustCrypto crates. Returns `Some(())` if it is
+    /// valid, and `None` if it is invalid or the algorithm is unsupported.
     fn verify(&self, algorithm: Algorithm, text: &[u8], signature: &[u8]) -> Option<()> {
         macro_rules! ecdsa {
             ($curve:ident, $hash:expr) => {
@@ -254,8 +254,8 @@ impl Algorithm {
         })
     }
 
-    /// Returns the algorithm unchanged, or an error if it uses MD5 or SHA-1, which have known
-    /// collisions.
+    /// Returns the signature algorithm unchanged, or an error if it uses MD5 or SHA-1, which have
+    /// known collisions.
     pub fn sound(self) -> Result<Self, String> {
         let (Self::Pkcs1(hash) | Self::Pss(hash, _) | Self::Ecdsa(hash)) = self else { return Ok(self) };
         match hash {

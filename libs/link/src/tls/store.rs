@@ -116,12 +116,13 @@ impl Store {
         Some(())
     }
 
+    /// Adds a private key to the TLS keystore, with no alias or certificate chain.
     fn add_key(&mut self, key: StoredKey) {
         self.keys.push(KeyEntry { alias: String::new(), key, chain: Vec::new() });
     }
 
-    /// Parses a certificate, adds it to the store and returns it. A malformed one is only noted,
-    /// and gives `None`.
+    /// Parses a certificate, adds it to this key store or trust store, and returns it. A malformed
+    /// certificate gives `None`, and is remembered for later error messages.
     fn add_certificate(&mut self, bytes: &[u8]) -> Option<Certificate> {
         let certificate = Certificate::parse(bytes);
         match &certificate {

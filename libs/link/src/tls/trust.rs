@@ -71,8 +71,8 @@ impl Trust {
     }
 }
 
-/// Awaits a TLS handshake. If it fails because the peer's certificate was refused, replaces its
-/// error with one that `worded` builds from the detailed reason.
+/// Awaits a TLS handshake, and gives a detailed error if the peer's certificate is refused.
+/// `worded` builds that error from the reason for the refusal.
 pub async fn with_cause<T>(
     handshake: impl Future<Output = io::Result<T>>,
     worded: fn(String) -> io::Error,
@@ -81,7 +81,7 @@ pub async fn with_cause<T>(
     CAUSE.scope(Cell::new(None), explained).await
 }
 
-/// Describes a rustls error, with its usual cause.
+/// Explains a rustls error to the user, including its usual cause.
 pub fn in_words(error: &Error) -> String {
     const WITHHELD: &str =
         "it has none, or none whose issuer is in the server's trust store, or only a DSA key";

@@ -24,12 +24,14 @@ fn key(acl: &Acl) -> String {
     )
 }
 
-/// Returns whether the ACL encoded in `key` has the permission Deny.
+/// Tells whether an ACL denies access rather than allowing it. `key` is the text by which the
+/// migration identifies the ACL.
 pub(super) fn is_deny(key: &str) -> bool {
     key.starts_with("Deny")
 }
 
-/// Lists the ACLs by their keys. Returns `None` for a cluster without an authorizer.
+/// Fetches all ACLs of a cluster, each under a string that identifies it for comparison between
+/// clusters. Returns `None` if the cluster has no authoriser.
 async fn list(cluster: &Cluster) -> Result<Option<BTreeMap<String, Acl>>> {
     match cluster.admin.describe_acls(&AclFilter::default()).await {
         Ok(acls) => Ok(Some(acls.into_iter().map(|acl| (key(&acl), acl)).collect())),
@@ -51,7 +53,8 @@ async fn allows_everyone(cluster: &Cluster) -> Option<bool> {
     }
 }
 
-/// Lists both clusters' ACLs, with notes and conflicts where their authorisation differs.
+/// Reads the ACLs of a migration's source and target clusters. The result also warns of differences
+/// in their authorisation setup, such as only one cluster having an authoriser.
 pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
     let Migration { source, target, options, .. } = migration;
     let (originals, copies) = tokio::try_join!(list(source), list(target))?;

@@ -18,7 +18,7 @@ type Object = Map<String, Value>;
 /// A client of a schema registry's REST API.
 pub(super) struct Registry(HttpRegistry);
 
-/// Runs blocking calls to a cluster's registry.
+/// Runs `calls` against the cluster's schema registry, on a thread that may block.
 pub(super) async fn run<T: Send + 'static>(
     cluster: &Cluster,
     calls: impl FnOnce(&Registry) -> registry::Result<T> + Send + 'static,
@@ -33,8 +33,9 @@ pub(super) async fn run<T: Send + 'static>(
 }
 
 impl Registry {
-    /// Reads the registry as keys and values of `_schemas`. Soft-deleted versions are included,
-    /// since records may have their ids.
+    /// Exports a schema registry through its REST API, as key and value pairs in the format of the
+    /// `_schemas` topic. Soft-deleted versions are included, since existing records may still use
+    /// their schema ids.
     pub(super) fn read(&self) -> registry::Result<Vec<(Value, Value)>> {
         let mut subjects: Vec<String> = self.0.request(&Method::GET, "/subjects?deleted=true", None)?;
         let mut scopes = vec![String::new()];
@@ -67,7 +68,8 @@ impl Registry {
         Ok(records)
     }
 
-    /// Applies `_schemas` records as REST requests, with the deletions last.
+    /// Replays `_schemas` records, given as key and value, into this schema registry through its
+    /// REST API. Deletions are sent last.
     pub(super) fn write(&self, records: &[(String, Option<String>)]) -> registry::Result<()> {
         let object = |text: &str| serde_json::from_str::<Object>(text).unwrap_or_default();
         let mut deletions = Vec::new();

@@ -12,8 +12,8 @@ use crate::subject::{self, DEFAULT_CONTEXT};
 
 type SchemaUse<'a> = (&'a str, &'a Version);
 
-/// Returns the subjects and versions that use the schema whose id or GUID the request looks up;
-/// none for other requests.
+/// Lists the subject versions that use the schema that `request` looks up by id or GUID. The list
+/// is empty for any other kind of request.
 pub(super) fn uses<'a>(store: &'a Store, request: &Request) -> Vec<SchemaUse<'a>> {
     match &request.route {
         Route::Id { id, subject, .. } => store.uses(context_of_id(store, *id, subject), *id).collect(),
@@ -47,8 +47,9 @@ pub(super) fn is_cached_lookup(store: &Store, request: &Request) -> bool {
     }
 }
 
-/// Chooses the schema context in which to look up `id`. A context named in `subject` wins.
-/// Otherwise it is the first context in which that subject has the id, or else the default one.
+/// Chooses the schema registry context (namespace) in which to look up schema `id`. If `subject`
+/// has a context prefix, that context is used. Otherwise it is the first context in which a version
+/// of `subject` has this id, or else the default context.
 fn context_of_id<'a>(store: &'a Store, id: i32, subject: &'a str) -> &'a str {
     let (named, name) = subject::split(subject);
     let has_it = |context: &&str| {
@@ -60,7 +61,9 @@ fn context_of_id<'a>(store: &'a Store, id: i32, subject: &'a str) -> &'a str {
 }
 
 impl<'a> Call<'a> {
-    /// Responds to a lookup by id with the schema, or with the subjects or versions that use it.
+    /// Responds to a lookup by schema id. `view` selects the schema itself, or the subjects or
+    /// versions that use it. If several subjects have the schema, the version in `subject` is
+    /// preferred.
     pub(super) fn by_id(self, id: i32, subject: &str, view: IdView) -> Result<Answer, Error> {
         let uses = self.readable_uses(&id)?;
         let is_named = |(name, _): &&SchemaUse<'_>| subject::split(name).1 == subject::split(subject).1;
@@ -86,7 +89,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Responds to a lookup by GUID with the schema or, if `lists_ids`, with its contexts and ids.
+    /// Responds with the schema that has this GUID. With `lists_ids`, responds instead with the
+    /// schema's numeric id in each registry context (namespace) that has it.
     pub(super) fn by_guid(self, guid: &str, lists_ids: bool) -> Result<Answer, Error> {
         let uses = self.readable_uses(&format_args!("{guid:.40}"));
         if lists_ids {
@@ -101,8 +105,8 @@ impl<'a> Call<'a> {
         json_response(&Shown { subject: None, version: None, id: None, ..self.version_body(name, version)? })
     }
 
-    /// Returns the subject versions that use the requested schema id or GUID, leaving out those
-    /// that the caller may not read. Fails if none remain, calling the schema `name` in the error.
+    /// Lists the subject versions that use the requested schema id or GUID and that the caller may
+    /// read. Fails if there are none. `name` identifies the schema in the error message.
     fn readable_uses(self, name: &dyn std::fmt::Display) -> Result<Vec<SchemaUse<'a>>, Error> {
         let mut uses = uses(self.store, self.request);
         if uses.is_empty() {

@@ -19,7 +19,8 @@ use crate::rules::RuleSet;
 use crate::store::Version;
 use crate::subject::{self, DEFAULT_CONTEXT};
 
-/// The request body of the routes that take a schema.
+/// The JSON body of a registry request that submits a schema, for example to register it or to test
+/// its compatibility.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Submitted {
@@ -207,8 +208,9 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Parses a submitted schema and puts its text in canonical or normalised form. A parse error
-    /// is kept in the candidate, not returned.
+    /// Converts a submitted schema to the form in which the registry would store it, with canonical
+    /// or normalised text. If the schema does not parse, the result is still `Ok` and holds the
+    /// parse error. `is_new` enables the stricter checks for new schemas.
     fn parse_candidate(
         self,
         subject: &str,
@@ -285,8 +287,8 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Fails unless the subject's mode allows the registration: it must not be read only, and an id
-    /// must be given in the mode `IMPORT` and only there.
+    /// Checks that the subject's mode allows this schema to be registered. A read-only subject
+    /// refuses it. `IMPORT` mode requires an explicit schema id, and other modes forbid one.
     fn check_mode(self, subject: &str, mode: Mode, submitted: &Submitted) -> Result<(), Error> {
         self.refuse_read_only(subject)?;
         let fault = match (mode == Mode::Import, submitted.id()) {
@@ -325,8 +327,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Returns whether schemas are checked against reserved field names, by `config` or else the
-    /// registry's default.
+    /// Tells whether the `validateFields` option is on, which checks new schemas for reserved field
+    /// names. The value in `config` overrides the registry's default.
     fn validates_fields(self, config: &Config) -> bool {
         config.validate_fields.unwrap_or(self.store.defaults.validates_fields)
     }
@@ -375,9 +377,9 @@ impl<'a> Call<'a> {
         Ok(messages)
     }
 
-    /// Registers `content` as version `number` of a subject, replacing the same schema's older
-    /// soft-deleted versions that nothing refers to. Fails if that version exists with another
-    /// schema id.
+    /// Registers the schema `content` as version `number` of `subject`. Older soft-deleted versions
+    /// of the same schema are purged, unless another schema refers to them. Fails if the version
+    /// already exists with another schema id.
     fn add_version(
         self,
         subject: &str,

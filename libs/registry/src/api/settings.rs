@@ -141,8 +141,8 @@ impl Call<'_> {
     }
 }
 
-/// Tells whether `scope` names the whole registry, as opposed to a subject or an ordinary context.
-/// The settings of such a scope fall back to the defaults in the configuration file.
+/// Tells whether `scope` names the whole registry rather than a subject or an ordinary context.
+/// Registry-wide settings fall back to the defaults in the configuration file.
 fn has_default(scope: &str) -> bool {
     scope.is_empty() || scope == GLOBAL_SCOPE
 }

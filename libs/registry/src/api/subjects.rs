@@ -25,6 +25,7 @@ impl<'a> Call<'a> {
         json_response(&self.request.page(all.filter(|name| name.starts_with(prefix)), usize::MAX)?)
     }
 
+    /// Answers a Schema Registry request with a page of the subject names that match `prefix`.
     pub(super) fn list_subjects(self, prefix: &str) -> Result<Answer, Error> {
         let is_wanted = self.deleted_filter();
         let subjects = self.subjects_with_prefix(prefix);
@@ -59,6 +60,7 @@ impl<'a> Call<'a> {
         json_response(&shown.collect::<Result<Vec<_>, Error>>()?)
     }
 
+    /// Handles `GET /subjects/{subject}/versions`, which lists a subject's schema version numbers.
     pub(super) fn list_versions(self, subject: &str) -> Result<Answer, Error> {
         let (versions, as_negative) = (self.store.versions(subject), self.request.flag("deletedAsNegative"));
         let is_wanted = self.deleted_filter();

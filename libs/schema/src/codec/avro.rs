@@ -62,7 +62,8 @@ fn decimal_scale(node: &Node) -> Option<i32> {
     is_decimal.then(|| scale().unwrap_or(0))
 }
 
-/// Returns the fields `key` and `value`, if an array of `element` stands for a map.
+/// Returns the `key` and `value` fields of the Avro record `element`, if it is marked as a map
+/// entry. Connect writes a map as an array of such records when the keys are not plain strings.
 fn map_entry(avro: &AvroSchema, element: NodeId) -> Option<(&Field, &Field)> {
     let node = &avro[element];
     let Kind::Record { name, fields, .. } = &node.kind else { return None };

@@ -102,8 +102,9 @@ pub(super) fn require_element_schema(schema: Option<&Schema>) -> Result<&Schema,
     schema.ok_or_else(|| DataError::new("an array or a map does not say what it holds"))
 }
 
-/// Returns whether a Connect map is written as a map with string keys, rather than as a list of
-/// key-value entries. Optional string keys qualify only with `may_be_optional`.
+/// Tells whether the Connect schema `map` has string keys, so that it can be encoded as a map
+/// rather than a list of key-value entries. Nullable string keys count only if `may_be_optional` is
+/// set.
 pub(super) fn has_named_keys(map: &Schema, may_be_optional: bool) -> bool {
     map.key_schema().is_some_and(|key| key.kind() == Type::String && (may_be_optional || !key.is_optional()))
 }
@@ -116,9 +117,9 @@ pub(super) fn symbols<'a>(schema: &'a Schema, prefix: &'a str) -> impl Iterator<
         .filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?.strip_prefix('.')?, value.as_str())))
 }
 
-/// Makes a name valid if `scrub.invalid.names` is on: URL-encodes it, then replaces all but letters
-/// and digits with `_`. `first` tells which characters may begin a name; an `x` is prepended if
-/// needed.
+/// Turns `name` into a valid schema identifier if `scrub.invalid.names` is on. It is URL-encoded,
+/// and all but letters and digits then become `_`: `a/b` gives `a_2Fb`. `first` tells which
+/// characters may begin an identifier; an `x` is prepended if needed.
 pub(super) fn scrubbed(name: &str, options: Options, first: fn(char) -> bool) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     if !options.scrub_invalid_names || name.bytes().all(is_plain) && name.starts_with(first) {

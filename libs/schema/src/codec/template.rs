@@ -33,8 +33,8 @@ struct SampleBuilder {
 }
 
 impl SampleBuilder {
-    /// Counts one more value generated for a schema's sample record. Returns `true` if the sample
-    /// must stop growing, because it has too many values or `depth` exceeds `DEPTH_MAX`.
+    /// Counts one more value of a schema's generated sample record, and tells whether the sample
+    /// must stop growing. It must stop once it has too many values or `depth` exceeds `DEPTH_MAX`.
     fn is_spent(&mut self, depth: usize) -> bool {
         self.values_left = self.values_left.saturating_sub(1);
         self.values_left == 0 || depth > DEPTH_MAX

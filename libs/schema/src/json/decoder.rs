@@ -51,12 +51,14 @@ struct Node {
 }
 
 impl Decoder {
-    /// Creates a decoder that reads all of `schema`, and refuses a value that does not fit.
+    /// Creates a strict JSON decoder for `schema`. It decodes every field, and fails on a value
+    /// that does not match the schema.
     pub fn new(schema: &Schema) -> Self {
         Self { root: Node::new(schema), lenient: false }
     }
 
-    /// Reads only the outermost fields at these positions. The others are null.
+    /// Restricts decoding to the top-level fields with the given indexes in the schema. All other
+    /// fields decode as null.
     pub fn only(mut self, fields: impl IntoIterator<Item = usize>) -> Self {
         self.root.select_fields(fields);
         self
@@ -68,9 +70,9 @@ impl Decoder {
         Self { lenient: true, ..self }
     }
 
-    /// Marks the schema as inferred from sample records, so that [`Decoder::decode_doubting`]
-    /// reports data that the schema does not cover. Unknown top-level fields are reported only with
-    /// `needs_all`.
+    /// Marks the schema as inferred from samples, and so possibly incomplete.
+    /// [`Decoder::decode_doubting`] then reports data that does not fit it. Set `needs_all` if the
+    /// caller needs every top-level field, so that unknown ones are reported too.
     #[doc(hidden)]
     pub fn guessed(mut self, needs_all: bool) -> Self {
         self.root.mark_inferred();
@@ -89,9 +91,9 @@ impl Decoder {
         self.decode_doubting(bytes, misfits, &mut false)
     }
 
-    /// Decodes a JSON record like [`Decoder::decode_counting`], counting in `misfits` the values
-    /// that do not fit their type. Also sets `has_doubt` if the record has data that the inferred
-    /// schema may not cover, such as an unknown field.
+    /// Decodes a JSON record, and reports how well it fits an inferred schema. Adds the number of
+    /// values that do not fit their type to `misfits`. Sets `has_doubt` if the schema may be
+    /// incomplete, as when the record has an unknown field.
     #[doc(hidden)]
     pub fn decode_doubting(
         &self,
@@ -145,9 +147,9 @@ impl Node {
         self.by_name = self.wanted.iter().cloned().collect();
     }
 
-    /// Looks up a JSON key among the fields to read. Returns the position of the exact match, and
-    /// that of the match for the upper-cased key. The second is `None` if the key is already in
-    /// upper case.
+    /// Finds the struct fields that a JSON object's `key` can fill. For the key `id`, it returns
+    /// the positions of the fields named `id` and `ID`, in that order. The second is `None` if the
+    /// key is already in upper case.
     #[inline]
     fn find(&self, key: &[u8]) -> (Option<usize>, Option<usize>) {
         if self.wanted.len() > MAX_SCANNED_FIELDS || !key.is_ascii() {
@@ -213,6 +215,7 @@ impl ValueDecoder<'_, '_> {
         fitted
     }
 
+    /// Decodes the next JSON array, reading each item as the type `element`.
     fn array(&mut self, element: &Node) -> Result<Value, DataError> {
         let mut values = Vec::new();
         self.json.begin_array()?;
@@ -222,8 +225,9 @@ impl ValueDecoder<'_, '_> {
         Ok(Value::Array(values))
     }
 
-    /// Reads a JSON object as a map with values of the type `values`, ordered as in ksqlDB's
-    /// `HashMap`.
+    /// Reads a JSON object as a map whose values have the type `values`. The entries are put in
+    /// Java's `HashMap` order, so that order-dependent functions such as `REDUCE` give the same
+    /// result as in ksqlDB.
     fn map(&mut self, values: &Node) -> Result<Value, DataError> {
         let mut entries = Vec::new();
         self.json.begin_object()?;
@@ -279,10 +283,12 @@ impl ValueDecoder<'_, '_> {
 struct PositionSet(u128, std::collections::BTreeSet<usize>);
 
 impl PositionSet {
+    /// Adds a field, given by its position in a struct's schema, to the set.
     fn insert(&mut self, position: usize) {
         if position < 128 { self.0 |= 1 << position } else { self.1.extend([position]) }
     }
 
+    /// Tells whether the set holds this field index.
     fn contains(&self, position: usize) -> bool {
         if position < 128 { self.0 & (1 << position) != 0 } else { self.1.contains(&position) }
     }
@@ -305,8 +311,8 @@ fn convert_number(schema: &Schema, text: &str, cut_fraction: bool) -> Result<Val
     value.ok_or_else(|| type_mismatch(schema.type_name(), format_args!("the number {text}")))
 }
 
-/// Returns whether a number's text is unlikely to be a printed double: it has too many digits, or
-/// no decimal point.
+/// Tells whether a long JSON number was probably written as an exact decimal or integer, so that a
+/// double may lose its digits. The signs are too many digits, or no decimal point.
 fn is_unlikely_double(text: &str) -> bool {
     let digits = text.trim_start_matches(['-', '0', '.']).split(['e', 'E']).next().unwrap_or_default();
     digits.len() > DOUBLE_DIGITS + 3 || !text.contains('.')

@@ -99,6 +99,8 @@ impl Mapping {
         Ok(())
     }
 
+    /// Writes a Connect struct as a JSON object. A struct that represents a JSON Schema `oneOf` is
+    /// written as its non-null member alone.
     fn write_struct(
         self,
         out: &mut Writer,
@@ -165,8 +167,9 @@ impl Mapping {
         Ok(())
     }
 
-    /// Writes one map entry from `parts`, its named key and value. The entry is an object for JSON
-    /// Schema, and otherwise an array of two elements.
+    /// Writes one entry of a map that is serialised as a list. The entry is `{"key": …, "value":
+    /// …}` for JSON Schema, and otherwise `[key, value]`. `parts` holds the name, schema and
+    /// content of the key and of the value.
     fn write_entry(
         self,
         out: &mut Writer,

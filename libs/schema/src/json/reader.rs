@@ -70,8 +70,9 @@ impl<'a> Reader<'a> {
         Self { bytes, position: 0, depth: 0, values: 0, first: false, comments: false, leading_zeros: false }
     }
 
-    /// Creates a reader of a record. As in Kafka's `JsonConverter`, a number may have leading
-    /// zeros, and the NUL with which a C program ends its text is ignored.
+    /// Creates a lenient JSON reader for a Kafka record's key or value. Like Kafka's
+    /// `JsonConverter`, it accepts leading zeros in numbers. It ignores a trailing NUL byte, which
+    /// producers written in C may send.
     pub fn of_record(bytes: &'a [u8]) -> Self {
         Self { leading_zeros: true, ..Self::new(bytes.strip_suffix(&[0]).unwrap_or(bytes)) }
     }

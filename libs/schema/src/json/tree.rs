@@ -84,7 +84,8 @@ impl Json {
         Self::Array(elements.into_iter().map(Into::into).collect())
     }
 
-    /// Returns the kind of this value, which prints as "a number", "an object" and so on.
+    /// Returns this value's JSON type, which prints in messages as "a number", "an object" and so
+    /// on.
     pub fn token(&self) -> Token {
         match self {
             Self::Null => Token::Null,

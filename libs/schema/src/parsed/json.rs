@@ -45,7 +45,7 @@ pub(super) fn parse(
 }
 
 impl JsonSchema {
-    /// Returns the schema as it was written.
+    /// Returns the schema's JSON document, as it was written.
     pub fn tree(&self) -> &Json {
         self.documents.root()
     }

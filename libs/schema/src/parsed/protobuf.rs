@@ -43,8 +43,8 @@ pub(super) struct ProtobufSchema {
     pub(super) with_own_options: Option<String>,
 }
 
-/// Parses and links a `.proto` text or a base64 descriptor with its named references, and returns
-/// it with its canonical text.
+/// Parses a Protobuf schema, given as `.proto` text or a base64 descriptor, and resolves its
+/// imports from `references`. Returns the schema and its canonical text.
 pub(super) fn parse(
     text: &str,
     references: &[(String, ParsedSchema)],
@@ -123,7 +123,8 @@ impl ProtobufSchema {
         print::print(&file, Form::Normalized).ok()
     }
 
-    /// Prints the file without its extensions and extension ranges.
+    /// Returns the schema as `.proto` text without its extensions and extension ranges, or `None`
+    /// if it cannot be printed.
     pub(super) fn without_extensions(&self) -> Option<String> {
         print::print(&self.written, Form::WithoutExtensions).ok()
     }

@@ -56,9 +56,9 @@ impl Deserializer {
         Self { reader: Some(Arc::new(reader)), ..self }
     }
 
-    /// Sets whether to refuse records whose schema is not registered under their topic's subject.
-    /// Otherwise a producer could name any schema id, and so reveal that schema's fields to the
-    /// topic's readers.
+    /// Sets whether a record is decoded only if its schema is registered under its own topic's
+    /// subject. Without this check, a producer could put any schema's id in a record, and so reveal
+    /// that schema's fields to the topic's readers.
     #[doc(hidden)]
     #[must_use]
     pub fn only_of_topics(self, is_restricted: bool) -> Self {

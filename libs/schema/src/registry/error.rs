@@ -63,13 +63,13 @@ impl Error {
         Self { code: Some(code), ..self }
     }
 
-    /// Turns a `NotFound` error into a configuration error for `key`, the setting that selected the
-    /// missing schema, since no record is at fault. Other errors are unchanged.
+    /// Reports a missing schema as a mistake in the setting `key`, which selected that schema,
+    /// rather than as a bad record. Errors other than `NotFound` are unchanged.
     pub(super) fn attribute_to_setting(self, key: &str) -> Self {
         if self.kind == ErrorKind::NotFound { Self::setting(key, self) } else { self }
     }
 
-    /// Returns the error with `context` and a colon put before its message.
+    /// Prefixes the error's message with `context` and a colon.
     pub(super) fn after(self, context: impl fmt::Display) -> Self {
         Self { message: format!("{context}: {}", self.message), ..self }
     }

@@ -81,8 +81,9 @@ impl HttpRegistry {
         })
     }
 
-    /// Returns a copy of this client that acts on behalf of a caller. If the registry authenticates
-    /// Kafka's users, the copy sends the caller's HTTP `headers` instead of its own credentials.
+    /// Returns a registry client that acts on behalf of an end user, whose credentials are in
+    /// `headers`. They replace the client's own credentials only if the registry authenticates
+    /// Kafka's users.
     #[doc(hidden)]
     #[must_use]
     pub fn for_caller(&self, headers: http::HeaderMap) -> Self {

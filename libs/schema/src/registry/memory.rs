@@ -40,7 +40,8 @@ impl MemoryRegistry {
         locked(&self.state).compatibility = compatibility;
     }
 
-    /// Adds a version under a chosen id and without a check, as the mode `IMPORT` does.
+    /// Registers a schema as the subject's next version under the given `id`, like a registry in
+    /// `IMPORT` mode. Compatibility is not checked.
     pub fn insert(&self, subject: &str, id: i32, definition: Definition) -> Result<Registered> {
         let parsed = self.parse(&definition)?;
         let definition = Definition { text: parsed.canonical().to_owned(), ..definition };
@@ -67,6 +68,7 @@ impl MemoryRegistry {
         if live.is_empty() { Err(no_subject(subject)) } else { Ok(live) }
     }
 
+    /// Returns the first registered schema version, in any subject, that satisfies `matches`.
     fn find(&self, matches: impl Fn(&Registered) -> bool) -> Option<Registered> {
         locked(&self.state)
             .subjects

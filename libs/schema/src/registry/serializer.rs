@@ -69,8 +69,9 @@ impl Writer {
         Self::for_codec(registry, topic, definition, codec, settings)
     }
 
-    /// Creates a writer by translating a Connect schema to `format`. If `schema` is `None`, the
-    /// settings `use_latest` or `use_id` can select a registered schema instead.
+    /// Creates a serialiser for `topic` by translating a Connect schema to `format`. Without a
+    /// `schema`, it uses the registered schema that `settings` selects through `use_latest` or
+    /// `use_id`, if any.
     pub fn for_schema(
         registry: &dyn Registry,
         topic: &str,
@@ -91,9 +92,9 @@ impl Writer {
         Self::for_codec(registry, topic, &codec.parsed().into(), codec.clone(), settings)
     }
 
-    /// Creates a writer that encodes with `codec`. It registers or looks up `definition`, unless
-    /// `settings` select an existing schema. In Protobuf the codec may be for any message of
-    /// `definition`.
+    /// Creates a serialiser that encodes with `codec`. It gets the schema id by registering or
+    /// looking up `definition`, unless `settings` select an existing schema. If a Protobuf
+    /// `definition` declares several message types, `codec` may encode any one of them.
     pub fn for_codec(
         registry: &dyn Registry,
         topic: &str,
@@ -131,8 +132,9 @@ impl Writer {
         Self { id, codec, frame, header: None }
     }
 
-    /// Creates a writer for the registered schema that the setting `use_id` or `use_latest`
-    /// selects. `own` is the codec of the data's own schema, if it has one.
+    /// Creates a writer for the registered schema that `use.schema.id` or `use.latest.version`
+    /// selects. `own` is the codec of the data's own schema, if any. In strict mode, fails unless
+    /// the selected schema can read that data.
     fn for_selected_schema(
         registry: &dyn Registry,
         subject: &str,
@@ -172,7 +174,8 @@ impl Writer {
         ))
     }
 
-    /// Creates a writer for a registered schema.
+    /// Creates an encoder of record keys or values that tags each record with the Schema Registry
+    /// id of `registered`. `settings` decides whether the id goes in a header or in the payload.
     fn for_registered_schema(registered: &Registered, codec: Codec, settings: &Settings) -> Self {
         let id = registered
             .guid

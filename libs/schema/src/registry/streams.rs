@@ -33,8 +33,9 @@ pub fn produced<K: Serde, V: Serde>(
     Ok(Produced::from(topic).encoder(TopicSerializers(key.writer(topic, true)?, value.writer(topic, false)?)))
 }
 
-/// The format of a topic's keys or values. [`Plain`] needs no registry. A [`SchemaSerde<T>`]
-/// encodes a `Json<T>`, or an `Option<Json<T>>` for a topic with tombstones.
+/// The way in which a Streams application serialises a topic's keys or values of type `T`.
+/// [`Plain`] needs no schema registry. [`SchemaSerde<T>`] uses the registry for a `Json<T>`, or for
+/// an `Option<Json<T>>` if the topic has tombstones.
 pub trait Encoding<T>: Shared {
     /// Decodes a record's key or value. `bytes` is `None` for a null, and `header` is the value of
     /// its schema id header, if any.

@@ -62,7 +62,8 @@ impl<T> SchemaSerde<T> {
         Self::with_settings(registry, definition, None, defaults(true))
     }
 
-    /// Creates a serde with these settings, for the Protobuf message of this name if one is given.
+    /// Creates a serde for the schema `definition`, with custom `settings`. For a Protobuf schema,
+    /// `message` can name the message type to use.
     pub fn with_settings(
         registry: Arc<dyn Registry>,
         definition: Definition,

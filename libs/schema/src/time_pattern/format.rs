@@ -24,7 +24,8 @@ impl TimePattern {
         self.format_fields(day_ms.into(), &Zone::UTC, Some(TIME_LETTERS))
     }
 
-    /// Formats an instant. If `only` is given, any other pattern letter is an error.
+    /// Formats an instant in `zone` by this pattern. `only` can list the pattern letters that the
+    /// value supports, such as `yMd` for a date. Any other letter is then an error.
     fn format_fields(&self, epoch_ms: i64, zone: &Zone, only: Option<&str>) -> Result<String, TimeError> {
         let at = instant(epoch_ms)?;
         let writer = Writer {

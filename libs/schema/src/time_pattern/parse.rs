@@ -117,8 +117,9 @@ impl Parsed {
         Ok(text)
     }
 
-    /// Parses a numeric field and returns the remaining text. `adjacent` is the width of the
-    /// numeric fields that directly follow.
+    /// Parses one numeric field of a Java date pattern, written as `count` times `letter`, and
+    /// returns the remaining text. `adjacent` is the number of digits to leave for fields that
+    /// follow without a separator: 4 for the year of `yyyyMMdd`.
     fn parse_number_field<'a>(
         &mut self,
         letter: char,
@@ -189,8 +190,9 @@ impl Parsed {
     }
 }
 
-/// Returns the total width of the numeric fields at the start of `following`, the rest of a time
-/// pattern. After `yyyy` in `yyyyMMdd` it is 4.
+/// Returns how many digits a numeric field of a time pattern must leave for the numeric fields
+/// directly after it. `following` is the rest of the pattern. For `yyyy` in `yyyyMMdd` the result
+/// is 4.
 fn adjacent_digits(following: &[Item]) -> usize {
     let width = |item: &Item| match *item {
         Item::Field { letter, count } if is_number(letter, count) => Some(count),
@@ -215,7 +217,9 @@ fn parse_name<'a>(names: &[&str], text: &'a str) -> Option<(usize, &'a str)> {
     names.iter().enumerate().find_map(|(index, name)| Some((index, rest(name)?)))
 }
 
-/// Parses a leading offset, zone id or zone name, and returns it with the remaining text.
+/// Parses a time zone at the start of `text`, and returns it with the remaining text. A UTC offset
+/// is always accepted. An id or name, such as `Asia/Seoul` or `PST`, needs the pattern `letter` to
+/// be `z` or `V`, unless `is_lenient`.
 fn parse_zone(text: &str, letter: char, is_lenient: bool) -> Option<(Zone, &str)> {
     let fixed = |seconds: i32, rest| Some((Zone::fixed(String::new(), seconds)?, rest));
     let unprefixed = strip_prefix_ignore_case(text, "GMT").or_else(|| strip_prefix_ignore_case(text, "UTC"));

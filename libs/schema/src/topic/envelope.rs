@@ -72,8 +72,8 @@ impl Envelopes {
     }
 }
 
-/// Returns whether a SQL row is really a `JsonConverter` envelope around a struct. It takes the
-/// names and values of the row's last two columns, which must be `SCHEMA` and `PAYLOAD`.
+/// Tells whether a SQL row is a struct still wrapped in `JsonConverter`'s `{"schema": …, "payload":
+/// …}` envelope. Pass the names and values of the row's last two columns.
 pub fn is_envelope_row(names: [&str; 2], [schema, payload]: [&Json; 2]) -> bool {
     names == ["SCHEMA", "PAYLOAD"]
         && schema["TYPE"].as_str() == Some("struct")

@@ -40,8 +40,8 @@ pub enum Meaning {
     Json,
 }
 
-/// A decoded value in which dates, times and timestamps are told apart from plain values, and times
-/// keep nanosecond precision.
+/// A decoded value that is a date, a time or timestamp with nanosecond precision, or any other
+/// value left as it is.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Exact {
     Date {
@@ -59,8 +59,9 @@ pub enum Exact {
 }
 
 impl Meaning {
-    /// Returns the logical type that a schema states by its name or a parameter; `None` for plain
-    /// types and Connect's fixed-scale decimal.
+    /// Returns the logical type, such as a date or a timestamp, that a Connect schema declares in
+    /// its name or a parameter. Returns `None` for plain types and for Connect's fixed-scale
+    /// decimal.
     #[inline]
     pub fn of(schema: &Schema) -> Option<Self> {
         match schema.logical() {
@@ -103,13 +104,15 @@ impl Meaning {
         })
     }
 
-    /// Interprets `value` as this logical type. `schema` is the value's schema, which must have
-    /// this logical type.
+    /// Decodes `value` as the logical type that `self` stands for, such as a date or a timestamp.
+    /// `schema` is the value's schema, and must have that logical type. A value that cannot be
+    /// decoded is returned unchanged.
     pub fn read(self, schema: &Schema, value: &Value) -> Exact {
         self.try_read(schema, value).unwrap_or_else(|| Exact::Other(value.clone()))
     }
 
-    /// Interprets a value as this logical type, or returns `None` if it does not fit.
+    /// Converts a raw value to this logical type, for example a count of days to a date. Returns
+    /// `None` if the value is not valid for the type.
     fn try_read(self, schema: &Schema, value: &Value) -> Option<Exact> {
         let number = match value {
             Value::Date(number) | Value::Time(number) => Some((*number).into()),
@@ -148,8 +151,8 @@ impl Meaning {
 }
 
 impl Exact {
-    /// Converts this to a Connect value without a logical type. A date, time or timestamp becomes
-    /// an ISO 8601 string.
+    /// Converts this decoded value to a Connect value that needs no logical type. Dates, times and
+    /// timestamps become ISO 8601 strings; other values are unchanged.
     pub fn into_plain(self) -> Value {
         match self {
             Self::Date { days } => date_text(days.into()).into(),
@@ -163,8 +166,8 @@ impl Exact {
     }
 
     /// Converts a date, time or timestamp to a Connect value, which has at most millisecond
-    /// precision. The flag tells whether that was lossless. Returns `None` for other values and
-    /// those out of range.
+    /// precision. The returned boolean is true if nothing was lost. Returns `None` for any other
+    /// kind of value, or if it is out of range.
     pub fn to_millis(&self) -> Option<(Value, bool)> {
         Some(match *self {
             Self::Date { days } => (Value::Date(days), true),
@@ -197,7 +200,8 @@ fn time_text(ns: i64) -> String {
     format!("{sign}{:02}:{:02}:{:02}{fraction}", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }
 
-/// Parses an ISO 8601 date or timestamp to nanoseconds since 1970. Without an offset it is in UTC.
+/// Parses an ISO 8601 date or timestamp to nanoseconds since 1970. Text without a UTC offset is
+/// read as UTC.
 #[inline]
 pub fn instant(text: &str) -> Option<i128> {
     let [_, _, _, _, b'-', _, _, b'-', _, _, ..] = text.as_bytes() else { return None };
@@ -216,8 +220,9 @@ pub fn is_unsigned(schema: &Schema) -> bool {
     matches!(schema.parameter("io.confluent.connect.protobuf.Type"), Some("uint64" | "fixed64"))
 }
 
-/// Returns a copy of the schema in which logical types other than Connect's own, such as Debezium's
-/// times, are turned off at any depth.
+/// Returns a copy of the schema in which logical types from outside Connect count as their
+/// underlying types, at any depth. A Debezium `MicroTimestamp`, for example, is then read as a
+/// plain integer.
 pub fn without_meanings(schema: &Schema) -> Schema {
     match Meaning::of(schema) {
         Some(_) if !matches!(schema.name(), Some(JSON_TEXT | ONE_OF)) => {

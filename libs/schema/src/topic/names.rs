@@ -17,8 +17,8 @@ const SPELLINGS_MAX: usize = 4_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Names(Vec<Known>);
 
-/// A field tracked across the versions of a schema: the one name under which it is presented, and
-/// all names and numbers that it has had.
+/// A schema field tracked across renames. It holds the stable name that readers see, and every name
+/// and Protobuf field number that the field has had.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Known {
     name: String,
@@ -36,14 +36,15 @@ pub fn aliases(field: &Field) -> impl Iterator<Item = &str> {
 }
 
 impl Names {
-    /// Records the fields of a schema version, and returns the schema with each field under the
-    /// first name that it had. Renamed fields are recognised by Avro alias or Protobuf number.
+    /// Returns `schema` with each renamed field under its earliest known name, so that names stay
+    /// stable across schema versions. Renames are recognised by Avro alias or Protobuf field
+    /// number. The fields are remembered for later calls.
     pub fn align(&mut self, schema: &Schema) -> Schema {
         self.align_within(schema, &mut SPELLINGS_MAX.saturating_sub(self.size()))
     }
 
-    /// Adds a field called `name`, unless it is already known. Returns the `Names` of its nested
-    /// fields, so that those can be added too.
+    /// Registers a top-level field in this tree of known field names, unless it is there already.
+    /// Returns the subtree for the field's nested fields.
     pub fn add(&mut self, name: &str) -> &mut Names {
         let index = self.0.iter().position(|known| known.name == name).unwrap_or_else(|| {
             self.0.push(Known {
@@ -56,8 +57,9 @@ impl Names {
         &mut self.0[index].inside
     }
 
-    /// Renames every known field, including nested ones, from the first name that it had in the
-    /// topic's schemas to the latest. A name that would clash gets a numeric suffix.
+    /// Switches every field, including nested fields, to its latest name in the topic's schemas.
+    /// Until then, a field that was renamed between schema versions goes by its first name. A name
+    /// that would clash gets a numeric suffix.
     pub fn take_latest(&mut self) {
         for mut known in std::mem::take(&mut self.0).into_iter().rev() {
             known.name = self.unused_name(known.spellings.last().map_or(&known.name, |(name, _)| name));
@@ -67,14 +69,15 @@ impl Names {
         self.0.reverse();
     }
 
-    /// Returns whether the schema `aligned` has every top-level field seen in any schema version so
-    /// far. `aligned` must have been returned by `align`.
+    /// Tells whether `aligned` has every top-level field seen in any schema version so far. The
+    /// schema must come from `align`, which gives renamed fields their earlier names.
     pub fn are_in(&self, aligned: &Schema) -> bool {
         self.0.iter().all(|known| aligned.field(&known.name).is_some())
     }
 
-    /// Counts the field names remembered across all schema versions, including those of nested
-    /// fields. A name counts once for each Protobuf number that it has had.
+    /// Counts the entries in this history of field names, which tracks renames across schema
+    /// versions. Nested fields are included. A name that has had several Protobuf field numbers has
+    /// an entry for each.
     fn size(&self) -> usize {
         self.0.iter().map(|known| known.spellings.len() + known.inside.size()).sum()
     }
@@ -86,9 +89,9 @@ impl Names {
         names.find(|name| self.0.iter().all(|known| known.name != *name)).unwrap_or_default()
     }
 
-    /// Returns `schema` with its fields renamed to the names that they had in earlier versions. New
-    /// field names and Protobuf field numbers are remembered for later versions. `room` is the
-    /// number of names that may still be remembered, and is decremented for each.
+    /// Returns `schema` with each renamed field under its earlier name, so that names stay stable
+    /// across schema versions. Fields are recognised by Avro alias or Protobuf field number. New
+    /// names are remembered, and each uses up one unit of the budget `room`.
     fn align_within(&mut self, schema: &Schema, room: &mut usize) -> Schema {
         if schema.kind().is_primitive() || schema.fields().len() > SPELLINGS_MAX {
             return schema.clone();
@@ -130,8 +133,10 @@ impl Names {
         })
     }
 
-    /// Matches a schema version's fields to those of earlier versions, by name, Protobuf number or
-    /// Avro alias. Returns each field's index among the known ones, or `None` if it is new.
+    /// Identifies the fields of a schema version among the fields known from earlier versions, even
+    /// if renamed. Returns each field's index among the known fields, or `None` if it is new. It
+    /// matches by name, Protobuf number or Avro alias. `spellings` holds each field's name and
+    /// number.
     fn match_fields(&self, fields: &[Field], spellings: &[FieldIdentity]) -> Vec<Option<usize>> {
         // Connect and ksqlDB number fields by position, so the fields after a dropped one move up.
         let has_moved = |spelling: &FieldIdentity| {
@@ -169,9 +174,9 @@ impl Known {
         self.spellings.iter().any(|(own, _)| own == name)
     }
 
-    /// Returns whether `name` refers to this Protobuf `oneof`, ignoring a numeric suffix such as
-    /// `_0`. A `oneof` has no field number to match by. The suffix is its index, which may change
-    /// between versions.
+    /// Tells whether `name` refers to this Protobuf `oneof` in another schema version, as `kind_1`
+    /// does to `kind_0`. The suffix is the `oneof`'s index, which may change between versions.
+    /// Names are compared since a `oneof` has no field number.
     fn is_oneof_like<'a>(&'a self, name: &'a str) -> bool {
         let stem =
             |name: &'a str| name.rsplit_once('_').filter(|(_, place)| place.parse::<u32>().is_ok()).unzip().0;
@@ -180,8 +185,8 @@ impl Known {
             .any(|(own, number)| number.is_none() && stem(own).is_some() && stem(own) == stem(name))
     }
 
-    /// Tells whether the given identity has the same Protobuf message name and field number as the
-    /// latest known version of this field.
+    /// Tells whether the given Protobuf field is this known field, possibly renamed. It is if its
+    /// message name and field number match this field's latest version.
     fn has_number(&self, (_, number): &FieldIdentity) -> bool {
         number.is_some() && self.spellings.last().is_some_and(|(_, own)| own == number)
     }

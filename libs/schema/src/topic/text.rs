@@ -66,6 +66,8 @@ fn write(out: &mut Writer, schema: Option<&Schema>, value: &Value) {
     }
 }
 
+/// Writes a struct value as JSON. A struct that represents a union is written as just its non-null
+/// member.
 fn write_struct(out: &mut Writer, schema: &Schema, values: &[Value]) {
     let mut fields = schema.fields().iter().zip(values);
     match (schema.name(), values.get(schema.fields().len())) {

@@ -68,8 +68,9 @@ pub(crate) fn ksql_print_statements(arguments: &[String]) -> Result<(), String> 
     })
 }
 
-/// Formats one entry of ksqlDB's command topic as SQL. The statement is preceded by the `SET`s and
-/// `UNSET`s that turn the properties in `current` into its own, and `current` is updated.
+/// Formats one entry of ksqlDB's command topic as SQL. `SET` and `UNSET` statements come first, to
+/// restore the properties with which it ran. `current` tracks the properties that the script has
+/// set so far.
 fn script(command: Command, current: &mut BTreeMap<String, Json>) -> String {
     let wanted = command.properties.unwrap_or_default();
     let gone = current.keys().filter(|key| !wanted.contains_key(*key));

@@ -139,7 +139,8 @@ impl LocalBackend {
         })
     }
 
-    /// Executes one statement. A change to the catalogue is kept only in this process.
+    /// Executes the SQL statement `piece` in the client's own process, without a SQL server. A
+    /// change to the catalogue lasts only as long as this process.
     pub(super) async fn ask(&self, piece: &Piece<'_>, session: &Session) -> Result<StatementResult> {
         let context = Context { catalog: self.catalog().await?, ..self.context.clone() };
         let parsed = statement::parse(session, piece.text, piece.line, context.catalog.types())?;
@@ -175,8 +176,9 @@ impl LocalBackend {
     }
 }
 
-/// Converts the rows in one item of a query's result stream to printable cells. If the item
-/// announces new columns instead, stores their types in `types`.
+/// Converts one item of a query's result stream for printing, by formatting any row values as table
+/// cells. `types` remembers the column types between calls, and is updated by an item that
+/// announces the columns.
 fn cells(item: Item, types: &mut Vec<Type>) -> Item<Cell> {
     let row = |row: Row| Row {
         values: row.values.iter().zip(&*types).map(|(value, ty)| Cell::of(value, ty)).collect(),

@@ -105,7 +105,8 @@ impl Completions {
         Self { names: names.map(|name| syntax::quoted(name).to_string()).collect() }
     }
 
-    /// Returns the start of the word before the cursor, and its completions.
+    /// Lists the completions of the word being typed at the SQL prompt, with the byte position at
+    /// which that word starts. `before` is the text before the cursor.
     fn after(&self, before: &str) -> (usize, Vec<String>) {
         let is_part = |letter: char| letter.is_alphanumeric() || "_`".contains(letter);
         let start = match before.matches('`').count() % 2 {

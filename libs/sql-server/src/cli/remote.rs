@@ -41,7 +41,8 @@ pub(super) struct RemoteBackend {
     headers: HeaderMap,
 }
 
-/// A control line in a query's streamed response, such as new column names, a notice or progress.
+/// A line of a query's streamed response that is not an ordinary row, such as new column names, a
+/// notice, progress or an error.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Aside<'a> {
@@ -85,7 +86,8 @@ impl RemoteBackend {
         }
     }
 
-    /// Sends one statement to the server: a query to `/query-stream`, and any other to `/ksql`.
+    /// Executes the SQL statement `piece` on the server. A query is sent to `/query-stream`, and
+    /// any other statement to `/ksql`.
     pub(super) async fn ask(&self, piece: &Piece<'_>, session: &Session) -> Result<StatementResult> {
         let statement = if piece.complete { piece.text.to_owned() } else { format!("{}\n;", piece.text) };
         let properties =
@@ -175,7 +177,9 @@ async fn send_rows(output: &Output<Item<Cell>>, rows: &mut Vec<Row<Cell>>) -> Re
     if rows.is_empty() { Ok(()) } else { output.send(Item::Rows(std::mem::take(rows))).await }
 }
 
-/// Parses one line of a query's response. Returns `None` for a JSON object with no known field.
+/// Parses one line of a query's streamed response into a row or a control message. `is_print` means
+/// a `PRINT` statement, whose lines may be plain text. Returns `None` for a JSON object with no
+/// known field.
 fn parse_item(line: &[u8], is_print: bool) -> Result<Option<Item<Cell>>> {
     let malformed =
         |error| Code::Server.because(format!("The server has sent a line that is no row: {error}"));

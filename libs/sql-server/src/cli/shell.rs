@@ -64,7 +64,7 @@ pub(super) struct Shell {
 }
 
 impl Backend {
-    /// Executes one statement, locally or on the server.
+    /// Executes the SQL statement in `piece`, either in this process or on the SQL server.
     pub(super) async fn ask(&self, piece: &Piece<'_>, session: &Session) -> Result<StatementResult> {
         match self {
             Self::Local(local) => local.ask(piece, session).await,
@@ -293,8 +293,8 @@ impl ScanProgress {
         }
     }
 
-    /// Removes the progress bar permanently if standard output is a terminal, so that it does not
-    /// mix with the result rows.
+    /// Removes the progress bar for good if the result rows go to a terminal, where the two would
+    /// mix.
     fn yield_to_rows(&mut self) {
         if io::stdout().is_terminal() {
             *self = Self { started: None, bar: None };

@@ -14,8 +14,9 @@ const PLAIN: &str =
     NULL AS attrnames, 0 AS depth, NULL AS basetype_name, typelem::regtype::text AS elemtype_name,
     NULL AS range_subtype_name FROM pg_catalog.pg_type WHERE oid = ANY ($1)";
 
-/// Recognises the recursive query by which the driver asyncpg looks up types; `None` for any other
-/// query. Returns a non-recursive replacement and the type OIDs of its parameters.
+/// Replaces the Python driver asyncpg's recursive type lookup with a non-recursive query that this
+/// server can run. Returns the new SQL and its parameters' type OIDs, or `None` for any other
+/// query.
 pub(super) fn plain_type_query(query: &str) -> Option<(String, Vec<u32>)> {
     query.trim_start().starts_with(START).then(|| (PLAIN.to_owned(), vec![Pg::OID_ARRAY.oid()]))
 }

@@ -77,6 +77,8 @@ struct Portal {
 }
 
 impl Connection {
+    /// Creates the server's state for a PostgreSQL client connected as `user`. `cancelled` signals
+    /// the client's requests to cancel a query.
     pub(super) fn new(
         wire: MessageStream,
         context: Context,
@@ -98,7 +100,8 @@ impl Connection {
         }
     }
 
-    /// Handles the client's messages until the connection ends. Always returns `None`.
+    /// Serves a PostgreSQL client until it disconnects or a fatal error occurs. The result is
+    /// always `None` and can be ignored.
     pub(super) async fn serve(mut self) -> Option<()> {
         for (name, value) in REPORTED.iter().filter(|(name, _)| *name != TIME_ZONE) {
             self.wire.send(Backend::ParameterStatus(ParameterStatus::new((*name).into(), (*value).into())));
@@ -252,8 +255,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Describes a prepared statement. A topic's columns are known only from its records, so this
-    /// starts the query and then drops it.
+    /// Sends a PostgreSQL client the parameter types and result columns of a prepared statement.
+    /// The query is started and then abandoned, because a topic's columns can be learnt only from
+    /// its records.
     async fn describe_statement(&mut self, name: &str) -> Result<(), PostgresError> {
         let prepared = self.prepared(name)?;
         let types = prepared.parameters.iter().map(Pg::oid).collect();
@@ -274,6 +278,8 @@ impl Connection {
         Ok(())
     }
 
+    /// Answers PostgreSQL's Describe message for a portal (a statement with bound parameters) with
+    /// its result columns. A statement that returns rows is started now, to learn them.
     async fn describe_portal(&mut self, name: String) -> Result<(), PostgresError> {
         let mut portal = self.take_portal(&name)?;
         if portal.outcome.is_none() && portal.command.returns_rows() {
@@ -329,7 +335,8 @@ impl Connection {
         self.statements.get_mut(name).ok_or_else(missing)
     }
 
-    /// Closes any portal of this name, and fails if the connection may not open another.
+    /// Makes room for a new PostgreSQL portal (a bound statement) by closing any with the same
+    /// name. Fails if the connection still has `PORTALS_MAX` open portals.
     fn free_portal_slot(&mut self, portal: &str) -> Result<(), PostgresError> {
         self.portals.remove(portal);
         let full =

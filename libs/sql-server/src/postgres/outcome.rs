@@ -76,9 +76,9 @@ impl CommandResult {
         }
     }
 
-    /// Converts ksqlDB's JSON response entities to a result set. It has the rows of their first
-    /// table, and of later tables with the same columns. Text blocks are sent to the client as
-    /// notices.
+    /// Converts a statement's ksqlDB JSON response to one PostgreSQL result set. If the response
+    /// renders as several tables, those with the first table's columns are concatenated and the
+    /// others dropped. Plain text is sent on `wire` as notices.
     pub(super) fn from_entities(entities: &[Json], wire: &mut MessageStream) -> Self {
         let (mut names, mut all) = (Vec::new(), Vec::new());
         for block in entities.iter().flat_map(entity::blocks) {

@@ -102,10 +102,9 @@ pub(super) fn bind(statement: &mut Body, values: &[(ExprKind, usize)]) -> Result
     Ok(())
 }
 
-/// Wraps the number bound to a `bigint` or `numeric` parameter in a cast to that type. Without the
-/// cast, a `numeric` 2 would be taken for an integer and cause integer division. Likewise, a small
-/// `bigint` would become a narrower integer, which would change a result type already described to
-/// the client.
+/// Casts a number bound to a `bigint` or `numeric` parameter, so that it keeps that type instead of
+/// becoming a plain integer. Otherwise a `numeric` 2 would cause integer division, and a small
+/// `bigint` would change a result type already described to the client.
 pub(super) fn with_numeric_cast(value: ExprKind, ty: &Pg) -> ExprKind {
     let to = match (&value, ty) {
         (ExprKind::Literal(Literal::Integer(_)), &Pg::INT8) => Type::BigInt,

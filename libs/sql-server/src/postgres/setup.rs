@@ -128,8 +128,8 @@ fn set(words: &[&str], is_local: bool) -> Result<SessionStatement, PostgresError
     Ok(SessionStatement::Set { name: variable(name), value, is_local })
 }
 
-/// Returns the canonical name of the PostgreSQL session variable that the words of a statement such
-/// as `SHOW` refer to. For example, `NAMES` gives `client_encoding`.
+/// Converts the words that name a PostgreSQL session variable, as after `SHOW`, to its canonical
+/// name. For example, `names` gives `client_encoding`.
 fn variable(words: &[&str]) -> String {
     match words {
         ["transaction", "isolation", "level"] => "transaction_isolation".into(),
@@ -139,8 +139,9 @@ fn variable(words: &[&str]) -> String {
     }
 }
 
-/// Returns `"true"` for `READ ONLY`, `"false"` for `READ WRITE`, and `None` if the words have
-/// neither.
+/// Converts the transaction access mode in a statement's `words` to the text of a read-only
+/// setting: `"true"` for `READ ONLY`, `"false"` for `READ WRITE`. Returns `None` if no mode is
+/// given.
 fn access_mode(words: &[&str]) -> Option<String> {
     words.iter().rfind(|word| matches!(**word, "only" | "write")).map(|word| (*word == "only").to_string())
 }

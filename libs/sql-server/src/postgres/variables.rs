@@ -98,7 +98,8 @@ impl Variables {
         Ok(Self { first: variables.session.clone(), ..variables })
     }
 
-    /// Returns the effective value of every variable, with local values overriding the session's.
+    /// Returns the effective value of every PostgreSQL session variable. A value set for the
+    /// current transaction overrides the session's.
     pub(super) fn all(&self) -> Values {
         let mut all = self.session.clone();
         all.insert(READ_ONLY.into(), self.session[READ_ONLY_DEFAULT].clone());
@@ -151,8 +152,8 @@ impl Variables {
         self.transaction.get_or_insert(Transaction { before: self.session.clone(), has_written: false });
     }
 
-    /// Ends the transaction, dropping local values and, on a rollback, restoring the session's.
-    /// Begins the next one if `is_chained`.
+    /// Ends the transaction, which discards `SET LOCAL` values. A rollback also undoes its other
+    /// `SET`s. With `is_chained`, as for `COMMIT AND CHAIN`, a new transaction begins.
     pub(super) fn end(&mut self, is_commit: bool, is_chained: bool) {
         if let Some(transaction) = self.transaction.take().filter(|_| !is_commit) {
             self.session = transaction.before;
@@ -211,8 +212,9 @@ fn is_utc(zone: &str) -> bool {
     )
 }
 
-/// Formats a time zone setting as PostgreSQL shows it. A number or an interval means hours east of
-/// UTC. It is shown in POSIX notation, which has the opposite sign.
+/// Normalises a `TimeZone` setting to the name that PostgreSQL shows; `None` if it is invalid. A
+/// number or an interval is an offset east of UTC. It is shown in POSIX notation, which inverts the
+/// sign: `9` becomes `<+09>-09`.
 fn zone_name(value: &str) -> Option<String> {
     let interval =
         value.strip_prefix("interval").map(|rest| rest.trim_end_matches(char::is_alphabetic).trim());

@@ -154,7 +154,8 @@ impl MessageStream {
     }
 }
 
-/// Builds the fields of an error or notice message, with the text cut to 4,000 characters.
+/// Builds the fields of a PostgreSQL `ErrorResponse` or `NoticeResponse`, each with its one-byte
+/// code. `state` is the SQLSTATE. The message is cut to 4,000 characters.
 fn fields(severity: &str, state: &str, message: &str) -> Vec<(u8, String)> {
     let message = format!("{:.4000}", shown_lines(message));
     vec![(b'S', severity.into()), (b'V', severity.into()), (b'C', state.into()), (b'M', message)]

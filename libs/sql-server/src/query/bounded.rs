@@ -35,8 +35,8 @@ const SERIAL_BYTES: usize = 2 << 20;
 /// The bytes that a record counts towards `SERIAL_BYTES` besides its value.
 const RECORD_BYTES: usize = 64;
 
-/// The state of a bounded query that is kept across restarts. The query restarts if the columns
-/// inferred from sample records do not fit later records.
+/// The state shared by all attempts to run one bounded query. Another attempt is made if the
+/// columns inferred from sample records do not fit later records.
 struct Task {
     context: Context,
     output: Output,
@@ -114,8 +114,9 @@ impl Task {
         Ok(())
     }
 
-    /// Runs the query, and sends its rows and warnings. It restarts the query if records do not fit
-    /// the columns inferred from a sample.
+    /// Runs a one-off query, and sends its rows and warnings to the client. A topic's columns may
+    /// have been inferred from a sample. If later records do not fit, the query restarts with wider
+    /// columns, at most `RESTARTS_MAX` times.
     async fn execute(self, mut inputs: Inputs, id: &str) -> Result {
         let mut restarts = 0;
         let (plan, ended) = loop {
@@ -145,8 +146,8 @@ impl Task {
         ended
     }
 
-    /// Sends one item of the result to the client. Fails if the client stalls for so long that the
-    /// query loses its slot among the server's concurrent queries.
+    /// Sends one item of the query's result to the client. The server limits concurrent queries,
+    /// and may evict one whose client stops reading. The send then fails.
     async fn send(&self, item: Item) -> Result {
         let Some(place) = &self.place else { return self.output.send(item).await };
         tokio::select! {
@@ -158,8 +159,8 @@ impl Task {
 }
 
 impl<'a> Attempt<'a> {
-    /// Plans one attempt at running a bounded query over `inputs`. `may_restart` allows it to be
-    /// abandoned for a new attempt with a wider inferred schema.
+    /// Plans one run of a bounded query over `inputs`. If `may_restart` is set, the run may be
+    /// abandoned and retried when a record does not fit the columns inferred for its topic.
     fn new(task: &'a Task, inputs: &'a Inputs, may_restart: bool) -> Result<Self> {
         let (plan, held) = (inputs.plan(&task.context)?, (!inputs.guesses.is_empty()).then(Vec::new));
         Ok(Self {
@@ -176,7 +177,8 @@ impl<'a> Attempt<'a> {
         })
     }
 
-    /// Reads all inputs, but cancels the query if the server's timeout passes or the client leaves.
+    /// Feeds all input records to the SQL query. Cancels the query if it exceeds the server's
+    /// timeout or the client disconnects.
     async fn read_in_time(&mut self) -> Result {
         let Task { context, output, began, .. } = self.task;
         let limit = context.server().map_or(Duration::MAX, |server| server.config.timeout);
@@ -260,8 +262,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Scans the offset ranges `spans` in parallel, and feeds the batches to the query's plan.
-    /// After each batch it reports the query's progress, as `end` minus the number of offsets still
-    /// unread.
+    /// Progress is reported after each batch, and reaches the count `end` when all are read.
     async fn read_in_parallel(&mut self, spans: Spans, worker: &Worker, end: u64) -> Result {
         let mut scan = ParallelScan::start(&self.task.context.clients.config, spans, worker)?;
         while !self.has_scan_ended()
@@ -309,9 +310,9 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
-    /// Sends the result's columns to the client, followed by the rows buffered during schema
-    /// inference. If the records read so far need more or wider columns and the query can be
-    /// restarted, prepares that restart and sends nothing.
+    /// Ends the query's schema inference by sending the client the result's columns and the rows
+    /// buffered so far. If the inferred columns proved too few or too narrow, and a restart is
+    /// allowed, prepares the restart instead.
     async fn finalize_columns(&mut self) -> Result {
         let Some(held) = self.held.take() else { return Ok(()) };
         let (mut wider, context) = (self.inputs.clone(), &self.task.context);
@@ -329,8 +330,9 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
-    /// Collects result rows into `rows`, and calls `push_next` whenever the plan needs more input.
-    /// Returns true if it stopped because `rows` reached its row or byte limit.
+    /// Runs the query until `rows` holds a full batch of results, and returns true if its row or
+    /// byte limit was reached. `push_next` feeds the plan more input, and returns false if it has
+    /// none.
     fn fill(
         &mut self,
         mut push_next: impl FnMut(&mut Plan) -> ottla_sql::Result<bool>,

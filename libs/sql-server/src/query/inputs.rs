@@ -58,8 +58,8 @@ impl Inputs {
         Ok(inputs)
     }
 
-    /// Chooses where a relation is read from: fixed rows, a table's stores, records looked up by
-    /// key, or its topic.
+    /// Chooses where a query gets the rows of one `FROM` item. The options are rows already in
+    /// memory, a table's state stores, a lookup of records by key, or a scan of the topic.
     async fn open_one(&self, context: &Context, relation: &Relation) -> Result<(Input, DataSource)> {
         let (input, found) = match relation {
             Relation::Rows(_, rows) => return Ok((relation.input(None), DataSource::Rows(rows.clone()))),
@@ -171,10 +171,10 @@ impl Inputs {
     }
 }
 
-/// Returns whether to read a table from the state stores of `keeper`, the query that maintains it,
-/// rather than from its topic. The stores are used if they still have all windows that `lookup`
-/// needs. They are also used if the topic is empty and `keeper` has no `EMIT FINAL`, since
-/// retention soon deletes records with old timestamps.
+/// Tells whether the query `lookup` should read a table from its state stores rather than its
+/// topic. `keeper` is the persistent query that maintains the table. The stores are preferred if
+/// they still hold every window needed. They are also preferred to an empty topic, which retention
+/// may have cleared because of old timestamps, unless `keeper` uses `EMIT FINAL`.
 async fn prefers_stores(context: &Context, keeper: &PersistentQuery, lookup: &Query) -> Result<bool> {
     if keeper.has_rows_for(lookup, now_ms()) {
         return Ok(true);

@@ -48,9 +48,9 @@ pub(super) async fn start(context: &Context, topic: String, options: Options, te
     spawn_unbounded(context, (new_id("print"), text, vec![topic]), QueryKind::Print, Vec::new(), work)
 }
 
-/// Runs `PRINT`: decodes a topic's records, up to the limit, and sends them to `output` as lines.
-/// `passed_over` is the number of offsets before the starting position. If no record arrives for a
-/// while, a notice suggests `FROM BEGINNING` to see the earlier ones.
+/// Runs `PRINT`, sending a topic's decoded records to `output` as lines, up to the limit.
+/// `passed_over` estimates how many older records were skipped by starting at the topic's end. If
+/// nothing arrives for a while, a notice gives that number and suggests `FROM BEGINNING`.
 async fn run(
     mut merge: Merge,
     mut readers: [Reader; 2],
@@ -90,8 +90,9 @@ async fn run(
     Ok(())
 }
 
-/// Decodes bytes by their schema id or their embedded Connect schema, and returns the format's name
-/// and the JSON. Once the registry has been unavailable, it is not called again.
+/// Decodes a key or value for SQL's `PRINT`, using its registry schema id or embedded Connect
+/// schema. Returns the format's name and the data as JSON, or `None` if it cannot be decoded. After
+/// a registry failure, `reader` stops using the registry.
 fn decode_with_schema(
     reader: &mut Reader,
     bytes: &[u8],

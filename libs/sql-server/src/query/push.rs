@@ -90,8 +90,9 @@ pub(super) async fn start(
     spawn_unbounded(context, (id, text, topics), QueryKind::Push, columns, |output| push.run(output))
 }
 
-/// Starts a gate that holds back the query's stream records until the joined tables have caught up.
-/// Returns `None` if no other query writes those tables.
+/// Starts holding back a push query's stream records until the tables that it joins are up to date.
+/// This is needed only for tables that another query writes, so the result is `None` if there are
+/// none.
 fn gate(context: &Context, query: &PushQuery, settings: &Settings) -> Option<Gate> {
     let clock = query.clock();
     let mut tables = clock.read_ahead().to_vec();
@@ -179,8 +180,8 @@ impl PushTask {
         output.send(Item::Rows(rows)).await
     }
 
-    /// Sends pending output while the query is idle, with notices that explain the wait. They say
-    /// that it is waiting for new records, or when the newest window will close.
+    /// Tells the client why an idle push query yields no rows: it awaits new records, or its newest
+    /// window is still open. Any pending output is sent first.
     async fn send_idle_notices(&mut self, output: &Output) -> Result {
         self.send_pending(output).await?;
         self.report_error_count(output).await?;
@@ -205,8 +206,9 @@ impl PushTask {
         }
     }
 
-    /// Sends a notice with the total number of record errors, if it has grown. Nothing is sent
-    /// until it exceeds `INCIDENTS_SHOWN`, since those first errors are reported one by one.
+    /// Tells a push query's client the total number of record errors, if it has grown. The first
+    /// `INCIDENTS_SHOWN` errors are reported individually, so no total is sent until there are
+    /// more.
     async fn report_error_count(&mut self, output: &Output) -> Result {
         let (count, reported) = {
             let incidents = &mut *lock(&self.incidents);

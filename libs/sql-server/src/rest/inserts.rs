@@ -109,7 +109,8 @@ impl Inserts {
         refused
     }
 
-    /// Appends a row's acknowledgement or error to `text`, with the next sequence number.
+    /// Appends `answer`, the outcome of one inserted row, to the HTTP response body `text`. Adds a
+    /// `seq` field, by which the client matches it to the row.
     fn append_acknowledgement(&mut self, mut answer: Json, text: &mut String) {
         answer["seq"] = self.sequence.into();
         let comma = if self.is_array && self.sequence > 0 { "," } else { "" };

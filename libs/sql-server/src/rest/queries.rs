@@ -124,7 +124,9 @@ async fn stream_response(
     Ok(respond(StatusCode::OK, media_type, Body::from_stream(chunks.map(Ok::<_, Infallible>))))
 }
 
-/// Starts the request's query, after applying any `SET` and `DEFINE` before it.
+/// Starts the query that is the last statement of the SQL `text`. Only session statements such as
+/// `SET` and `DEFINE` may precede it, and they are applied first. `lines_before` is added to the
+/// line numbers in errors.
 async fn start(context: &Context, mut session: Session, text: &str, lines_before: usize) -> Result<Rows> {
     let pieces = syntax::split(text);
     for (index, piece) in pieces.iter().enumerate() {

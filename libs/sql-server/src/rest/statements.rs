@@ -65,7 +65,8 @@ pub(super) async fn ksql(mut context: Context, headers: HeaderMap, body: Bytes) 
     work.await.map_err(|error| Code::Server.because(error))
 }
 
-/// Parses all statements before any is run, so that a syntax error in the last changes nothing.
+/// Parses all of a script's statements before any is run, so that a syntax error cannot leave the
+/// script half applied. The error comes with the offending statement's text.
 fn check_syntax(
     pieces: &[Piece<'_>],
     lines_before: usize,

@@ -99,8 +99,8 @@ pub(super) async fn validate_property(Path(key): Path<String>) -> Result<Respons
     Settings::is_known(&key).then(|| ok(&true.into())).ok_or_else(refusal)
 }
 
-/// Handles `/clusterStatus`. Servers discover each other through the consumer groups of their
-/// persistent queries.
+/// Handles `/clusterStatus`, which lists the SQL servers and whether each is alive. The other
+/// servers are found through the consumer groups of the persistent queries.
 pub(super) async fn cluster_status(State(server): State<Arc<Server>>, context: Context) -> Result<Response> {
     context.need_on_cluster(Operation::Describe).await?;
     let mut hosts = BTreeSet::from([server.authority.clone()]);

@@ -41,8 +41,8 @@ pub(crate) struct Gate {
     _task: JoinSet<()>,
 }
 
-/// A message from the background task that watches a push query's joined tables: new end offsets of
-/// its streams and tables, a notice about a long wait, or a failure.
+/// A message to a push query from the background task that watches its joined tables. It carries
+/// the inputs' new end offsets, a notice about a long wait, or a failure.
 #[derive(Debug)]
 enum Report {
     Round(OffsetSnapshot),
@@ -50,8 +50,8 @@ enum Report {
     Failure(Error),
 }
 
-/// The offset ranges of a join's streams and tables, taken at one moment. The stream records in
-/// these ranges are held back until the tables have been read to the ends of theirs.
+/// The offset ranges of the inputs of a stream-table join, all taken at one moment. The tables'
+/// ranges are read first, so that the streams' records are joined with up-to-date rows.
 #[derive(Debug)]
 struct OffsetSnapshot {
     streams: Spans,
@@ -73,10 +73,10 @@ struct Watcher {
 }
 
 impl Gate {
-    /// Creates a gate that holds back records of `streams` until the joined `tables` have caught
-    /// up. A background task repeatedly reads the streams' end offsets, and then waits for the
-    /// queries that write the tables to catch up. The caller needs Describe permission on these
-    /// topics.
+    /// Starts holding back the records of `streams` until the `tables` joined with them are up to
+    /// date. A background task repeatedly notes the streams' end offsets, and releases records up
+    /// to there once the queries that write the tables have caught up. The caller needs Describe
+    /// permission on the topics.
     pub(crate) fn start(
         context: Context,
         settings: Settings,
@@ -100,9 +100,10 @@ impl Gate {
         Self { reports, current: None, open_until: BTreeMap::new(), _task: task }
     }
 
-    /// Releases the next range of stream records to a stream-table join, once the consumer has
-    /// caught up with the joined tables. A long wait adds a message to `notices`. Fails without
-    /// permission to read the progress of the queries that write those tables.
+    /// Lets more stream records into a stream-table join once `consumer` has caught up with the
+    /// tables, so that no record misses its row. A long wait is explained in `notices`. Catching up
+    /// includes waiting for the queries that write those tables, so this fails without permission
+    /// to read their progress.
     pub(super) fn advance(&mut self, consumer: &mut Consumer, notices: &mut BTreeSet<String>) -> Result {
         if self.current.is_none() {
             match self.reports.try_recv() {
@@ -138,10 +139,10 @@ impl Gate {
 }
 
 impl Watcher {
-    /// Keeps telling a push query how far to read its joined `tables` before it processes new
-    /// records of `streams`. Whenever the streams grow, waits for the queries that write the tables
-    /// to catch up. Then reports the end offsets of the streams and tables. The loop ends only if a
-    /// permission is missing.
+    /// Keeps a push query's stream records from being joined with outdated `tables`. Whenever
+    /// `streams` grow, waits for the queries that write the tables to catch up. Then sends the push
+    /// query the end offsets of both, up to which it may read. Returns only if a permission is
+    /// missing.
     async fn run(&mut self, streams: &[String], tables: &[String]) -> Result {
         let mut last = Spans::new();
         loop {
@@ -207,15 +208,16 @@ impl Watcher {
         }
     }
 
-    /// Returns the latest catalogue that this process knows.
+    /// Returns the current catalogue of SQL streams and tables. Outside a server, it returns the
+    /// catalogue that the query started with.
     fn catalog(&self) -> Arc<Catalog> {
         let of_server = self.context.server().map(|server| server.own_context().catalog);
         of_server.unwrap_or_else(|| Arc::clone(&self.context.catalog))
     }
 
-    /// Updates the SQL catalogue from the command topic. Does nothing inside a SQL server, which
-    /// keeps its catalogue up to date anyway. If reading fails, the old catalogue is kept, since a
-    /// partly read one may lack the persistent query that this watcher waits for.
+    /// Updates the SQL catalogue from the command topic. Does nothing inside a SQL server, whose
+    /// catalogue is always current. If reading fails, keeps the old catalogue, since a partial one
+    /// may omit a query that writes a joined table.
     async fn read_commands(&mut self) {
         if self.context.server().is_some() {
             return;
@@ -235,9 +237,9 @@ impl Watcher {
     }
 }
 
-/// Builds the error for a user who may not read the progress of the persistent query `id`, which
-/// writes a table that the user's query joins. The user needs Describe permission on the consumer
-/// group and the input topics named in `stage`.
+/// Builds the error for a user who may not see the progress of the persistent query `id`. The
+/// user's join has to wait for that query, since it writes the joined table. The message asks for
+/// Describe permission on the group and input topics in `stage`.
 fn forbidden(id: &str, stage: &Stage) -> Error {
     let inputs: Vec<String> = stage.inputs.iter().map(ToString::to_string).collect();
     Code::Forbidden.because(format!(
@@ -249,9 +251,9 @@ fn forbidden(id: &str, stage: &Stage) -> Error {
     ))
 }
 
-/// Waits for a query's subtopology to commit its input, retrying [`wait_for_commit`] after any
-/// error except a missing permission. Retries are needed because a new query's group and internal
-/// topics take time to appear.
+/// Waits until a query's subtopology has committed its input offsets. Fails only on a missing
+/// permission. Other errors of [`wait_for_commit`] are retried, since a new query's group and
+/// internal topics take time to appear.
 async fn until_committed_or_forbidden(clients: &Clients, stage: &Stage) -> Result {
     loop {
         match wait_for_commit(clients, stage).await {

@@ -47,9 +47,9 @@ pub(crate) struct Merge {
     notices: BTreeSet<String>,
 }
 
-/// A record with its own timestamp and the time by which it is ordered among other partitions'
-/// records. The latter is earlier if the timestamp is too far ahead of the wall clock or of the
-/// records that follow.
+/// A record with the sort time by which it is merged with other partitions' records. That is
+/// normally its timestamp, but is earlier if the timestamp is too far ahead of the wall clock or of
+/// the following records.
 #[derive(Debug)]
 pub(crate) struct TimedRecord {
     pub record: ConsumerRecord,
@@ -58,7 +58,8 @@ pub(crate) struct TimedRecord {
     is_future: bool,
 }
 
-/// The records of one partition that wait to be merged, with that partition's progress.
+/// One partition's fetched records, waiting to be merged with other partitions' records in
+/// timestamp order.
 #[derive(Debug)]
 struct Queue {
     partition: TopicPartition,
@@ -293,9 +294,9 @@ impl Queue {
         }
     }
 
-    /// Returns the timestamp by which the first queued record is ordered when partitions are
-    /// merged. Returns `None` if the queue is empty, or if that timestamp depends on later records
-    /// that are still being fetched.
+    /// Returns the sort time of this partition's next record, for merging partitions in time order.
+    /// A record stamped far ahead of those behind it may sort earlier, so as not to hold them up.
+    /// Returns `None` if the queue is empty, or if more records must be fetched to decide.
     fn next_merge_time(&mut self, consumer: &Consumer, lookahead: Option<Lookahead>) -> Option<i64> {
         let mut place = self.records.front()?.place;
         if self.records[0].is_future && lookahead.is_some() {
@@ -332,10 +333,10 @@ impl Queue {
         is_behind && self.awaited_since.get_or_insert_with(Instant::now).elapsed() < WAIT_MAX
     }
 
-    /// Returns the timestamp up to which other partitions' records may be merged while this
-    /// partition has none queued. Normally that is the latest timestamp that this partition has
-    /// reached, plus `lead_ms`. It is `i64::MIN` if the merge must wait for this partition.
-    /// Otherwise it is `i64::MAX` if `lead_ms` is `None` or the partition is idle.
+    /// Returns how far in time the merge may proceed with other partitions while this one has no
+    /// record queued. They may run `lead_ms` ahead of this partition's latest timestamp. There is
+    /// no limit (`i64::MAX`) if `lead_ms` is `None` or this partition is idle. While its records
+    /// are being awaited, the result is always `i64::MIN`.
     fn limit(&mut self, consumer: &Consumer, lead_ms: Option<i64>) -> i64 {
         if self.should_wait(consumer) {
             return i64::MIN;

@@ -16,8 +16,9 @@ const SPARE_RECORDS: i64 = 500;
 /// The last records are read twice, so they have to be at most this share of all.
 const SHARE_DIVISOR: u64 = 4;
 
-/// Shrinks each partition's offset range to scan, for a query that asks only for the newest rows.
-/// Returns the ranges unchanged if no lower bound is cheap to find.
+/// Skips the older offsets of each partition's scan, for a query that wants only the newest N rows.
+/// The cut-off is found by reading the last records of each partition. Returns `spans` unchanged if
+/// that would cost too much or finds too few rows.
 pub(crate) async fn narrow_to_newest(clients: &Clients, spans: Spans, worker: &mut Worker) -> Result<Spans> {
     let Some(newest) = worker.newest() else { return Ok(spans) };
     let length = newest.count as i64 + SPARE_RECORDS;

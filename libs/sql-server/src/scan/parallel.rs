@@ -23,7 +23,8 @@ const THREAD_RECORDS: usize = 2_048;
 /// Fewer bytes are not worth another thread.
 const THREAD_BYTES_MIN: usize = 64 << 10;
 
-/// A running scan. Dropping it aborts its tasks.
+/// A running scan of Kafka records for a SQL query, in which parallel tasks read and decode
+/// batches. Dropping it aborts the tasks.
 pub(crate) struct ParallelScan {
     /// The decoded batches, each with the number of offsets that it covers.
     batches: mpsc::Receiver<Result<(Batch, u64)>>,
@@ -117,6 +118,7 @@ impl Task {
     }
 }
 
+/// Returns the total size of the records' values.
 pub(crate) fn value_bytes(records: &[ConsumerRecord]) -> usize {
     records.iter().map(|record| record.value.as_ref().map_or(0, |value| value.len())).sum()
 }

@@ -13,6 +13,8 @@ use crate::endpoint::Endpoint;
 use crate::keys::{self as key, STANDBYS, STANDBYS_ADVICE};
 use crate::registry;
 
+/// The SQL server's settings: how it reaches Kafka, the schema registry and Connect, and its limits
+/// on queries and memory.
 pub(crate) struct ServerConfig {
     pub(crate) keys: Keys,
     /// The keys of the server's own clients.
@@ -114,6 +116,8 @@ impl ServerConfig {
 }
 
 impl LogConfig {
+    /// Reads the settings of the SQL server's processing log, which reports records that queries
+    /// could not process. `service_id` prefixes the default topic name.
     fn read(keys: &Keys, service_id: &str) -> Result<Self, String> {
         let usual_topic = format!("{service_id}ksql_processing_log");
         Ok(Self {

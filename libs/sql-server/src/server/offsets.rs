@@ -35,8 +35,8 @@ pub(super) async fn save_periodically(server: Arc<Server>, query: PersistentQuer
     }
 }
 
-/// Copies the committed offsets of the query's group to its offsets topic, unless they equal
-/// `saved`.
+/// Backs up a persistent query's committed offsets to its own offsets topic, if they have changed.
+/// `saved` holds the offsets of the last backup, and is updated.
 async fn save(server: &Server, query: &PersistentQuery, saved: &mut Offsets) -> Result {
     let group = query.application_id(&server.config.service_id);
     let offsets = fetch_group_offsets(server, &group).await?;
@@ -60,8 +60,9 @@ async fn save(server: &Server, query: &PersistentQuery, saved: &mut Offsets) -> 
     Ok(())
 }
 
-/// Checks that a query can resume without repeating rows. Fails if its committed offsets have
-/// expired and its offsets topic has no copy of them.
+/// Checks that a persistent query can resume without repeating or skipping rows. Fails if its
+/// consumer group's offsets have expired and have no backup in the query's own offsets topic. A
+/// query that reads from the earliest offset and has written nothing always passes.
 pub(super) async fn check_resumable(server: &Server, query: &PersistentQuery) -> Result {
     let group = query.application_id(&server.config.service_id);
     let mut missing = missing_in_group(server, query, &group).await?;
@@ -95,7 +96,7 @@ pub(super) async fn check_resumable(server: &Server, query: &PersistentQuery) ->
 }
 
 /// Finds the query's non-empty input partitions for which `group` has lost its committed offset.
-/// Each is returned as the record key that identifies it in the query's offsets topic.
+/// Each is named as in `orders-3`, which is its key in the topic that backs up the query's offsets.
 async fn missing_in_group(server: &Server, query: &PersistentQuery, group: &str) -> Result<BTreeSet<String>> {
     let mut missing = BTreeSet::new();
     for (topic, count) in query.topics_with_unsaved_offsets() {

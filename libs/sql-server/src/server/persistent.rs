@@ -204,7 +204,8 @@ impl PersistentQueries {
         hosts.iter().map(|target| format!("{}:{}", bracketed(&target.host), target.port)).collect()
     }
 
-    /// Returns this server's shared state for the persistent query with this id, if there is one.
+    /// Looks up a persistent query's state on this server, such as its running Streams application
+    /// and its recent errors.
     fn slot(&self, id: &str) -> Option<Arc<QuerySlot>> {
         lock(&self.slots).get(id).cloned()
     }
@@ -358,7 +359,8 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
     tokio::spawn(clean_up(Arc::clone(&server), query.application_id(&server.config.service_id)));
 }
 
-/// Asks the current catalogue whether the query must bypass its caches and emit every update.
+/// Tells whether a persistent SQL query must emit every update of a row, instead of letting its
+/// caches merge updates. The server's current catalogue decides.
 fn needs_every_change(server: &Server, query: &PersistentQuery) -> bool {
     let catalog = Arc::clone(&server.commands.read().catalog);
     catalog.needs_every_change(query)
@@ -371,8 +373,9 @@ fn upstream_of(server: &Server, query: &PersistentQuery) -> Vec<Stage> {
     catalog.upstream_of(query, &server.config.service_id)
 }
 
-/// Formats a Streams error. If it is about mismatched partitions, adds advice to recreate the
-/// query, since only a new query is planned for the current partition counts.
+/// Formats a persistent query's Streams error for the user. For a partition count mismatch, it adds
+/// advice to recreate the query, since a query's plan is fixed to the partition counts at its
+/// creation.
 fn with_advice(error: &ottla_streams::Error) -> String {
     match error.to_string() {
         sentence if error.kind() == ErrorKind::Topology && sentence.contains("partition") => format!(

@@ -71,8 +71,8 @@ impl ProcessingLog {
         self.write(query, &message);
     }
 
-    /// Adds all of a bounded query's record errors to the error count, and writes one log entry for
-    /// each kind of error.
+    /// Logs the record errors of a bounded query, which is one that ends. Writes one entry for each
+    /// kind of error, but adds every error to the error count.
     pub(crate) fn report(&self, query: &str, report: &Report) {
         let (faults, warnings) = (report.unreadable + report.unfit + report.errors, report.warnings());
         self.count.fetch_add(faults.saturating_sub(warnings.len() as u64), Ordering::Relaxed);
@@ -96,7 +96,8 @@ impl ProcessingLog {
         )
     }
 
-    /// Counts an error and queues its entry for the topic, or drops the entry if the queue is full.
+    /// Logs a query's error by counting it and queueing `message` for the processing log topic. The
+    /// message is dropped if the queue is full.
     fn write(&self, query: &str, message: &Json) {
         self.count.fetch_add(1, Ordering::Relaxed);
         if let Some(count) = lock(&self.by_query).get_mut(query) {
@@ -134,7 +135,8 @@ impl ProcessingLog {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of errors that were left out of the log's topic.
+    /// Returns how many query errors never reached the processing log's topic, because its queue
+    /// was full or a write failed.
     pub(super) fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }

@@ -29,8 +29,8 @@ pub(crate) const PATH: &str = "/ottla/v1/share";
 /// The timeouts for another server's first response, and for each later one.
 const PATIENCE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
 
-/// A message by which one SQL server streams its part of a table to another: the partitions that it
-/// holds, a page of records, or the end of the stream.
+/// A message by which one SQL server streams its partitions of a table to another server. The
+/// stream says which partitions it covers, then has pages of records, and then an end marker.
 #[derive(Debug)]
 pub(crate) enum ShareMessage {
     Share(Share),
@@ -48,8 +48,8 @@ pub(crate) struct Asked {
     pub(crate) select: String,
 }
 
-/// One JSON line of the response in which a SQL server sends another server the table rows from its
-/// own state stores.
+/// One line of the JSON stream in which a SQL server sends its locally stored table rows to a peer:
+/// a header, a row or the end marker.
 #[derive(Debug, Deserialize, Serialize)]
 enum Line {
     Share(Share),
@@ -58,8 +58,8 @@ enum Line {
     End,
 }
 
-/// A reader of a table's rows from the state stores of all servers, with one channel for each
-/// server that is still to be read.
+/// A reader of a SQL table whose rows are spread over several servers' state stores. Each channel
+/// delivers the rows of one server that has not finished yet.
 #[derive(Debug)]
 pub(crate) struct StoreReader(Vec<Receiver<Result<ShareMessage>>>);
 
@@ -95,9 +95,9 @@ impl StoreReader {
     }
 }
 
-/// Waits for the first message from a server that was asked for its rows of a table. That message
-/// lists the partitions that the server holds. Returns `None` on a timeout, an error or any other
-/// message.
+/// Waits for a peer SQL server to say which partitions of a table it holds, which it does before
+/// sending their rows. Also hands `parts` back, for reading the rows. Returns `None` on a timeout,
+/// an error or any other message.
 async fn receive_header(
     mut parts: Receiver<Result<ShareMessage>>,
 ) -> Option<(Share, Receiver<Result<ShareMessage>>)> {
@@ -107,8 +107,8 @@ async fn receive_header(
     Some((share, parts))
 }
 
-/// Returns whether the partitions that the SQL servers report holding in `all` include each of a
-/// table's partitions exactly once.
+/// Tells whether the SQL servers together hold each of a table's partitions exactly once. Each
+/// `Share` in `all` lists the partitions of one server.
 fn covers_all_partitions<T>(all: &[(Share, T)]) -> bool {
     let mut partitions: Vec<_> = all.iter().flat_map(|(share, _)| share.partitions.iter().copied()).collect();
     partitions.sort_unstable();
@@ -148,8 +148,9 @@ pub(crate) fn stream_local(
     })
 }
 
-/// Requests and streams the rows for `query` from the table partitions that the server at `host`
-/// holds. `keeper` is the persistent query that maintains the table.
+/// Asks the SQL server at `host` for its share of the rows for `query`, and streams them back. Each
+/// server holds some of the table's partitions. `keeper` is the persistent query that maintains the
+/// table.
 fn stream_remote(
     access: &ServerAccess,
     host: &str,
@@ -209,8 +210,8 @@ fn parse_messages(lines: &[impl AsRef<[u8]>], topic: &str) -> Option<Vec<ShareMe
 }
 
 impl ShareMessage {
-    /// Encodes the message as newline-delimited JSON for another server, with keys and values in
-    /// base64.
+    /// Encodes this message between SQL servers as newline-delimited JSON. Each record that it
+    /// carries takes one line, with its key and value in base64.
     pub(crate) fn into_lines(self) -> String {
         let encoded = |bytes: Option<ottla_kafka::Bytes>| bytes.map(|bytes| BASE64_STANDARD.encode(bytes));
         let lines = match self {

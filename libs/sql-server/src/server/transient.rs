@@ -24,7 +24,8 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 /// The name of a caller, or `None` without logins.
 type User = Option<String>;
 
-/// The push and bounded queries that run on this server, with their limits.
+/// The non-persistent queries running on this server, and the limits on their number and memory.
+/// They are either push queries, which stream results, or bounded queries, which run to an end.
 pub(crate) struct TransientQueries {
     pushes: Mutex<BTreeMap<String, PushRegistration>>,
     pushes_max: usize,
@@ -35,7 +36,8 @@ pub(crate) struct TransientQueries {
     started: AtomicU64,
 }
 
-/// A slot that counts against the server's limit on concurrent bounded queries, released on drop.
+/// A permit to run a one-off, non-streaming query, of which the server allows only so many at once.
+/// It is released on drop.
 pub(crate) struct QueryPermit {
     bounded: watch::Sender<Vec<User>>,
     user: User,
@@ -52,6 +54,8 @@ struct PushRegistration {
 }
 
 impl TransientQueries {
+    /// Creates an empty registry of running push and bounded queries, with the configured limits on
+    /// their number and memory.
     pub(super) fn new(config: &ServerConfig) -> Self {
         Self {
             pushes: Mutex::default(),
@@ -63,7 +67,8 @@ impl TransientQueries {
         }
     }
 
-    /// Waits for a free slot for the user's bounded query, and fails after `QUEUE_PATIENCE`.
+    /// Waits until the concurrency limit lets `user` start a bounded query, one that reads existing
+    /// data and then ends. Fails after waiting for `QUEUE_PATIENCE`.
     pub(crate) async fn admit_bounded(&self, user: User) -> Result<QueryPermit> {
         let is_free = |users: &Vec<User>| has_free_slot(self.bounded_max, users.iter(), &user);
         let admitted = async {
@@ -104,8 +109,8 @@ impl TransientQueries {
         Ok(closed)
     }
 
-    /// Closes a push query, and tells whether it existed. With `headers`, only that caller's query
-    /// is closed.
+    /// Closes the push query `id`, and returns whether one was closed. If `headers` is given, its
+    /// `Authorization` header must match that of the request that started the query.
     pub(crate) fn close(&self, id: &str, headers: Option<&HeaderMap>) -> bool {
         let mut pushes = self.pushes();
         let is_it = |known: &String, push: &mut PushRegistration| {
@@ -129,7 +134,7 @@ impl TransientQueries {
         (self.pushes().len() as u64, bounded as u64, self.started.load(Ordering::Relaxed))
     }
 
-    /// Locks the map of push queries, and removes those that have ended.
+    /// Locks and returns the map of running push queries, after removing any that have ended.
     fn pushes(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, PushRegistration>> {
         let mut pushes = lock(&self.pushes);
         pushes.retain(|_, push| !push.life.is_closed());
@@ -149,9 +154,9 @@ fn has_free_slot<'a>(
 }
 
 impl QueryPermit {
-    /// Waits until at least `STALL_MAX` has passed and other queries are waiting for a permit, then
-    /// returns the error that ends this query. Race it against each write to the client, so that a
-    /// client that stops reading loses its permit.
+    /// Times out a query whose client has stopped reading, so that its permit is freed. Race it
+    /// against each write to the client. It completes with the query's error after at least
+    /// `STALL_MAX`, and only when other queries are waiting for a permit.
     pub(crate) async fn lost_by_stalling(&self) -> Error {
         loop {
             sleep(STALL_MAX).await;

@@ -45,7 +45,8 @@ struct Table {
     is_too_large: bool,
 }
 
-/// The cached latest record of one key and window, with its memory reservation.
+/// The cached latest record for one key and window of a windowed table. It counts against a memory
+/// limit until it is dropped.
 struct Row {
     offset: i64,
     timestamp: i64,
@@ -54,6 +55,7 @@ struct Row {
 }
 
 impl WindowCache {
+    /// Creates an empty cache of windowed tables' rows, limited to `CACHE_BYTES_MAX` bytes.
     pub(super) fn new() -> Self {
         Self { tables: Mutex::default(), memory: Arc::new(Semaphore::new(CACHE_BYTES_MAX)) }
     }
@@ -81,7 +83,8 @@ impl WindowCache {
         Ok(Some(keys.iter().flat_map(|key| table.records(&source.topic, key, window.bytes())).collect()))
     }
 
-    /// Returns the cache entry for a topic id, creating it if needed, and evicts idle entries.
+    /// Returns the cached rows of the windowed table whose topic has this `id`, creating an empty
+    /// entry if needed. Tables unused for `IDLE_MAX` are evicted first.
     fn table(&self, id: u128) -> Arc<tokio::sync::Mutex<Table>> {
         let mut tables = lock(&self.tables);
         tables.retain(|_, (used_at, _)| used_at.elapsed() < IDLE_MAX);
@@ -136,8 +139,8 @@ impl Table {
         Some(())
     }
 
-    /// Returns the cached records of one key of a windowed table, in the order of their windows.
-    /// `window_bytes` is the length of the window suffix that follows `key` in a record's key.
+    /// Returns a windowed table's cached records for `key`, in window order. Each stored key is
+    /// `key` followed by `window_bytes` bytes that identify the window.
     fn records(&self, topic: &str, key: &[u8], window_bytes: usize) -> Vec<ConsumerRecord> {
         let following = self.rows.range((Bytes::copy_from_slice(key), 0)..);
         let prefixed = following.take_while(|((whole, _), _)| whole.starts_with(key));

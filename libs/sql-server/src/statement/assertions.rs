@@ -65,7 +65,8 @@ pub(super) async fn assert_schema(
     Ok(json!({"@type": "assert_schema", "subject": subject, "id": id, "exists": exists}))
 }
 
-/// Polls `complaint` until it returns `None`, and fails with its last message at the timeout.
+/// Retries the check of an `ASSERT` statement until it passes. `complaint` runs the check, and
+/// returns a failure message or `None` for success. At the timeout, fails with the last message.
 async fn poll_assertion<Check: Future<Output = Result<Option<String>>>>(
     timeout_ms: Option<i64>,
     complaint: impl Fn() -> Check,

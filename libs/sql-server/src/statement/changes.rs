@@ -23,8 +23,8 @@ use crate::query;
 use crate::scan::spans_of;
 use crate::server::Server;
 
-/// Executes a change to the catalogue as the caller, or closes the transient query that a
-/// `TERMINATE` names.
+/// Executes a statement that changes the SQL server's catalogue, on behalf of the calling user. A
+/// `TERMINATE` that names a transient query only closes that query.
 pub(super) async fn execute_on_server(context: &Context, session: &Session, parsed: &Parsed) -> Result<Json> {
     let ServerAccess { server, caller, .. } = context.access()?;
     if let Some(Statement::Terminate(Some(id))) = parsed.statement()
@@ -35,9 +35,9 @@ pub(super) async fn execute_on_server(context: &Context, session: &Session, pars
     execute_change(server, context, &Session { user: caller.user(), ..session.clone() }, parsed).await
 }
 
-/// Runs a statement that changes the catalogue. If the caller is an administrator, topics and
-/// subjects are changed as the server's own user. Any other caller needs the permissions to change
-/// them.
+/// Runs a statement that changes the catalogue, such as `CREATE STREAM`, for the caller `asking`.
+/// For an administrator, topics and schema subjects are changed with the server's own credentials.
+/// Any other caller must have the permissions to change them.
 pub(crate) async fn execute_change(
     server: &Arc<Server>,
     asking: &Context,
@@ -78,8 +78,8 @@ pub(crate) async fn execute_change(
     Ok(change.entity(server.commands.read().end - 1))
 }
 
-/// Validates a statement and works out its change to the catalogue, without applying it. An error
-/// reveals no stream or query that is hidden from the caller.
+/// Validates a statement and works out its change to the catalogue, without applying it. Error
+/// messages never name a stream or query that the user has no permission to see.
 async fn plan_change(
     context: &Context,
     session: &Session,
@@ -126,8 +126,8 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
     Ok(block_in_place(|| change.decision.register(context.registry.as_deref()))?)
 }
 
-/// Deletes the topic or schema subject that a statement's side effect names, and ignores an effect
-/// that creates a topic. A missing topic or subject is no error.
+/// Carries out a SQL statement's side effect if it is the deletion of a topic or schema subject,
+/// and otherwise does nothing. It succeeds if the topic or subject is already gone.
 async fn delete(context: &Context, effect: &Effect) -> Result {
     match effect {
         Effect::CreateTopic { .. } => Ok(()),

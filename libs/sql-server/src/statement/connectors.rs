@@ -108,7 +108,8 @@ pub(super) async fn describe(context: &Context, name: &str) -> Result<Json> {
     }))
 }
 
-/// Sends a `GET` request to Kafka Connect, and treats a 404 as a wrong `ksql.connect.url`.
+/// Fetches JSON from a `path` that every Kafka Connect server has. A 404 is therefore reported as a
+/// wrong `ksql.connect.url`.
 async fn get(context: &Context, path: &str) -> Result<Json> {
     let found = call(context, Method::GET, path, &Json::Null).await?;
     found.ok_or_else(|| Code::Server.because("ksql.connect.url is not the address of Kafka Connect."))

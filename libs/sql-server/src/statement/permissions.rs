@@ -9,9 +9,10 @@ use ottla_sql::command::Effect;
 use crate::context::Context;
 use crate::error::Result;
 
-/// Checks that the caller may run a statement that changes the SQL catalogue to `after` and has
-/// these `effects`. Topic creation and subject changes use the caller's identity, so the brokers
-/// and the schema registry authorise them.
+/// Checks that the caller is authorised to run a statement. `after` is the SQL catalogue that would
+/// result, and `effects` are side effects such as deleting a topic. Topics are later created, and
+/// subjects changed, under the caller's identity, so the brokers and the schema registry authorise
+/// those steps.
 pub(super) async fn check(context: &Context, after: &Catalog, effects: &[Effect]) -> Result {
     let before = &*context.catalog;
     if before.types() != after.types() {

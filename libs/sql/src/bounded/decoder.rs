@@ -22,9 +22,9 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    /// Creates a decoder that turns the records of `source` into rows with the `used` columns.
-    /// `filters` holds each of the query's conditions as both its syntax tree and its compiled
-    /// form.
+    /// Creates a decoder that turns the records of `source` into rows. `used` flags the columns to
+    /// decode. `filters` are the query's conditions, each parsed and compiled; simple conditions
+    /// let the decoder skip records early.
     pub(super) fn new(
         (source, registry, meaning): (&Source, Option<Arc<dyn Registry>>, RecordSemantics),
         used: &[bool],
@@ -52,10 +52,9 @@ impl Decoder {
         })
     }
 
-    /// Tells whether the filters that do not need the record's value already reject the record, so
-    /// that the value need not be decoded. If evaluating a filter fails, returns false so that the
-    /// record is read normally. That error is cleared from `context`, which must therefore be a
-    /// scratch context.
+    /// Tells whether the query's filters reject a record without its value having to be decoded. If
+    /// a filter fails to evaluate, returns false, so that the record is read normally. Pass a
+    /// throwaway `context`, since any error recorded there is cleared.
     pub(super) fn skips(&self, record: &RawRecord<'_>, context: &mut Context) -> bool {
         if self.early_filters.is_empty() {
             return false;
@@ -83,9 +82,9 @@ impl Decoder {
     }
 }
 
-/// Tells whether a filter on `column` can skip a record before its value is decoded. In a table
-/// only key columns qualify. There, an update that fails a filter on another column must still
-/// remove its key's earlier row.
+/// Tells whether a filter on `column` may discard a record before its value is decoded. If the
+/// records update a table, only key columns qualify: an update that fails any other filter must
+/// still remove its key's earlier row.
 fn is_known_early(source: &Source, column: usize, meaning: RecordSemantics) -> bool {
     match source.columns.get(column).map(|column| &column.role) {
         Some(Role::Key) => true,

@@ -81,8 +81,9 @@ impl Writer<'_> {
         }
     }
 
-    /// Writes the `EXPLAIN` lines for the plan's materialised intermediate result at `position`. If
-    /// they were already written, it writes one line ending in "as above".
+    /// Writes the `EXPLAIN` lines for the plan's stage at index `position`. A stage is a subplan
+    /// whose result is stored for reuse. A stage that has already been printed gets just one line,
+    /// ending in "as above".
     fn stage(&mut self, position: usize, depth: usize) {
         let (plan, is_written) = (self.plan, std::mem::replace(&mut self.are_written[position], true));
         let step = plan.stages[position].step();

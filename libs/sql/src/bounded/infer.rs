@@ -20,7 +20,8 @@ pub fn infer(topic: &str, samples: &[Sample<'_>], registry: Option<&Arc<dyn Regi
 }
 
 /// Infers the columns and formats of a stream on `topic` from sample records, including their
-/// headers. `has_logical_types` is the setting `ottla.sql.logical.types`.
+/// headers. With `has_logical_types` (`ottla.sql.logical.types`), times and decimals get their own
+/// SQL types instead of the underlying numbers and bytes.
 #[doc(hidden)]
 pub fn infer_from<'a>(
     topic: &str,

@@ -68,9 +68,8 @@ impl Input {
         Input { records: Some(records), ..self }
     }
 
-    /// Adds each of the pseudo-columns `ROWVAL`, `ROWBYTES` and `ROWHEADERS` to this input if the
-    /// `SELECT` block `query` needs it. `names` tells whether the block refers to the column with a
-    /// given name.
+    /// Adds to this input the pseudo-columns that `query` uses, out of `ROWVAL`, `ROWBYTES` and
+    /// `ROWHEADERS`. The callback `names` tells whether a column name is used.
     pub(super) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Input {
         if let Origin::Records(source, ..) = &mut self.origin {
             *source = source.clone().for_block(query, names);

@@ -7,8 +7,9 @@ use crate::expression::{Context, Expression};
 use crate::syntax::Order;
 use crate::{Value, values};
 
-/// A list of SQL values used as the key of a hash table. Numbers compare equal regardless of their
-/// scale or the sign of zero. Strings that denote the same instant also compare equal.
+/// A list of SQL values used as the key of a hash table. Equality is by meaning: `1.0` equals
+/// `1.00`, `-0.0` equals `0.0`, and two timestamp strings are equal if they denote the same
+/// instant.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Key(pub Vec<Value>);
 
@@ -21,12 +22,13 @@ pub(super) struct SortKey {
 }
 
 impl Key {
-    /// Evaluates `expressions` into the key, reusing its allocation.
+    /// Replaces this key with the values of `expressions` for `row`, reusing the allocation.
     pub(super) fn set(&mut self, expressions: &[Expression], row: &[Value], context: &mut Context) {
         self.0.clear();
         self.0.extend(expressions.iter().map(|expression| expression.evaluate(row, context)));
     }
 
+    /// Returns whether any value of this composite key is SQL NULL.
     pub(super) fn has_null(&self) -> bool {
         self.0.iter().any(Value::is_null)
     }
@@ -59,6 +61,8 @@ impl Hash for Key {
 }
 
 impl SortKey {
+    /// Creates a key that sorts rows by the column at index `column`, with the direction and null
+    /// placement of the `ORDER BY` item `order`.
     pub(super) fn new(column: usize, order: &Order) -> Self {
         Self { column, descending: order.descending, nulls_first: order.nulls_first }
     }

@@ -36,17 +36,17 @@ pub(super) type NextResult = Result<bool, StopReason>;
 
 /// A node of a plan, which pulls rows from its inputs one at a time.
 pub(super) trait Operator: Debug + Send + Sync + CloneOperator {
-    /// Puts the next row into `row`. Joins and table functions overwrite only their own columns and
-    /// leave the rest in place. The operators above them, up to the next [`Project`], must
-    /// therefore pass the same `row` on each call.
+    /// Writes the operator's next output row into `row`. Callers must pass the same `row` each
+    /// time, because joins and table functions rewrite only their own columns. That rule ends at a
+    /// [`Project`], which writes a whole new row.
     fn next(&mut self, row: &mut Vec<Value>, run: &mut ExecutionContext<'_>) -> NextResult;
 
     /// Describes the operator and its inputs for `EXPLAIN`. It must be called before the operator
     /// has produced any row.
     fn step(&self) -> Step<'_>;
 
-    /// Returns the index of the query input that this operator scans, if it is a plain scan.
-    /// Returns `None` for any other operator.
+    /// Returns the index of the query input that this operator scans, or `None` if the operator is
+    /// not a plain scan.
     fn as_read(&self) -> Option<usize> {
         None
     }
@@ -57,7 +57,7 @@ pub(super) type Tree = Box<dyn Operator>;
 
 /// Clones an operator behind a trait object.
 pub(super) trait CloneOperator {
-    /// Clones this operator and its inputs into a new box.
+    /// Clones this query operator and its inputs into a new box.
     fn fork(&self) -> Tree;
 }
 
@@ -81,9 +81,9 @@ impl ExecutionContext<'_> {
         }
     }
 
-    /// Counts one pairing of rows in a join, or one iteration of a similar loop that the input's
-    /// size does not limit. Fails if the count exceeds `MAX_PAIRS_PER_ROW`, or if the query has
-    /// failed or was cancelled.
+    /// Counts one step of a join or similar loop, to stop runaway queries. Fails once a single
+    /// input row has caused more than `MAX_PAIRS_PER_ROW` steps, or if the query has failed or was
+    /// cancelled.
     pub(super) fn count_pair(&mut self) -> Result<()> {
         self.context.pairs += 1;
         let message =
@@ -203,8 +203,8 @@ impl Operator for Project {
     }
 }
 
-/// The operator that expands each input row into rows with the values of the select list's table
-/// functions appended.
+/// The operator for table functions such as `EXPLODE(array)`. It repeats each input row once for
+/// each generated value, which it appends as a column.
 #[derive(Clone, Debug)]
 pub(super) struct Explode {
     pub input: Tree,

@@ -61,8 +61,8 @@ pub(super) struct Pipeline {
     scans: Vec<Scan>,
 }
 
-/// The operators and result columns of a planned query block, such as one `SELECT`. The block of a
-/// correlated subquery can be run repeatedly, because it does not scan any input itself.
+/// The plan of one query block, such as a `SELECT` or a subquery: its operators and result columns.
+/// A correlated subquery's plan scans no input itself, so it can be run repeatedly.
 #[derive(Clone)]
 pub(super) struct PlannedBlock {
     pub flow: Pipeline,
@@ -82,8 +82,9 @@ pub(super) struct PlannedBlock {
 #[derive(Clone, Debug, Default)]
 pub(super) struct UntypedColumns(Vec<(usize, Expression)>);
 
-/// Plans a query that reads its inputs to their end. Fails if it has an `EMIT` clause, or if
-/// `inputs` does not hold one input for each relation.
+/// Plans a one-off query, which ends once its inputs are read. `inputs` must have one entry for
+/// each table or stream that `select` reads. Fails otherwise, or if the query has a streaming
+/// `EMIT` clause.
 pub(super) fn plan(select: &Select, inputs: Vec<Input>, options: Options) -> Result<Plan> {
     if select.queries().any(|query| query.emit.is_some()) || inputs.len() != select.inputs.len() {
         return Err(Error::invalid("A bounded query has no EMIT, and one input for each relation."));
@@ -129,7 +130,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Plans the `WITH` queries that are used, and then the main query.
+    /// Plans a whole `SELECT` statement: its `WITH` queries first, skipping unused ones, and then
+    /// the main query.
     fn statement(&mut self) -> Result<PlannedBlock> {
         for query in &self.select.named {
             let mut planned = (query.uses > 0).then(|| self.block(query.block)).transpose()?;
@@ -186,8 +188,8 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Plans a query block with the columns and filters that the previous planning pass pushed down
-    /// into it.
+    /// Plans the `SELECT`, `VALUES` or set operation with index `block`. It applies the column
+    /// pruning and filter pushdown that the previous planning pass worked out.
     fn block(&mut self, block: usize) -> Result<PlannedBlock> {
         self.block_for(block, self.demands.get(&block).cloned().unwrap_or_default())
     }
@@ -339,9 +341,9 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Adds a query stage that stores the rows of `flow` in a hash table indexed by `keys`, keeping
-    /// only the columns `kept`. The stage runs before anything planned later. `holder` is its name
-    /// in memory limit errors.
+    /// Adds a query stage that loads the rows of `flow` into a hash table by `keys`, and returns
+    /// that table. Only the columns in `kept` are stored. Stages run in the order of their
+    /// addition. `holder` names the stage in memory limit errors.
     fn add_stage(
         &mut self,
         flow: Pipeline,
@@ -364,7 +366,8 @@ impl<'a> Planner<'a> {
         planned.flow = Pipeline::new(Box::new(Replay(table, 0)));
     }
 
-    /// Returns a built-in name in lower case for PostgreSQL's dialect, and unchanged for ksqlDB's.
+    /// Puts a built-in SQL identifier in the dialect's letter case: lower case for PostgreSQL, and
+    /// unchanged for ksqlDB.
     fn dialect_name(&self, name: &str) -> String {
         if self.is_postgres() { name.to_lowercase() } else { name.to_owned() }
     }
@@ -408,13 +411,14 @@ impl PlannedBlock {
 }
 
 impl UntypedColumns {
-    /// Collects the columns that have no type, with their positions.
+    /// Collects the output columns whose SQL type is not determined yet, such as a bare `NULL`,
+    /// with their positions.
     fn of(columns: &[Expression]) -> Self {
         Self(columns.iter().cloned().enumerate().filter(|(_, value)| value.ty().is_none()).collect())
     }
 
-    /// Infers the types of the `$n` parameters that appear untyped in a select list. Each gets the
-    /// expected type of its result column from `types`, if that is known.
+    /// Gives each untyped parameter in a select list, as in `SELECT $1`, the type that `types`
+    /// expects for its result column, if any.
     pub(super) fn expect(&self, types: &[Option<Type>]) {
         for (column, value) in &self.0 {
             types[*column].iter().for_each(|ty| value.expect(ty));
@@ -422,8 +426,8 @@ impl UntypedColumns {
     }
 }
 
-/// Creates a scope without columns, in which expressions follow standard SQL's rules in the given
-/// dialect.
+/// Creates a name-resolution scope with no columns. Its expressions follow standard SQL's
+/// semantics, and PostgreSQL's too if that is the `dialect`.
 pub(super) fn empty_scope(dialect: Dialect) -> Scope {
     let mut scope = Scope::default();
     (scope.rules.is_standard, scope.rules.is_postgres) = (true, dialect == Dialect::Postgres);
@@ -441,6 +445,7 @@ pub(super) fn conversions(from: &[Option<Type>], to: &[Option<Type>]) -> Result<
     from.iter().zip(to).map(convert).collect()
 }
 
+/// Compiles each parsed SQL expression for evaluation, resolving its column names in `scope`.
 fn compile<'a>(scope: &Scope, exprs: impl IntoIterator<Item = &'a Expr>) -> Result<Vec<Expression>> {
     exprs.into_iter().map(|expr| scope.compile(expr)).collect()
 }

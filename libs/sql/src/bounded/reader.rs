@@ -46,7 +46,8 @@ pub(super) struct Reader {
     pub may_mix: bool,
 }
 
-/// The current row of one table key, with the partition and time of its record.
+/// The newest row read so far for one key of a table, with the partition and timestamp of the
+/// record that it came from.
 #[derive(Debug)]
 struct LatestRow {
     partition: i32,
@@ -78,24 +79,24 @@ impl Reader {
         Ok(Reader { decoder, filters, plain_filters, account, observed, ..Reader::default() })
     }
 
-    /// Makes the reader check every record for map keys that it has not seen yet, in the given
-    /// columns.
+    /// Extends schema inference to the keys of the map `columns`: every record is checked for keys
+    /// that have not been seen yet. Does nothing if the input's schema is not inferred.
     pub(super) fn watch_map_keys(&mut self, columns: Vec<crate::catalog::Column>) {
         if let Some(observed) = self.observed.as_mut().filter(|_| !columns.is_empty()) {
             Arc::make_mut(observed).expanded = columns;
         }
     }
 
-    /// Returns whether records can be decoded and filtered independently, on worker threads. For
+    /// Tells whether records can be decoded and filtered independently, on worker threads. For
     /// that, every filter must depend only on the row, and the records must not be table updates.
     pub(super) fn is_plain(&self) -> bool {
         self.plain_filters == self.filters.len()
             && self.decoder.as_ref().is_some_and(|decoder| decoder.meaning != RecordSemantics::Update)
     }
 
-    /// Decodes a record and stores it as the reader's next row, unless it yields no row or the
-    /// filters reject it. If the record updates a table, its row is held back instead, since a
-    /// later record may replace it.
+    /// Decodes a Kafka record into the query's next input row, applying the query's filters. A
+    /// table's row is buffered instead of being passed on, since a later record with its key may
+    /// replace it.
     pub(super) fn read(
         &mut self,
         record: &RawRecord<'_>,
@@ -141,14 +142,15 @@ impl Reader {
         Ok(())
     }
 
-    /// Checks whether a row passes the filters from index `first` on.
+    /// Tells whether a row satisfies the scan's filter conditions. Those before index `first` are
+    /// skipped, since the caller has already applied them.
     pub(super) fn passes_filters(&self, row: &[Value], first: usize, context: &mut Context) -> bool {
         self.filters[first..].iter().all(|filter| filter.holds(row, context))
     }
 
-    /// Stores `row` as the table's latest row for the key in `reading`. `None`, which stands for a
-    /// tombstone or a filtered-out row, deletes the key. If a key occurs in two partitions, the
-    /// later timestamp wins.
+    /// Stores `row` as the table's latest row for a key. `reading` holds the record's key and
+    /// timestamp. A `row` of `None`, for a tombstone or a filtered-out row, deletes the key. If a
+    /// key occurs in two partitions, the later timestamp wins.
     pub(super) fn update(&mut self, reading: Reading, partition: i32, row: Option<Vec<Value>>) -> Result<()> {
         let Reading { mut key, window, timestamp_ms, .. } = reading;
         key.extend(window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]));
@@ -166,8 +168,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Takes the next of the rows that a finished table scan has buffered, one for each key, and
-    /// frees its memory reservation.
+    /// Takes the next row after a table's topic has been fully scanned, and returns that row's
+    /// memory to the query's budget. The scan has buffered the latest row of each key.
     pub(super) fn release(&mut self) -> Option<Vec<Value>> {
         let row = std::mem::take(&mut self.latest.get_index_mut(self.released)?.1.row);
         self.released += 1;
@@ -201,7 +203,8 @@ impl Reader {
     }
 }
 
-/// Adds `more` to `total`, and stores an example in `first` if these are the first occurrences.
+/// Counts `more` occurrences of a problem in `total`. The first time any occur, saves the text from
+/// `example` in `first`, for the report.
 fn count_with_example(total: &mut u64, more: u64, first: &mut String, example: impl FnOnce() -> String) {
     if *total == 0 && more > 0 {
         *first = example();

@@ -7,9 +7,9 @@ use crate::expression::Scope;
 use crate::syntax::extension::OVER;
 use crate::syntax::{Comparison, Expr, ExprKind, SourceKind};
 
-/// The part of an input topic that a query must read, by partitions, offsets and start time.
-/// Reading more does no harm. A table has no upper offset bound, since its latest records determine
-/// its rows.
+/// The minimum that a query must read of an input topic: a range of partitions, a range of offsets
+/// and a start time. Reading more leaves the result unchanged. A table is always read to its end,
+/// since its latest records determine its rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Scan {
@@ -51,8 +51,8 @@ impl Scan {
     }
 }
 
-/// Returns the inclusive range of an integer column's values for which all conditions can hold,
-/// within `0..=i64::MAX`.
+/// Returns the inclusive bounds that a query's `conditions` put on an integer column, within
+/// `0..=i64::MAX`. For example, `c >= 5 AND c < 10` gives `(5, 9)`.
 pub(super) fn range(conditions: &[Expr], column: usize, scope: &Scope, now_ms: i64) -> (i64, i64) {
     let bounds = conditions
         .iter()

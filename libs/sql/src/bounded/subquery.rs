@@ -50,8 +50,8 @@ enum SubqueryResult {
 }
 
 impl Subquery {
-    /// Creates an executable subquery from its plan, with an empty cache of results. The cached
-    /// rows are charged to `memory`.
+    /// Creates an executable subquery from its plan. `slots` says where to put the outer row's
+    /// values that it refers to. Its cached results are charged to `memory`.
     pub(super) fn new(
         usage: SubqueryUsage,
         planned: PlannedBlock,

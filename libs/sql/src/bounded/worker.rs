@@ -17,8 +17,8 @@ use crate::expression::{Context, Expression};
 use crate::format::{RawRecord, Reading};
 use crate::{Result, Value};
 
-/// A decoder and filter for the records of one scan, which runs in parallel with the plan. Each
-/// thread has its own clone.
+/// The part of a topic scan that runs on worker threads: it decodes and filters records in parallel
+/// with the rest of the query. Each thread has its own clone.
 #[derive(Clone, Debug)]
 pub struct Worker {
     decoder: Arc<Decoder>,
@@ -75,9 +75,9 @@ impl Plan {
         })
     }
 
-    /// Takes the next row or record from a batch that a worker has prepared, and feeds it to the
-    /// query's current scan, as [`Plan::push`] does with a record. Returns false if the batch is
-    /// empty. The batches of one partition must arrive in order.
+    /// Feeds the next item of `batch` to the query, like [`Plan::push`] but for input that a worker
+    /// has already prepared. Returns false if the batch is empty. The batches of one partition must
+    /// arrive in order.
     #[doc(hidden)]
     pub fn push_next(&mut self, batch: &mut Batch) -> Result<bool> {
         self.report.records += std::mem::take(&mut batch.records);
@@ -124,22 +124,23 @@ impl Worker {
         batch
     }
 
-    /// Returns how many of the newest rows the query needs, or `None` if it has no such limit. A
-    /// scan that finds that many rows at the ends of the partitions can skip the records that are
-    /// older than all of those rows.
+    /// Returns the limit of a query that wants only its N newest rows, or `None` for any other
+    /// query. A scan can then read the ends of the partitions first, and skip older records once it
+    /// has N rows.
     pub fn newest(&self) -> Option<Newest> {
         self.newest
     }
 
-    /// Tells whether a record is certain to yield a result row. When a query needs only the newest
-    /// N rows (see [`Worker::newest`]), only such records count towards N.
+    /// Tells whether a record is certain to yield a result row. A query for the newest N rows
+    /// counts only such records when it decides how far back to read.
     pub fn is_row(&mut self, record: &ConsumerRecord) -> bool {
         matches!(self.decode(&record.into()), Some((_, Some(_))))
     }
 
-    /// Decodes and filters a record, and adds its row to `batch`. If this worker computes grouping
-    /// keys, the row goes to `keyed` instead. Returns `None` if the record causes an error or may
-    /// not fit the inferred columns; the query plan must then decode it itself.
+    /// Decodes and filters a record on a worker of a parallel scan. Its row goes to `keyed` if the
+    /// worker computes `GROUP BY` keys, and otherwise to `batch`. Returns `None` if the record
+    /// causes an error or may not fit the inferred columns; the main query plan must then decode
+    /// it.
     fn add(&mut self, record: &RawRecord<'_>, batch: &mut Batch, keyed: &mut KeyedRows) -> Option<()> {
         if self.decoder.skips(record, &mut self.context) {
             return Some(());
@@ -156,9 +157,9 @@ impl Worker {
         Some(())
     }
 
-    /// Decodes a record and returns its metadata, plus its row if that passes the filters. Returns
-    /// `None` if the query's main reader must process the record instead, for example after a
-    /// decoding or filter error.
+    /// Decodes and filters one record on behalf of the query's main reader. Returns the record's
+    /// metadata, plus its row unless that is filtered out. Returns `None` to leave the record to
+    /// the main reader, for example after a decoding or filter error.
     fn decode(&mut self, record: &RawRecord<'_>) -> Option<(Reading, Option<Vec<Value>>)> {
         let mut row = Vec::new();
         let reading = self.decoder.read(record, &mut row).ok()?;

@@ -68,7 +68,8 @@ pub(crate) enum SinkOrder {
     Merged(i32),
 }
 
-/// The kind of statement that started a persistent query.
+/// The kind of statement that started a persistent query: `CREATE … AS SELECT`, `INSERT INTO` or
+/// `CREATE SOURCE TABLE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Purpose {
     Create,
@@ -105,7 +106,8 @@ impl PersistentQuery {
         self.purpose != Purpose::Keep
     }
 
-    /// Returns `CSAS`, `CTAS`, `INSERT`, or `CST` for the query of a source table.
+    /// Returns the label for the statement that started the query: `CSAS` (`CREATE STREAM AS
+    /// SELECT`), `CTAS` (`CREATE TABLE AS SELECT`), `INSERT`, or `CST` (`CREATE SOURCE TABLE`).
     pub fn kind(&self) -> &'static str {
         match (self.purpose, self.sink.kind) {
             (Purpose::Create, SourceKind::Stream) => "CSAS",
@@ -120,9 +122,9 @@ impl PersistentQuery {
         self.sink.kind == SourceKind::Table
     }
 
-    /// Tells whether `query` can be answered from this persistent query's state stores. It cannot
-    /// if it may ask for expired windows, which the stores lack. Nor can it if the persistent query
-    /// uses `EMIT FINAL`, since the stores then also hold open windows.
+    /// Tells whether this persistent query's state stores can answer `query`. Returns false if
+    /// `query` may need windows that have expired from the stores. Also returns false for a
+    /// persistent query with `EMIT FINAL`, whose stores include windows not yet emitted.
     #[doc(hidden)]
     pub fn has_rows_for(&self, query: &Query, now_ms: i64) -> bool {
         let Some((window, is_final)) = self.window() else { return true };
@@ -131,9 +133,9 @@ impl PersistentQuery {
         !is_final && Lookup::of(&self.sink, query).first_start() > live_from
     }
 
-    /// Returns the source topics for which the query's position may have no copy apart from its
-    /// consumer group's committed offsets, which can expire. Each topic comes with the partition
-    /// count that it had when the query was created.
+    /// Returns the source topics in which the query could lose its position if its consumer group's
+    /// offsets expire, because no backup of them may exist. Each topic is paired with its partition
+    /// count from when the query was created.
     #[doc(hidden)]
     pub fn topics_with_unsaved_offsets(&self) -> Vec<(&str, i32)> {
         let is_from_start = self.settings.get("auto.offset.reset") == Some("earliest");
@@ -193,8 +195,9 @@ impl PersistentQuery {
         Ok(Explanation::of(&plan, Some(self.sink.name.clone()), &job))
     }
 
-    /// Decides how the query's parallel tasks keep their output rows in time order, and stores the
-    /// choice in `sink_order`. `partitions` is the partition count of the output topic.
+    /// Decides how the query keeps each output partition in timestamp order while its tasks run in
+    /// parallel. Windowed queries downstream rely on that order. `partitions` is the output topic's
+    /// partition count.
     pub(crate) fn choose_sink_order(&mut self, partitions: i32) -> Result<()> {
         let (plan, has_tasks) = (self.plan()?, self.partitions.iter().any(|count| *count > 1));
         let stays = self.partitions == [partitions]

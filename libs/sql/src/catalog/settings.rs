@@ -99,8 +99,8 @@ const IGNORED: &str = "acks buffer.memory buffered.records.per.partition enable.
 pub struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    /// Returns the property keys that sessions inherit from the server. [`Self::set`] also accepts
-    /// others, which only tune one query.
+    /// Returns the names of the SQL properties whose values a session inherits from the server. The
+    /// per-query tuning properties that [`Self::set`] also accepts are left out.
     pub fn keys() -> impl Iterator<Item = &'static str> {
         KNOWN.iter().map(|(key, _)| *key)
     }
@@ -194,7 +194,8 @@ impl Settings {
         settings
     }
 
-    /// Returns a property as an unsigned number, or `None` if it is unset or not one.
+    /// Parses the setting `key` as a non-negative integer. Returns `None` if it is unset or
+    /// invalid.
     pub(crate) fn count(&self, key: &str) -> Option<usize> {
         self.get(key)?.parse().ok()
     }
@@ -207,8 +208,9 @@ impl Settings {
         self.get(&key).and_then(|name| Format::named(name).ok()).or(is_key.then_some(Format::Kafka))
     }
 
-    /// Applies SQL's defaults for Streams to `config`, and then those of these settings that are
-    /// Streams or client properties.
+    /// Builds the Streams configuration for a SQL query on top of `config`. The SQL engine's
+    /// defaults are applied first. Any Streams or Kafka client properties in `self` then override
+    /// them.
     pub(crate) fn configure(&self, config: StreamsConfig) -> StreamsConfig {
         let rule = |key| if self.flag(key) == Some(true) { "fail" } else { "continue" };
         let interval_ms = if self.is_exactly_once() { 100 } else { AT_LEAST_ONCE_INTERVAL_MS };
@@ -231,7 +233,8 @@ impl Settings {
     }
 }
 
-/// Normalizes a key: strips [`STREAMS_PREFIX`], and `consumer.` from `auto.offset.reset`.
+/// Returns the canonical name of a SQL setting, without [`STREAMS_PREFIX`]. The alias
+/// `consumer.auto.offset.reset` becomes `auto.offset.reset`.
 fn normalize_key(key: &str) -> &str {
     match key.strip_prefix(STREAMS_PREFIX).unwrap_or(key) {
         "consumer.auto.offset.reset" => "auto.offset.reset",

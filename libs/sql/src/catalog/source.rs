@@ -101,7 +101,8 @@ pub struct TimestampColumn {
 }
 
 impl Source {
-    /// Creates an unwindowed source whose `ROWTIME` is the record's timestamp.
+    /// Creates the catalogue entry of a SQL stream or table over `topic`. It has no windows, and
+    /// its `ROWTIME` is the Kafka record's timestamp.
     pub fn new(
         name: &str,
         kind: SourceKind,
@@ -148,9 +149,9 @@ impl Source {
         self.for_block(query, |name| query.names(name))
     }
 
-    /// Prepares this source for one `SELECT` by adding the pseudocolumns that it needs, out of
-    /// `ROWVAL`, `ROWBYTES` and `ROWHEADERS`. The predicate `names` says which are needed, so that
-    /// the caller can include those that only a subquery uses.
+    /// Adds to this source the pseudo-columns that `query` uses, out of `ROWVAL`, `ROWBYTES` and
+    /// `ROWHEADERS`. The callback `names` tells whether a column name is used, which lets the
+    /// caller count uses in subqueries.
     pub(crate) fn for_block(mut self, query: &Query, names: impl Fn(&str) -> bool) -> Self {
         self.is_starred = query.select.iter().any(|item| matches!(item, SelectItem::All { .. }));
         let header = Type::Struct(vec![("KEY".into(), Type::String), ("VALUE".into(), Type::Bytes)]);
@@ -169,8 +170,9 @@ impl Source {
         self
     }
 
-    /// Returns the columns as PostgreSQL's clients see them: a topic's fields spelt as in its
-    /// records, and names that were declared without quotes in lower case.
+    /// Returns the column names and types to show to PostgreSQL clients. A name inferred from a
+    /// topic keeps the spelling that it has in the records. A name declared without quotes becomes
+    /// lower case.
     #[doc(hidden)]
     pub fn postgres_columns(&self) -> Vec<(String, Type)> {
         fn respelt(ty: &Type, written: Option<&Type>) -> Type {
@@ -205,9 +207,9 @@ impl Source {
         self.columns.iter().map(column).collect()
     }
 
-    /// Prepares a stream that was inferred from an undeclared topic to be saved with a persistent
-    /// query. Renames it to `name`. The result of schema inference is kept, but the observations
-    /// behind it are dropped.
+    /// Converts a stream whose columns were inferred from a topic's records into the form that is
+    /// saved with a persistent query, under `name`. The inferred columns and decoding options are
+    /// kept, and the observations of the sampled records are dropped.
     pub(crate) fn into_stored(self, name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -218,8 +220,8 @@ impl Source {
         }
     }
 
-    /// Lists the inferred columns of an undeclared topic that are new, have a wider type or have
-    /// new map keys compared with `earlier`.
+    /// Returns the columns that have grown since `earlier`, a previous schema inferred from the
+    /// same topic's records. A column has grown if it is new, has a wider type or has new map keys.
     #[doc(hidden)]
     pub fn columns_wider_than<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Column> {
         let guesses = self.observed.as_ref().zip(earlier.observed.as_ref());
@@ -249,7 +251,8 @@ impl Source {
         self.columns.iter().filter(|column| matches!(column.role, Role::Headers | Role::Header(_)))
     }
 
-    /// Returns the format and the columns of the key or of the value.
+    /// Returns the serialisation format and the columns of this stream's or table's record key, or
+    /// of its record value if not `is_key`.
     pub(crate) fn part(&self, is_key: bool) -> (&Encoding, Vec<(String, Type)>) {
         let named = |column: &Column| (column.name.clone(), column.ty.clone());
         match is_key {
@@ -301,8 +304,8 @@ impl Source {
 }
 
 impl Column {
-    /// Returns a copy of the column in which each `DECIMAL` type has one more digit of precision,
-    /// to hold a carry.
+    /// Returns a copy of the column in which each `DECIMAL` type has one more digit of precision.
+    /// Rounding may need that digit, as when 9.9 becomes 10.0.
     pub(crate) fn with_carry(&self) -> Self {
         Self::new(&self.name, self.ty.with_carry(), self.role.clone())
     }
@@ -344,7 +347,8 @@ impl SourceWindow {
         }
     }
 
-    /// Returns the number of bytes that the window takes at the end of a key.
+    /// Returns the size in bytes of the window timestamps that end a serialised windowed key: 16
+    /// for a session window, and otherwise 8.
     #[doc(hidden)]
     pub fn bytes(self) -> usize {
         if self == Self::Session { 16 } else { 8 }

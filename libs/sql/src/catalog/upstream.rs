@@ -9,9 +9,9 @@ use crate::run::Environment;
 use crate::syntax::SourceKind;
 
 impl Catalog {
-    /// Returns the subtopologies of all queries whose output `query` reads, directly or indirectly,
-    /// the furthest upstream first. Queries that form a cycle with `query` are left out, since they
-    /// would wait for each other.
+    /// Returns the subtopologies that `query` must wait for, the furthest upstream first. They
+    /// belong to the queries whose output it reads, directly or indirectly. Queries in a cycle with
+    /// `query` are left out, to avoid a deadlock.
     #[doc(hidden)]
     pub fn upstream_of(&self, query: &PersistentQuery, service_id: &str) -> Vec<Stage> {
         let is_in_cycle = |writer: &PersistentQuery| {
@@ -30,7 +30,7 @@ impl Catalog {
     }
 
     /// Lists the subtopologies of all queries that feed `topic`, directly or through other queries.
-    /// Each comes with its query's id, and after those upstream of it.
+    /// Each is paired with its query's id. Upstream subtopologies come first.
     #[doc(hidden)]
     pub fn stages_before(&self, topic: &str, service_id: &str) -> Vec<(String, Stage)> {
         let mut all = Vec::new();
@@ -67,9 +67,9 @@ impl Catalog {
                 .any(|writer| disorders(writer) || self.upstream_queries(writer).into_iter().any(disorders))
     }
 
-    /// Tells whether a query must bypass its cache and emit every update of its table. It must if a
-    /// downstream query joins events with the table's rows as of each event's time. Returns false
-    /// if the user has set a cache size.
+    /// Tells whether a query must emit every update of its table, instead of merging updates in its
+    /// cache. A downstream stream-table join needs them all if it looks up rows as of each event's
+    /// time. An explicit cache size in the query's settings overrides this and gives false.
     #[doc(hidden)]
     pub fn needs_every_change(&self, query: &PersistentQuery) -> bool {
         let cache_keys = ["cache.max.bytes.buffering", "statestore.cache.max.bytes"];
@@ -86,6 +86,7 @@ impl Catalog {
                 .any(|writer| writer.id == query.id)
     }
 
+    /// Returns the persistent queries that write their results to `topic`.
     fn writers_of_topic<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a PersistentQuery> {
         self.queries().filter(move |query| query.writes_sink() && query.sink.topic == topic)
     }
@@ -111,16 +112,16 @@ impl Catalog {
 }
 
 impl PersistentQuery {
-    /// Tells whether a push query must wait for this persistent query to catch up. This concerns a
-    /// push query that joins a table fed by this query. It need not wait if this query is paused
-    /// and the push query's `settings` ask only for the table's current rows.
+    /// Tells whether a push query that joins this query's output table must wait for this query to
+    /// catch up. It must, unless this query is paused and the push query's `settings` join against
+    /// current rows rather than rows at the event's time.
     #[doc(hidden)]
     pub fn is_awaited_with(&self, settings: &Settings) -> bool {
         !(self.is_paused && settings.joins_current_rows())
     }
 
-    /// Builds the notice for a push query that is waiting for this persistent query. It says that
-    /// this query, which writes a joined table, is paused or behind.
+    /// Builds the message that tells a user why their push query is waiting: it joins a table
+    /// written by this persistent query, which is paused or behind.
     #[doc(hidden)]
     pub fn waiting_notice(&self) -> String {
         let id = &self.id;
@@ -136,8 +137,9 @@ impl PersistentQuery {
         }
     }
 
-    /// Returns the largest number of tasks with which the query still writes each sink partition in
-    /// time order, or `None` if it guarantees no order.
+    /// Returns how many parallel tasks the query may have while each output partition still gets
+    /// its records in timestamp order. `usize::MAX` means any number, and `None` that the order is
+    /// never guaranteed.
     fn ordered_tasks_max(&self) -> Option<usize> {
         let planned = self.partitions.iter().max().map(|count| *count as usize);
         match self.sink_order {

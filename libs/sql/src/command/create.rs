@@ -156,8 +156,9 @@ impl StatementValidator<'_> {
         self.request.cluster.topic(&source.topic).ok_or_else(missing)
     }
 
-    /// Creates the definition of the stream or table in a `CREATE` statement, with its topic and
-    /// formats but no columns yet.
+    /// Starts the definition of the stream or table in a `CREATE` statement, with its topic and
+    /// formats but no columns yet. For `CREATE … AS SELECT`, `parent` is the input from which it
+    /// inherits format options.
     fn empty_source(
         &self,
         create: &Create,
@@ -193,7 +194,9 @@ impl StatementValidator<'_> {
         Ok(())
     }
 
-    /// Builds the source of a `CREATE` without a query. Undeclared columns come from the registry.
+    /// Builds the stream or table that a `CREATE` statement without `AS SELECT` defines. If the key
+    /// or value has no declared columns, they are inferred from the schema registry where the
+    /// format allows.
     fn declared_source(&self, create: &Create) -> Result<Source> {
         let with = Properties(&create.properties);
         let format = |is_key| {
@@ -237,7 +240,8 @@ impl StatementValidator<'_> {
         Err(Error::invalid(message).at(create.name.span))
     }
 
-    /// Adds the key or value columns from the schema in the registry.
+    /// Adds key or value columns to the stream or table being created, taking them from its schema
+    /// in the registry.
     fn infer(&self, create: &Create, source: &mut Source, is_key: bool) -> Result<()> {
         let format = source.part(is_key).0.format;
         source.format_mut(is_key).is_wrapped = match is_key {
@@ -311,8 +315,8 @@ impl StatementValidator<'_> {
         Ok(sink)
     }
 
-    /// Returns the effect that creates the source's topic. If it exists, checks it against `WITH`
-    /// and returns `None`.
+    /// Plans the creation of the Kafka topic behind a new stream or table. Returns `None` if the
+    /// topic exists, but fails if its partition or replica count contradicts the `WITH` clause.
     fn create_topic_effect(
         &self,
         create: &Create,
@@ -435,8 +439,9 @@ impl StatementValidator<'_> {
         local_task(query.build(&Environment::default())?.topology, &query.settings, true).map(|_| query)
     }
 
-    /// Checks that `CREATE OR REPLACE` keeps a stream or table compatible with the queries that
-    /// read it. The new `query` then takes over the id and state of the query that it replaces.
+    /// Validates `CREATE OR REPLACE` of a stream or table: `new` must stay compatible with the
+    /// queries that read `old`. Then updates `query` to inherit the id and state of the query that
+    /// fills `old`.
     fn replace(&self, old: &Source, new: &Source, query: Option<&mut PersistentQuery>) -> Result<()> {
         let values = |source: &Source| source.part(false).1;
         let changes = [
@@ -481,8 +486,8 @@ impl StatementValidator<'_> {
 }
 
 /// Tells whether the key format `KAFKA` can encode these key columns: at most one, of a supported
-/// primitive type. A query over an undeclared topic may get that format implicitly. Its output
-/// topic keeps the format only if this check passes.
+/// primitive type. This decides whether a query's output can inherit that format from an input
+/// topic that has no declared stream or table.
 fn fits_kafka_format(keys: &[Column]) -> bool {
     keys.len() <= 1
         && keys.iter().all(|column| {
@@ -490,9 +495,9 @@ fn fits_kafka_format(keys: &[Column]) -> bool {
         })
 }
 
-/// Returns the topic of a `CREATE` statement: `KAFKA_TOPIC`, or by default a name derived from that
-/// of the stream or table that a query writes. Fails if there is none, or if it is not a valid
-/// topic name.
+/// Returns the Kafka topic of a `CREATE STREAM` or `CREATE TABLE`, from its `KAFKA_TOPIC` property.
+/// With `AS SELECT`, the default is the stream's or table's name after a configured prefix. Fails
+/// if the topic name is missing or invalid.
 pub(super) fn topic_name(create: &Create, settings: &Settings) -> Result<String> {
     let with = Properties(&create.properties);
     let name = match (with.text("KAFKA_TOPIC")?, &create.query) {

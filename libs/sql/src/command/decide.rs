@@ -97,8 +97,8 @@ impl Decision {
 }
 
 impl StatementValidator<'_> {
-    /// Builds the result of a validated statement that changes the catalogue. It holds `change` as
-    /// the next record for the command topic, and `message` for the user.
+    /// Builds the outcome of a valid statement that changes the catalogue: a record of `change` to
+    /// append to the command topic, and a `message` for the user.
     pub(super) fn decision(&self, change: Change, command_id: String, message: String) -> Decision {
         let command = Command {
             version: VERSION,
@@ -109,7 +109,8 @@ impl StatementValidator<'_> {
         Decision { command: Some(command), ..Decision::without_change(command_id, message) }
     }
 
-    /// Looks up a source, and fails if it is unknown or not of the given kind.
+    /// Looks up a stream or table in the SQL catalogue. Fails if it is unknown or not of the given
+    /// `kind`.
     fn find(&self, kind: SourceKind, name: &Name) -> Result<&Source> {
         let source = self.catalog.find(name)?;
         let other =
@@ -260,7 +261,8 @@ impl StatementValidator<'_> {
     }
 }
 
-/// Formats a command id from the entity type, the quoted name and the action.
+/// Builds the id of a statement in the command topic, in ksqlDB's form `entity/name/action`. The
+/// name is put in backquotes.
 pub(super) fn format_command_id(entity: &str, name: &Name, action: &str) -> String {
     format!("{entity}/`{}`/{action}", name.text)
 }

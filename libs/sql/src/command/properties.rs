@@ -48,6 +48,7 @@ impl Properties<'_> {
         Ok(())
     }
 
+    /// Finds a property of a `WITH` clause by name, ignoring case.
     fn find(&self, name: &str) -> Option<&Property> {
         self.0.iter().find(|property| property.key.text.eq_ignore_ascii_case(name))
     }
@@ -143,9 +144,9 @@ impl Properties<'_> {
         Format::named(text.trim()).map(Some).map_err(|error| self.locate(name, error))
     }
 
-    /// Reads the `WITH` properties of a key or value format, such as its delimiter and schema id,
-    /// but not the wrapping of single values. If `parent` has the same format, it supplies the
-    /// default delimiter and Protobuf message name.
+    /// Reads the options of the key's or value's `format` from the `WITH` clause, such as the
+    /// delimiter and schema id. `WRAP_SINGLE_VALUE` is not read here. The delimiter and Protobuf
+    /// message name are inherited from `parent` if it has the same format.
     pub(super) fn encoding(
         self,
         is_key: bool,
@@ -189,8 +190,9 @@ impl Properties<'_> {
         })
     }
 
-    /// Returns whether a single-column value is serialised inside a record, according to
-    /// `WRAP_SINGLE_VALUE` or the session's default. Returns `None` if neither specifies it.
+    /// Tells whether a single-column value is serialised wrapped, like `{"A": 1}`, rather than
+    /// bare, like `1`. `WRAP_SINGLE_VALUE` decides, or else the session's default. Returns `None`
+    /// if neither applies.
     pub(super) fn wrapping(
         self,
         format: Format,

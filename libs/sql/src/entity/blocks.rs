@@ -226,7 +226,8 @@ fn connector(entity: &Json) -> Vec<Block> {
     vec![key_value_lines(entity, columns), list(&entity["status"]["tasks"], tasks)]
 }
 
-/// Builds the table of the column names and types of a source or query.
+/// Builds a printable table of column names and types from `owner`, the JSON description of a
+/// stream, table or query.
 fn fields(owner: &Json) -> Block {
     let rows = items(&owner["fields"]).map(|field| {
         let role = match (field["type"].as_str(), field["headerKey"].as_str()) {
@@ -277,7 +278,8 @@ fn message(message: String) -> Vec<Block> {
     vec![table(&["Message"], message.lines().map(|line| vec![Cell::Text(line.to_owned())]))]
 }
 
-/// Builds a table from a JSON array, reading each column by its JSON pointer.
+/// Builds a table for display, with one row for each item of the JSON array `list`. Each of
+/// `columns` is a heading and the JSON pointer to its value within an item.
 fn list(list: &Json, columns: Columns) -> Block {
     let row = |item: &Json| {
         let cell = |pointer| item.pointer(pointer).map_or_else(|| Cell::Text(String::new()), cell);

@@ -13,9 +13,10 @@ use crate::{Error, Result, entity};
 
 const OFFSET_RESET: &str = "auto.offset.reset";
 
-/// A validated change of the SQL catalogue that is yet to be applied. The server first creates the
-/// new topics, commits the offsets of [`Self::pinned`] and writes the command. Once the queries
-/// have started or stopped accordingly, it deletes any dropped topics and subjects.
+/// A validated change of the SQL catalogue that is yet to be applied. To apply it, the server
+/// creates any new topics, commits a new query's start offsets (see [`Self::pinned`]) and writes to
+/// the command topic. It deletes dropped topics and subjects last, once the affected queries have
+/// started or stopped.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub decision: Decision,
@@ -27,8 +28,8 @@ pub struct Change {
 }
 
 impl<H: Host> Executor<'_, H> {
-    /// Finds the topics that a statement's query reads directly, without a declared stream or
-    /// table, and infers their columns.
+    /// Infers the columns of each topic that the statement's query reads directly, without a
+    /// declared stream or table.
     pub async fn undeclared(&self, statement: Option<&Statement>) -> Result<Vec<Found>, H::Error> {
         let (Some(query), mut all) = (statement.and_then(query_of), Vec::new()) else {
             return Ok(Vec::new());
@@ -116,9 +117,9 @@ impl<H: Host> Executor<'_, H> {
         Ok(change)
     }
 
-    /// Gathers what is needed to validate `statement`, and passes it to `plan`. That is the
-    /// catalogue `known` extended with the `undeclared` topics, and a `Request` with fresh metadata
-    /// of the topics that the statement names.
+    /// Calls `plan` with the catalogue and the fresh topic metadata needed to validate `statement`.
+    /// The catalogue is `known` plus `undeclared`, the topics that the statement reads without
+    /// their having been declared as streams or tables.
     pub(super) async fn with_request<T>(
         &self,
         known: &Catalog,
@@ -151,10 +152,10 @@ impl<H: Host> Executor<'_, H> {
 }
 
 impl Change {
-    /// Returns the persistent query that this change starts and its source streams' topics, if the
-    /// query reads from `latest`. The caller must commit these topics' current end offsets for the
-    /// query's group. Otherwise the query would miss records that arrive before its group has
-    /// formed, or before its first commit.
+    /// Returns the persistent query that this change starts, with the stream topics whose start
+    /// offsets must be fixed now. This applies only if the query reads from `latest`. The caller
+    /// must commit those topics' current end offsets for the query's group, or it could miss
+    /// records that arrive before its first commit.
     pub fn pinned(&self) -> Option<(&PersistentQuery, Vec<String>)> {
         let query =
             self.started.as_ref().filter(|query| query.settings.get(OFFSET_RESET) != Some("earliest"))?;
@@ -167,8 +168,8 @@ impl Change {
         (!topics.is_empty()).then_some((query, topics))
     }
 
-    /// Builds the statement's response: its status with any warnings, or only a warning if a
-    /// `CREATE` changed nothing.
+    /// Builds the JSON response to a statement that changes the catalogue: the command's status and
+    /// any warnings. A `CREATE` that changed nothing gets only a warning.
     pub fn entity(&self, sequence_number: i64) -> Json {
         if self.is_creation && self.decision.command.is_none() {
             return entity::warning(&self.decision.message);

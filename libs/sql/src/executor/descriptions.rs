@@ -32,8 +32,9 @@ impl<H: Host> Executor<'_, H> {
         Ok(json!({"@type": "source_descriptions", "sourceDescriptions": descriptions}))
     }
 
-    /// Builds a source's description, including its queries only if the caller may describe the
-    /// cluster.
+    /// Builds the `DESCRIBE` result for a stream or table. The queries that read or write it are
+    /// listed only if the caller has Describe permission on the cluster, since their text names
+    /// other topics.
     async fn source_description(&self, source: &Source, extended: bool) -> Result<Json, H::Error> {
         // The texts of queries name other topics.
         let sees_queries = self.host.need(Permission::DescribeCluster).await.is_ok();

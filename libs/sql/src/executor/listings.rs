@@ -81,7 +81,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(json!({"@type": "queries", "queries": Json::from_iter(listed)}))
     }
 
-    /// Returns a query's state as `RUNNING`, `PAUSED`, `ERROR` or, without a server, `UNKNOWN`.
+    /// Returns a persistent query's state as `RUNNING`, `PAUSED` or `ERROR`. It is `UNKNOWN` if no
+    /// SQL server reports the query's status.
     pub(super) fn state(&self, query: &PersistentQuery) -> &'static str {
         match self.host.status(query) {
             _ if query.is_paused => "PAUSED",

@@ -16,9 +16,9 @@ const OPTIONS: Options = Options { memory_bytes_max: 16 << 20, now_ms: 0, seed: 
 /// The references to a table from the system tables that are always empty.
 const EMPTY_REFERENCES: [&str; 4] = ["conrelid", "confrelid", "indrelid", "prrelid"];
 
-/// Returns the `tables` whose columns a query of a system view, such as `pg_attribute`, may need.
-/// Tables that the query's conditions exclude are left out, since listing a topic's columns means
-/// sampling its records. Call it when that view is the next relation of `query` to be resolved.
+/// Narrows `tables` to those that can match a query of a system view such as `pg_attribute`. This
+/// saves work, since listing a topic's columns means sampling its records. The view must be the
+/// next unresolved relation of `query`.
 pub(super) fn needed_tables<'a, 't>(query: &Bounded, tables: &'a [Table<'t>]) -> Vec<&'a Table<'t>> {
     let mut needed = Vec::from_iter(tables);
     for block in &query.select.blocks {
@@ -99,10 +99,10 @@ fn is_column(expr: &Expr, relation: &Relation, name: &str) -> bool {
     expr.is_named(name) && source.as_ref().is_none_or(|qualifier| qualifier == relation.qualifier())
 }
 
-/// Evaluates a query's `condition` on a system view, to find out which of `tables` can match. The
-/// first result is for a row of NULLs, and one for each table follows. `names` are the view's
-/// columns for a table's id, name and schema. Returns `None` if the condition cannot be evaluated
-/// from these columns alone.
+/// Finds which of `tables` satisfy `condition`, a filter on a system view that describes tables.
+/// Element 0 of the result is for an all-NULL row, as an outer join produces, and one element per
+/// table follows. `names` are the view's columns for a table's id, name and schema. Returns `None`
+/// if those columns alone cannot decide the condition.
 fn evaluate_on_tables(
     query: &Bounded,
     relation: &Relation,

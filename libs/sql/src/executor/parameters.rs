@@ -62,8 +62,8 @@ impl<H: Host> Executor<'_, H> {
     }
 }
 
-/// Rewrites a push query as a bounded one without its streaming clauses, so that the types of its
-/// parameters can be inferred.
+/// Rewrites a push query as an ordinary one-off `SELECT`, so that its parameters' types can be
+/// inferred. Streaming clauses such as `EMIT` and `WINDOW` are removed.
 fn as_bounded(query: &Query) -> Select {
     let mut query = Query { emit: None, window: None, partition_by: Vec::new(), ..query.clone() };
     query.joins.iter_mut().for_each(|join| join.within = None);

@@ -60,7 +60,7 @@ impl Session {
     }
 
     /// Executes a statement that concerns only the session, such as `SET` or `DEFINE`, and returns
-    /// its response entities. Returns `None` for any other statement.
+    /// the JSON objects of its response. Returns `None` for any other statement.
     pub fn apply(&mut self, parsed: &Parsed) -> Result<Option<Vec<Json>>> {
         match parsed.statement() {
             Some(Statement::Set { key, value }) => self.settings.set(key, value)?,

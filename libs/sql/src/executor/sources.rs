@@ -17,7 +17,8 @@ use crate::topics::{self, is_internal};
 use crate::values::SessionZone;
 use crate::{Error, Result, Type, Value};
 
-/// The stream, table or undeclared topic that a name resolves to.
+/// The data source that a name in a query refers to: a stream, a table, or a plain topic whose
+/// columns are inferred.
 #[derive(Clone, Debug)]
 pub struct Found {
     pub source: Source,
@@ -28,8 +29,8 @@ pub struct Found {
     pub keeper: Option<Box<PersistentQuery>>,
 }
 
-/// A `SELECT` that runs to completion rather than streaming, together with the relations that its
-/// names resolved to.
+/// A `SELECT` that runs to completion rather than streaming, with the streams, tables and other
+/// relations that it reads already looked up.
 #[derive(Clone, Debug)]
 pub struct Bounded {
     pub select: Select,
@@ -50,8 +51,9 @@ pub enum Relation {
 }
 
 impl<H: Host> Executor<'_, H> {
-    /// Prepares a `SELECT` that ends by itself: resolves the relations that it names, and checks
-    /// that the caller may read their topics.
+    /// Prepares a bounded `SELECT`, which reads existing data and then finishes, unlike a push
+    /// query. Resolves the relations that it names, and checks that the caller may read their
+    /// topics.
     pub async fn bounded(&self, select: &Select) -> Result<Bounded, H::Error> {
         let mut facts = self.session.facts.clone();
         facts.user = self.host.user().unwrap_or(facts.user);
@@ -207,8 +209,9 @@ impl Bounded {
         Ok(plan)
     }
 
-    /// Returns the names and types of the query's result columns. In ksqlDB's dialect, a query on a
-    /// system view gets lower-case names, which PostgreSQL's clients expect.
+    /// Returns the names and types of the query's result columns. For a system view the names are
+    /// lower-cased even in ksqlDB's upper-case dialect, because PostgreSQL clients look them up in
+    /// lower case.
     pub fn columns(&self, plan: &Plan) -> Vec<(String, Type)> {
         // Clients of PostgreSQL look for the columns of its views in lower case.
         let is_view = self.select.dialect() == Dialect::Ksql
@@ -219,8 +222,8 @@ impl Bounded {
             .collect()
     }
 
-    /// Builds the query, in ksqlDB's dialect, that fetches rows from the state stores of `table`.
-    /// It carries those of this query's conditions that can narrow the fetch.
+    /// Builds the pull query that fetches this query's input rows from the state stores of `table`.
+    /// `WHERE` conditions are pushed down into it if they mean the same in ksqlDB's dialect.
     pub fn lookup(&self, table: &Source) -> Query {
         use ExprKind::{Between, Cast, Column, Compare, In, Literal, Or};
         let only = self.select.as_query().filter(|query| query.joins.is_empty());
@@ -264,10 +267,10 @@ impl Bounded {
             .collect()
     }
 
-    /// Fails the query if values became NULL because they did not fit their columns. Only
-    /// PostgreSQL's dialect has this check, since its drivers would not show a warning. If
-    /// `ksql.fail.on.deserialization.error` is false the check is off; if true, unreadable records
-    /// fail the query too.
+    /// Fails a query in PostgreSQL's dialect if it lost data while decoding, since PostgreSQL
+    /// drivers would not show a warning. By default, only values that became NULL for not fitting
+    /// their columns count. `ksql.fail.on.deserialization.error=true` adds unreadable records, and
+    /// `false` turns the check off.
     pub fn check(&self, plan: &Plan) -> Result<()> {
         let report = plan.report();
         let has_lost = self
@@ -291,8 +294,8 @@ impl Relation {
         }
     }
 
-    /// Returns the stream, table or topic that this relation reads, or `None` if its rows are
-    /// already in memory.
+    /// Returns the stream, table or topic that this SQL relation reads from Kafka, or `None` if its
+    /// rows are already in memory.
     pub fn found(&self) -> Option<&Found> {
         if let Self::Records(found) = self { Some(found) } else { None }
     }

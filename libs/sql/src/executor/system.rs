@@ -36,7 +36,8 @@ pub(super) struct Table<'a> {
 type ViewRow = Vec<(&'static str, Value)>;
 
 impl<H: Host> Executor<'_, H> {
-    /// Lists the streams, tables and undeclared non-internal topics that the system views show.
+    /// Lists everything that system views such as `information_schema` show as a table: the
+    /// declared streams and tables, and the other topics that are not internal.
     pub(super) async fn tables(&self) -> Result<Vec<Table<'_>>, H::Error> {
         let (mut tables, catalog) = (Vec::new(), self.host.catalog());
         for kind in [SourceKind::Stream, SourceKind::Table] {
@@ -56,8 +57,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(tables)
     }
 
-    /// Builds the columns and rows of a system view, such as `pg_tables`. `view` must be the first
-    /// of the relations in `query` that is not resolved yet.
+    /// Builds the columns and rows of a system view, such as `pg_tables`, for `query`. The query's
+    /// relations must be resolved in order, with `view` being the next.
     pub(super) async fn system_table(
         &self,
         view: View,
@@ -89,8 +90,8 @@ impl<H: Host> Executor<'_, H> {
         Ok(view.relation(&rows, self.session.dialect))
     }
 
-    /// Builds a system view row for each column of the tables. A topic whose columns cannot be
-    /// inferred gives a notice instead.
+    /// Builds the rows of the system view that lists the columns of `tables`. If a topic's columns
+    /// cannot be inferred, it is skipped, and a notice for the user is added to `query`.
     async fn column_rows(
         &self,
         tables: Vec<&Table<'_>>,

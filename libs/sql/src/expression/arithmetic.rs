@@ -178,7 +178,7 @@ fn divide(left: &BigDecimal, right: &BigDecimal, scale: i64) -> BigDecimal {
 }
 
 /// Divides two decimals, choosing the result's scale as PostgreSQL does. The result has at least 16
-/// significant digits, and its scale is computed in groups of four digits.
+/// significant digits; the scale is derived in base 10,000, as in PostgreSQL's `numeric`.
 pub(crate) fn quotient(left: &BigDecimal, right: &BigDecimal) -> BigDecimal {
     let [(left_weight, left_group), (right_weight, right_group)] = [left, right].map(|number| {
         let weight = if number.is_zero() {
@@ -203,7 +203,8 @@ fn division_by_zero() -> ValueResult {
     Err(EvaluationError("division by zero".into(), state::DIVISION_BY_ZERO))
 }
 
-/// Negates a number. Integer overflow is an error.
+/// Negates a SQL number, and fails on integer overflow. `is_standard` selects standard SQL's
+/// treatment of a NULL operand rather than ksqlDB's.
 pub(super) fn negate(value: &Value, is_standard: bool) -> ValueResult {
     match value {
         Value::Int32(i32::MIN) | Value::Int64(i64::MIN) => Err(out_of_range()),
@@ -215,7 +216,8 @@ pub(super) fn negate(value: &Value, is_standard: bool) -> ValueResult {
     }
 }
 
-/// Returns the outcome for a NULL operand: NULL by the standard rules, and a failure by ksqlDB's.
+/// Returns the result of arithmetic on a NULL operand: NULL in standard SQL (`is_standard`), and
+/// otherwise an error, as in ksqlDB.
 fn null_operand_result(is_standard: bool) -> ValueResult {
     if is_standard { Ok(Value::Null) } else { fail("an operand is NULL") }
 }

@@ -37,6 +37,8 @@ pub(super) fn check(from: Option<&Type>, to: &Type) -> Result<()> {
     }
 }
 
+/// Tells whether SQL's `CAST` is allowed from the type `from` to the type `to`. The cast may still
+/// fail for a particular value.
 fn can_cast(from: &Type, to: &Type) -> bool {
     match (from.base(), to.base()) {
         _ if to.is(Label::Json) => true,
@@ -88,8 +90,8 @@ pub(super) fn cast(value: &Value, from: &Type, to: &Type) -> ValueResult {
     })
 }
 
-/// Fails if [`cast`] would turn a number, at any depth of `value`, into an integer of a type that
-/// cannot hold it.
+/// Fails if casting `value` with [`cast`] would overflow an integer type, including in nested
+/// values.
 pub(super) fn check_range(value: &Value, from: &Type, to: &Type) -> Result<(), EvaluationError> {
     let checked = convert(value, from, to, &|value, from, to| {
         if from.is_number()
@@ -129,7 +131,8 @@ pub(super) fn assign(value: Value, from: &Type, to: &Type) -> Option<Value> {
     convert(&value, from, to, &|value, _, to| coerce(value.clone(), to).map_or_else(|| fail(""), Ok)).ok()
 }
 
-/// Converts arrays, maps and structs recursively, calling `leaf` for all other values.
+/// Casts `value` from one SQL type to another. Arrays, maps and structs are cast element by
+/// element, and `leaf` casts all other values.
 fn convert(
     value: &Value,
     from: &Type,
@@ -253,8 +256,8 @@ pub fn coerce(value: Value, to: &Type) -> Option<Value> {
     }
 }
 
-/// Tells whether a value fails to fit `ty` only because a decimal in it needs one more digit, as
-/// when 9.9 is rounded to 10.
+/// Tells whether `value` would fit the type `ty` if its decimals could have one more digit.
+/// Rounding causes such an overflow, as when 9.9 becomes 10.
 pub(crate) fn has_carry(value: &Value, ty: &Type) -> bool {
     coerce(value.clone(), ty).is_none() && coerce(value.clone(), &ty.with_carry()).is_some()
 }
@@ -264,7 +267,8 @@ pub(crate) fn trim(text: &str) -> &str {
     text.trim_matches(|letter| letter <= ' ')
 }
 
-/// Parses `text` as a value of a primitive type. Returns `None` unless it fits exactly.
+/// Parses `text` as a value of the SQL type `to`, for a cast from a string. Returns `None` if the
+/// text is malformed or out of range, or if `to` is an array, map or struct.
 pub(crate) fn parse(text: &str, to: &Type) -> Option<Value> {
     let trimmed = trim(text);
     Some(match *to.base() {

@@ -61,8 +61,9 @@ pub(crate) fn standard_type(left: &Type, right: &Type) -> Option<Type> {
     }
 }
 
-/// Merges two struct types: the fields of `later`, then those that only `earlier` has. For a field
-/// in both, `merge` chooses the type, given the earlier type and the field's index in `later`.
+/// Builds a struct type with the fields of `later`, followed by those found only in `earlier`. A
+/// shared field gets the type `merge(type_in_earlier, index_in_later)`. Returns `None` if `merge`
+/// does.
 fn merge_fields(
     earlier: &[(String, Type)],
     later: &[(String, Type)],
@@ -78,9 +79,9 @@ fn merge_fields(
     Some(Type::Struct(fields))
 }
 
-/// Converts expressions to their common type, which it also returns. The first sets the type, and
-/// later literals adapt to it: a string is parsed as a number, and a number is formatted as a
-/// string.
+/// Casts expressions to a common SQL type, and returns them with that type. Literals adapt to the
+/// type of the earlier expressions: in `1, '2'` the string becomes a number, and in `'1', 2` the
+/// number becomes a string.
 pub(super) fn unify(nodes: Vec<Node>) -> Result<(Vec<Node>, Option<Type>)> {
     let mut common: Option<Type> = None;
     for node in &nodes {
@@ -97,7 +98,7 @@ pub(super) fn unify(nodes: Vec<Node>) -> Result<(Vec<Node>, Option<Type>)> {
     Ok((nodes.into_iter().map(convert).collect::<Result<_>>()?, common))
 }
 
-/// Builds the error for a node that has no common type with `ty`.
+/// Builds the error for the SQL expression `node`, whose type cannot be unified with `ty`.
 fn mismatch(ty: &Type, node: &Node) -> Error {
     match node.as_text() {
         Some(text) => Error::invalid(format!("{} is no {ty:#}.", quoted_text(text))),
@@ -107,7 +108,8 @@ fn mismatch(ty: &Type, node: &Node) -> Error {
     }
 }
 
-/// Widens the type `common` so that it also holds the value of `node`.
+/// Returns a SQL type that can hold both values of type `common` and the value of the expression
+/// `node`, or `None` if there is no such type.
 fn widen_for_node(common: &Type, node: &Node) -> Option<Type> {
     let Some(ty) = node.ty.as_ref().filter(|_| !node.as_constant().is_some_and(Value::is_null)) else {
         return Some(common.clone());
@@ -166,10 +168,9 @@ pub(super) fn parse_literal(text: &str, ty: &Type) -> Result<Node> {
     literal(text, own.as_ref().unwrap_or(ty))
 }
 
-/// Converts the alternative results of a construct such as `CASE` to one type. `of` names the
-/// construct in errors. With `is_standard` the types are widened, and otherwise they must be
-/// identical, as in ksqlDB. Unlike in [`unify`], a literal is never reinterpreted as another kind
-/// of value.
+/// Gives the branches of a construct such as `CASE` one common type. Standard SQL (`is_standard`)
+/// widens differing types, whereas ksqlDB requires identical ones. `of` names the construct in
+/// errors. Unlike [`unify`], it never reinterprets a literal, such as a string as a number.
 pub(super) fn unify_results(
     nodes: Vec<Node>,
     is_standard: bool,

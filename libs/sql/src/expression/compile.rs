@@ -23,6 +23,7 @@ pub(crate) struct Compiler<'a> {
 }
 
 impl<'a> Compiler<'a> {
+    /// Creates a compiler for SQL expressions that may refer to the columns in `scope`.
     pub(crate) fn new(scope: &'a Scope) -> Self {
         let columns = scope.columns().iter().enumerate();
         let computed =
@@ -30,8 +31,8 @@ impl<'a> Compiler<'a> {
         Compiler { scope, variables: Vec::new(), columns: BTreeSet::new(), computed }
     }
 
-    /// Compiles `expr` in `scope`. It qualifies the column names, then calls `root` to build the
-    /// root node.
+    /// Compiles `expr` against the columns of `scope`. The callback `root` does the translation,
+    /// and is given a new compiler and `expr` with its column names qualified.
     pub(crate) fn run(
         scope: &'a Scope,
         expr: &Expr,
@@ -53,8 +54,9 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// Returns the type that this query uses for `ty`. A bounded query uses `ty` unchanged. A
-    /// streaming query uses the base type, in which times have no zone and JSON is a string.
+    /// Reduces `ty` to a type that this kind of query supports. In a streaming query, times lose
+    /// their zone and JSON becomes a string. A bounded query, which reads a finite input, keeps
+    /// `ty` unchanged.
     pub(crate) fn effective_type(&self, ty: &Type) -> Type {
         if self.is_standard() { ty } else { ty.base() }.clone()
     }
@@ -159,9 +161,9 @@ impl<'a> Compiler<'a> {
         Node { operation: Operation::Column(index), ty: Some(ty), times: times.cloned().map(Box::new) }
     }
 
-    /// Builds the expression node that accesses a field or an element. The scope counts the uses of
-    /// whole JSON objects, since only those need the original JSON to be kept. An access that takes
-    /// just a plain value from an object column is subtracted from that count.
+    /// Builds the expression node that accesses a field or an element. If the access extracts only
+    /// a plain value from a JSON object column, it is not counted as a use of the whole object.
+    /// Only whole-object uses require the query to keep the original JSON.
     fn access_node(&self, operation: Operation, ty: Type) -> Node {
         let bases = || std::iter::successors(operation.base(), |node| node.operation.base());
         let is_of_column = bases().last().is_some_and(|root| matches!(root.operation, Operation::Column(_)));
@@ -172,8 +174,8 @@ impl<'a> Compiler<'a> {
         Node::new(operation, ty)
     }
 
-    /// Compiles the placeholder `$number` while parameter types are being inferred. Otherwise
-    /// fails, since the parameter has no value.
+    /// Compiles a prepared statement's unbound placeholder, such as `$1`. This is allowed only
+    /// while inferring parameter types, and is an error otherwise.
     fn parameter(&self, number: usize, expr: &Expr) -> Result<Node> {
         self.scope
             .parameters
@@ -261,8 +263,8 @@ impl<'a> Compiler<'a> {
         self.calculation(operator, operands)
     }
 
-    /// Builds an arithmetic node from compiled operands, or a function call if they are times or
-    /// intervals.
+    /// Builds the expression node that applies `operator` to two compiled operands. Arithmetic on
+    /// times or intervals becomes a call of the built-in function for that operator.
     fn calculation(&mut self, operator: Arithmetic, mut operands: [Node; 2]) -> Result<Node> {
         let are_texts = operator == Arithmetic::Subtract
             && operands.iter().all(|operand| operand.ty == Some(Type::String));
@@ -281,8 +283,9 @@ impl<'a> Compiler<'a> {
         arithmetic::compile(operator, operands, self.scope.rules)
     }
 
-    /// Converts string literals to the type of a number or boolean among `nodes`. Applies only to
-    /// PostgreSQL's dialect, where a quoted literal has no type of its own.
+    /// Gives quoted literals the type of the first number or boolean among the operands `nodes`, so
+    /// that `1 = '1'` compares numbers. Applies only to PostgreSQL's dialect, where a quoted
+    /// literal has no type of its own.
     pub(crate) fn type_literals(&self, nodes: Vec<&mut Node>) -> Result<()> {
         let ty =
             nodes.iter().filter_map(|node| node.ty.clone()).find(|ty| ty.is_number() || *ty == Type::Boolean);
@@ -294,8 +297,8 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
-    /// Compiles the concatenation of `parts`, as in `a || b`. Unless standard SQL's rules apply, it
-    /// becomes a call of `CONCAT`.
+    /// Compiles the concatenation of `parts`, as in `a || b`. In ksqlDB's dialect it becomes a call
+    /// of `CONCAT`; otherwise it is standard SQL's operator.
     fn concat(&mut self, parts: &[Expr]) -> Result<Node> {
         if !self.is_standard() {
             return functions::compile_call(self, &Name::new("CONCAT"), parts, false);

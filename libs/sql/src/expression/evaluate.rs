@@ -102,8 +102,7 @@ impl Node {
         self.ty.as_ref().map_or("NULL".to_owned(), |ty| format!("{ty:#}"))
     }
 
-    /// Returns whether the node's type is the special type that `label` names, such as JSON or an
-    /// interval.
+    /// Tells whether this expression has the special SQL type `label`, such as JSON or an interval.
     pub(crate) fn is(&self, label: Label) -> bool {
         self.ty.as_ref().is_some_and(|ty| ty.is(label))
     }
@@ -190,19 +189,22 @@ impl Node {
         made.map(Cow::Owned)
     }
 
-    /// Evaluates the node, giving NULL on an error. ksqlDB evaluates the parts of a constructor
-    /// this way, so that an error in one does not affect the others.
+    /// Evaluates the expression, giving NULL on an error. ksqlDB evaluates each element of a
+    /// constructor such as `ARRAY[a, b]` this way, so that one error does not affect the other
+    /// elements.
     pub(crate) fn evaluate_or_null<'a>(&'a self, frame: &Frame<'a>, context: &mut Context) -> Cow<'a, Value> {
         or_null(self.evaluate(frame, context), context)
     }
 
-    /// Evaluates `value` and casts the result to this node's type.
+    /// Evaluates `value` and casts the result to this node's type. `is_standard` selects standard
+    /// SQL's casting rules instead of ksqlDB's.
     fn cast(&self, value: &Node, is_standard: bool, frame: &Frame<'_>, context: &mut Context) -> ValueResult {
         self.cast_value(value, &*value.evaluate(frame, context)?, is_standard, context)
     }
 
-    /// Evaluates `value` and converts the result implicitly to this node's type. If rounding gave a
-    /// decimal an extra leading digit, as from 9.9 to 10.0, the precision is widened to keep it.
+    /// Evaluates the operand `value` and implicitly casts the result to this node's type. A decimal
+    /// that has gained a digit by rounding, as 9.9 does in becoming 10.0, gets a wider precision
+    /// instead of overflowing.
     fn convert(&self, value: &Node, frame: &Frame<'_>, context: &mut Context) -> ValueResult {
         let evaluated = value.evaluate(frame, context)?;
         match (self.cast_value(value, &evaluated, false, context), &value.ty, &self.ty) {
@@ -213,8 +215,8 @@ impl Node {
         }
     }
 
-    /// Casts `evaluated` to this node's type. `value` is the operand that produced it, and gives
-    /// the type to cast from.
+    /// Casts `evaluated`, the result of the operand expression `value`, to this node's type.
+    /// `is_standard` selects standard SQL's cast rules instead of ksqlDB's.
     fn cast_value(
         &self,
         value: &Node,
@@ -244,7 +246,9 @@ impl Node {
         context.keep(Cow::Owned(cast))
     }
 
-    /// Concatenates strings or bytes. In ksqlDB, as in Java, `+` appends NULL as the text "null".
+    /// Evaluates `parts` and concatenates the strings or bytes. With `is_standard`, a NULL part
+    /// makes the result NULL. Otherwise it is appended as the text "null", as by `+` in ksqlDB and
+    /// Java.
     fn concat(
         &self,
         parts: &[Node],
@@ -311,8 +315,8 @@ fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Cont
     }))
 }
 
-/// Evaluates `map->name`, preferring the key with exactly that name. A name in upper case, as an
-/// unquoted one is, also matches a key in another case.
+/// Evaluates the SQL map lookup `map->name`. If no key equals `name`, a key whose upper-case form
+/// equals it is used, since unquoted SQL names are upper-cased.
 fn entry<'a>(map: &'a Node, name: &str, frame: &Frame<'a>, context: &mut Context) -> CowResult<'a> {
     Ok(select_nested(map.evaluate(frame, context)?, |map| {
         let Value::Map(entries) = map else { return None };
@@ -338,8 +342,8 @@ fn subscript<'a>([base, key]: &'a [Node; 2], frame: &Frame<'a>, context: &mut Co
     }))
 }
 
-/// Evaluates a SQL `CASE`. It finds the first of `conditions` that `subject` satisfies, and returns
-/// the value of the corresponding entry of `results`. An extra last entry in `results` is the
+/// Evaluates a SQL `CASE`. `subject` is tested against the `WHEN` clauses in `conditions`, and the
+/// first match selects its `THEN` value from `results`. An extra last entry in `results` is the
 /// `ELSE` value.
 fn case<'a>(
     subject: &Node,
@@ -359,7 +363,8 @@ fn case<'a>(
         .map_or(Ok(Cow::Borrowed(&NULL)), |otherwise| otherwise.evaluate(frame, context))
 }
 
-/// Evaluates all nodes, giving NULL for one that fails.
+/// Evaluates each expression in `nodes`, giving NULL for any that fails. The call itself fails only
+/// if the values exceed the memory limit, `MAX_EVALUATION_BYTES`.
 fn evaluate_all(
     nodes: &[Node],
     frame: &Frame<'_>,

@@ -13,13 +13,13 @@ use crate::{Error, Result, Type, Value};
 /// A subquery in an expression, evaluated as a function of the values that it reads from its
 /// enclosing queries.
 pub(crate) trait Subquery: Debug + Send + Sync + RefUnwindSafe {
-    /// Type-checks the subquery's use, converting `arguments` in place where needed, and returns
-    /// the type of its result.
+    /// Type-checks the subquery against `arguments`, the expressions that the enclosing query
+    /// passes to it, and converts them in place where needed. Returns the subquery's result type.
     fn bind(&self, arguments: &mut Vec<Node>) -> Result<Type>;
 
-    /// Returns the date or timestamp type implied by the values of the subquery's result. For
-    /// example, it is `TIMESTAMP` for strings that hold timestamps. Returns `None` if there is no
-    /// such type; see `times.rs`.
+    /// Returns the date or timestamp type that the subquery's values represent, whatever their
+    /// declared type. For example, it is `TIMESTAMP` for strings that hold timestamps. Returns
+    /// `None` if no such type is implied.
     fn times(&self) -> Option<&Type>;
 
     /// Runs the subquery and returns its result. `arguments` are the values that it takes from the

@@ -44,9 +44,9 @@ impl Like {
     }
 }
 
-/// Returns the text after the first match of `run`, a piece of a `LIKE` pattern between `%` signs.
-/// Checks for cancellation, since the search costs up to the product of the two lengths and can
-/// take hours.
+/// Returns the text after the first match of `run`, a piece of a `LIKE` pattern between `%` signs,
+/// in which `None` stands for `_`. Checks for cancellation, since this quadratic search can take
+/// hours on huge inputs.
 fn after_first_match<'a>(
     run: &[Option<char>],
     text: &'a str,

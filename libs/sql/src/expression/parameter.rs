@@ -31,8 +31,8 @@ impl Parameters {
         self.types.iter().map(|ty| ty.get().cloned()).collect()
     }
 
-    /// Gives the type `STRING` to the untyped parameter that was compiled most recently. Returns
-    /// false if there is none.
+    /// Defaults a SQL parameter such as `$1` to `STRING` when its type cannot be inferred. Applies
+    /// to the last untyped parameter that the compiler met. Returns false if there is none.
     pub(crate) fn assume_text(&self) -> bool {
         let latest = self.types.get(self.latest_unknown.load(Ordering::Relaxed));
         latest.is_some_and(|ty| ty.set(Type::String).is_ok())
@@ -56,8 +56,8 @@ impl Node {
         self.ty.is_none() && matches!(self.operation, Operation::Parameter(..))
     }
 
-    /// Infers `ty` as the type of a `$n` parameter that has none yet. Does nothing for any other
-    /// node.
+    /// Gives the type `ty` to a statement parameter, such as `$1`, whose type is not yet known.
+    /// Does nothing for any other expression.
     pub(crate) fn expect(&self, ty: &Type) {
         if let Operation::Parameter(parameters, position) = &self.operation {
             let is_decimal = matches!(ty, Type::Decimal { .. });

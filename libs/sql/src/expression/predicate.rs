@@ -38,8 +38,7 @@ pub(crate) enum Predicate {
     Quantified(Node, Test, bool),
 }
 
-/// A compiled SQL comparison without its left operand, such as `> 5`: the operator, the right
-/// operand and the method of comparing.
+/// A compiled SQL comparison without its left operand, such as `> 5`.
 #[derive(Debug)]
 pub(crate) struct Test {
     operator: Comparison,
@@ -122,7 +121,8 @@ impl Compiler<'_> {
         self.tests(value, &[(Comparison::GreaterOrEqual, low), (Comparison::LessOrEqual, high)])
     }
 
-    /// Compiles the predicate that `left` satisfies every comparison in `rights`.
+    /// Compiles a predicate that compares `left` with each expression in `rights`, and holds if all
+    /// comparisons do, as in `x >= a AND x <= b`.
     fn tests(&mut self, left: &Expr, rights: &[(Comparison, &Expr)]) -> Result<Node> {
         let (subject, mut tests) = (self.node(left)?, Vec::new());
         for (operator, right) in rights {
@@ -131,8 +131,8 @@ impl Compiler<'_> {
         self.predicate(Predicate::Compare(subject, tests))
     }
 
-    /// Compiles the operator and right operand of the comparison `left operator right`. `subject`
-    /// is `left`, already compiled.
+    /// Compiles a comparison as a test to apply to its left operand, such as the `> 5` of `x > 5`.
+    /// `subject` is the compiled form of `left`.
     pub(super) fn test(
         &mut self,
         left: &Expr,
@@ -159,7 +159,8 @@ impl Compiler<'_> {
         }
     }
 
-    /// Compiles the right side of a comparison. A literal takes the type of the left side.
+    /// Compiles the right side of a comparison, converting a literal to the left side's type.
+    /// `subject` is the compiled form of `left`.
     pub(super) fn right_operand(&mut self, left: &Expr, subject: &Node, right: &Expr) -> Result<Node> {
         let node = self.node(right)?;
         let is_time_column = is_time_column(left) || subject.is_epoch_ms();
@@ -194,7 +195,8 @@ impl Compiler<'_> {
         node.map_err(|error| error.at(right.span))
     }
 
-    /// Parses a time or a number into a `BIGINT` constant of epoch milliseconds.
+    /// Compiles a string literal to a `BIGINT` constant of epoch milliseconds. `text` is a
+    /// timestamp such as `2020-05-26T23:59:58`, or the number itself.
     fn epoch_ms(&self, text: &str) -> Result<Node> {
         let time = match self.is_standard() {
             // Eight digits are a number here, not a date.
@@ -253,7 +255,8 @@ impl Compiler<'_> {
         self.quantified_node(value, operator, is_all, array)
     }
 
-    /// Builds the `ANY` or `ALL` predicate from a compiled value and array.
+    /// Builds a comparison with an array's elements, such as `value > ANY (array)`. It uses `ALL`
+    /// instead of `ANY` if `is_all`.
     fn quantified_node(&self, value: Node, operator: Comparison, is_all: bool, array: Node) -> Result<Node> {
         let Some(Type::Array(ty)) = &array.ty else {
             return Err(Error::invalid(format!(
@@ -290,7 +293,8 @@ fn timestamp_literal(expr: &Expr) -> Option<(&str, ParsedDateTime, &Type)> {
     (to.is(Label::Zoned) || *to == Type::Timestamp && !written.has_zone()).then_some((&**text, written, to))
 }
 
-/// Parses a string to nanoseconds since 1970, in `zone` unless it names one.
+/// Parses a date-time string to nanoseconds since the Unix epoch. `zone` applies if the string has
+/// no time zone of its own.
 fn instant_in(value: &Value, zone: &SessionZone) -> Option<i128> {
     Some(ParsedDateTime::parse(value.as_str()?)?.instant_ns(zone))
 }
@@ -398,15 +402,15 @@ impl Test {
         Ok(Test { operator, right, order })
     }
 
-    /// Builds a test that passes when `condition` is true. A `Test` holds only a comparison's
-    /// operator and right side, here `= condition`, so the caller must supply TRUE as the left
-    /// side.
+    /// Builds the test for a branch of a `CASE` without an operand. The test is `= condition`, so
+    /// the caller must apply it to TRUE, as in `CASE TRUE WHEN condition`.
     pub(super) fn is_true(condition: Node) -> Test {
         Test { operator: Comparison::Equal, right: condition, order: ComparisonMethod::Plain }
     }
 
-    /// Compares `left` with the right side. Returns `None` if either is NULL, except for
-    /// `IS [NOT] DISTINCT FROM`.
+    /// Evaluates this SQL comparison with `left` as its left operand. The right operand is
+    /// evaluated on the row in `frame`. Returns `None` if either is NULL, except for `IS [NOT]
+    /// DISTINCT FROM`.
     pub(super) fn passes(
         &self,
         left: &Value,
@@ -462,8 +466,8 @@ impl Test {
     }
 }
 
-/// Compares two values, returning `None` for NaN. Arrays, maps and structs compare only for
-/// equality.
+/// Compares two SQL values; `None` if either is NaN. Arrays, maps and structs have no order, so any
+/// difference between them gives `Greater`.
 fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     if let (Some(left), Some(right)) = (left.as_i64(), right.as_i64()) {
         return Some(left.cmp(&right));
@@ -484,8 +488,8 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     }
 }
 
-/// Compares two values for equality. A struct may carry its original JSON as an extra last field,
-/// which is compared only if both structs have it.
+/// Tells whether two SQL values are equal. A struct read from JSON may keep that JSON as an extra
+/// last field, which is compared only if both structs have it.
 fn are_same_objects(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Array(own), Value::Array(other)) if own.len() != other.len() => false,
@@ -532,8 +536,9 @@ impl Predicate {
     }
 }
 
-/// Evaluates `subject` and applies each comparison in `tests` to it. The results are combined by OR
-/// if `decisive` is true, and by AND otherwise. Returns `None` for SQL's NULL.
+/// Compares `subject` by each of `tests`, in SQL's three-valued logic, where `None` is NULL.
+/// `decisive` is the result that ends the evaluation early: true combines the tests by OR, and
+/// false by AND.
 fn passes(
     subject: &Node,
     tests: &[Test],
@@ -551,7 +556,8 @@ fn passes(
     Ok(truth)
 }
 
-/// Evaluates `ANY` or `ALL` over an array's elements. `None` means unknown.
+/// Evaluates SQL's `ALL` if `is_all` is set, and otherwise `ANY`, by applying `test` to the array's
+/// elements. `None` is SQL's unknown truth value.
 fn quantified(
     array: &Node,
     test: &Test,
@@ -599,8 +605,8 @@ fn is_member(
     Ok((!has_null).then_some(false))
 }
 
-/// Evaluates SQL's `OR` or `AND` over `operands`. `decisive` is the operand value that ends the
-/// evaluation early: true for `OR`, and false for `AND`. A result of `None` means unknown.
+/// Evaluates SQL's `OR` if `decisive` is true, and `AND` if it is false. Stops at the first operand
+/// equal to `decisive`. `None` means NULL. Unless `is_standard`, a NULL operand gives NULL at once.
 fn logic(
     operands: &[Node],
     decisive: bool,

@@ -37,8 +37,8 @@ impl Column {
         Column { hidden: true, ..self }
     }
 
-    /// Makes this a hidden column that holds the already computed value of `expr`. The column names
-    /// in `expr` must be qualified.
+    /// Marks the column as holding the result of `expr`, which then need not be evaluated again,
+    /// and hides it from `*`. The column names in `expr` must be qualified.
     pub fn computed(self, expr: Expr) -> Column {
         Column { computed: Some(expr), hidden: true, ..self }
     }
@@ -102,8 +102,8 @@ impl Scope {
         Context { is_postgres: self.rules.is_postgres, zone: self.zone.clone(), ..Context::new(now_ms, seed) }
     }
 
-    /// Adds a column to the scope. `times` is the date or timestamp type that its values represent,
-    /// for example if it is a string column that holds timestamps. See `times.rs`.
+    /// Makes a column available to the expressions in this scope. If its values represent dates or
+    /// timestamps, as a string column's may, `times` gives that date or timestamp type.
     pub(crate) fn push_with_times(&mut self, column: Column, times: Option<&Type>) {
         let position = self.push(column);
         self.times.extend(times.map(|times| (position, times.clone())));
@@ -126,9 +126,8 @@ impl Scope {
         &self.columns
     }
 
-    /// Returns the index of the column `name`, optionally qualified by `source`, and fails if it is
-    /// unknown or ambiguous. A column that belongs to no stream or table takes precedence over
-    /// others of that name.
+    /// Resolves the column reference `source.name` or `name` to its index in the scope. Fails if it
+    /// is unknown or ambiguous. If several columns match, one without a table qualifier wins.
     pub fn resolve(&self, source: Option<&Name>, name: &Name) -> Result<usize> {
         let named = || self.columns.iter().enumerate().filter(|(_, column)| column.computed.is_none());
         let source = source.map(|source| self.source(source)).transpose()?;
@@ -207,8 +206,8 @@ impl Scope {
         Ok(qualified)
     }
 
-    /// Resolves the column `name`, optionally qualified by `source`. If this scope cannot resolve
-    /// it, tries the scope of its input.
+    /// Resolves the column `name`, optionally qualified by `source`. A scope after `GROUP BY` falls
+    /// back to the columns of the ungrouped rows.
     fn find(&self, source: Option<&Name>, name: &Name) -> Result<&Column> {
         match (self.resolve(source, name), &self.input) {
             (Ok(index), _) => Ok(&self.columns[index]),

@@ -16,9 +16,9 @@ use crate::values::{self, DAY_MS, ParsedDateTime, SessionZone, postgres};
 use crate::{Error, Label, Result, Type, Value};
 
 impl Operation {
-    /// Returns the date or timestamp type that the operation's result stands for, as inferred from
-    /// its operands, or `None` if there is none. It may differ from the result's SQL type `ty`: a
-    /// `STRING` may be known to hold timestamps.
+    /// Infers from the operands whether the result holds dates or timestamps, and if so returns
+    /// that type. It can differ from the result's SQL type `ty`: a `STRING` may be known to hold
+    /// timestamps.
     pub(super) fn times(&self, ty: &Type) -> Option<Box<Type>> {
         let times = match self {
             Self::Field(base, index) => match base.times.as_deref()? {
@@ -41,8 +41,8 @@ impl Operation {
 }
 
 impl Node {
-    /// Returns the date or time type that an array's elements or a map's values stand for, if any.
-    /// An example is an array of strings that are known to hold timestamps.
+    /// Returns the date or time type that this expression's array elements or map values are known
+    /// to represent, if any. For example, an array of strings may be known to hold timestamps.
     pub(crate) fn times_of_elements(&self) -> Option<&Type> {
         let (Type::Array(inner) | Type::Map(_, inner)) = self.times.as_deref()? else { return None };
         Some(inner)
@@ -71,7 +71,8 @@ impl Node {
         self.ty == Some(Type::BigInt) && self.times.is_some()
     }
 
-    /// Converts a node of epoch milliseconds to `timestamptz`. Any other node is left unchanged.
+    /// Wraps this expression in a conversion to `timestamptz` if it yields epoch milliseconds. Any
+    /// other expression is returned unchanged.
     pub(crate) fn into_instant(self) -> Node {
         if self.is_epoch_ms() {
             Node::new(Operation::Convert(Box::new(self)), Label::Zoned.ty())
@@ -81,9 +82,9 @@ impl Node {
     }
 }
 
-/// Widens `common`, the date or timestamp type to which two operands are converted, so that neither
-/// loses its time of day or zone. If an operand is a string known to hold dates or timestamps, its
-/// entry in `times` is that type.
+/// Widens the `common` type of two operands so that neither loses its time of day or zone, as from
+/// `DATE` to `TIMESTAMP`. For each operand, `times` gives the date or timestamp type that its
+/// strings are known to hold, if any.
 pub(crate) fn widen_for_times(common: Type, times: [Option<&Type>; 2]) -> Type {
     let has_instants = times.into_iter().flatten().any(|times| times.is(Label::Zoned));
     match common {
@@ -94,9 +95,9 @@ pub(crate) fn widen_for_times(common: Type, times: [Option<&Type>; 2]) -> Type {
 }
 
 impl Compiler<'_> {
-    /// Makes the operands of an expression such as `COALESCE` compatible when one of them is a
-    /// string known to hold dates or timestamps. Date operands are widened to fit those values. A
-    /// literal without a time zone is read in the session's zone.
+    /// Coerces the operands of an expression such as `COALESCE` when one is a string column
+    /// inferred to hold dates or timestamps. A `DATE` operand is widened if that column holds
+    /// timestamps. A timestamp literal without a time zone is read in the session's zone.
     pub(crate) fn align_times(&self, nodes: Vec<&mut Node>) -> Result<()> {
         let times = nodes.iter().find_map(|node| node.implied_time_type()).filter(|_| self.is_standard());
         let Some(times) = times.cloned() else { return Ok(()) };
@@ -116,9 +117,10 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Parses the literal `text` to epoch nanoseconds, for comparison with the string `subject`.
-    /// Returns `None` if it is not a time. If `subject` is known to hold times, a malformed time is
-    /// an error instead.
+    /// Parses the literal `text` as epoch nanoseconds, so that the string expression `subject` can
+    /// be compared with it as a time. Returns `None` if it is not a time. If `subject` is known to
+    /// hold times, that is an error instead, unless `text` is empty, or has no digits and
+    /// `is_equality` is set.
     pub(crate) fn instant_of_literal(
         &self,
         subject: &Node,

@@ -42,8 +42,9 @@ pub(super) enum Conversion {
 }
 
 impl Conversion {
-    /// Plans the conversion from a writer's `schema` to the column type `ty`. A declared column may
-    /// read a logical time as its underlying number, but an inferred one (`is_guessed`) may not.
+    /// Plans how values written with `schema` are converted to the SQL column type `ty`.
+    /// `is_guessed` says that `ty` was inferred rather than declared. Only a declared column may
+    /// read a date or time as its underlying number.
     pub(super) fn new(schema: &Schema, ty: &Type, is_guessed: bool) -> Self {
         let (kind, logical, meaning) = (schema.kind(), schema.logical(), Meaning::of(schema));
         let is_narrow = matches!(kind, Kind::Int8 | Kind::Int16 | Kind::Int32);
@@ -156,8 +157,9 @@ impl Conversion {
     }
 }
 
-/// Converts a scalar to `ty`, respecting its schema's logical type. Returns `None` if it does not
-/// fit.
+/// Converts a scalar to the SQL type `ty`, respecting a logical type in `schema`, such as a date or
+/// decimal. Returns `None` if the value does not fit. A time that may have lost precision is
+/// flagged in `fit`.
 fn convert_logical(schema: &Schema, value: &Value, ty: &Type, fit: &mut ConversionState) -> Option<Value> {
     let meaning = || Meaning::of(schema).or_else(|| Meaning::of(&ty.schema()));
     match (ty, value) {
@@ -228,8 +230,8 @@ fn field<'a>(schema: &'a Schema, name: &str) -> Option<&'a Field> {
     find(name).or_else(|| find(&name.replace('.', "_")))
 }
 
-/// Converts a SQL type to a Connect schema. A field that also exists in `target` is spelt as it is
-/// there. A primitive field also gets its default value from `target`.
+/// Converts a SQL type to a Connect schema, modelled on the existing schema `target`. A field that
+/// `target` also has takes its name's spelling from there and, if primitive, its default value.
 #[cfg(feature = "formats")]
 pub(super) fn schema_like(ty: &Type, target: Option<&Schema>) -> Schema {
     let inner = |ty| schema_like(ty, target.and_then(Schema::value_schema));

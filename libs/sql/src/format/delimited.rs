@@ -123,8 +123,9 @@ pub(super) fn write(values: &[Value], delimiter: char, bytes: &mut Vec<u8>) {
     }
 }
 
-/// Tells whether a field must be quoted in the `DELIMITED` format. `is_first` marks a line's first
-/// field, which is quoted unless it begins with an ASCII letter or digit.
+/// Tells whether a field must be quoted in the `DELIMITED` (CSV) format. The rule is stricter for a
+/// line's first field (`is_first`), which also needs quotes unless it begins with an ASCII letter
+/// or digit.
 fn needs_quotes(text: &str, delimiter: char, is_first: bool) -> bool {
     let Some(first) = text.chars().next() else { return is_first };
     (is_first && !first.is_ascii_alphanumeric())

@@ -11,15 +11,16 @@ use crate::catalog::{Role, Source};
 use crate::values::postgres::json_text;
 use crate::{Type, Value};
 
-/// The columns whose decoded structs must also carry their original JSON text. Each entry has the
-/// column's position in the row, its name and its type.
+/// The struct columns whose original JSON is kept beside the decoded value, because the query uses
+/// the whole object. Decoding alone loses which fields were present. Each entry is a column's
+/// position, name and type.
 #[derive(Debug, Default)]
 pub(crate) struct ObjectColumns(Vec<(usize, String, Type)>);
 
 impl ObjectColumns {
-    /// Selects the columns that hold JSON objects from a plain JSON record value and that the query
-    /// reads. `columns` lists all columns of the row, with their fields named as in the query.
-    /// `used` says which of them the query reads.
+    /// Finds the columns whose original JSON must be kept: those that hold objects from a plain
+    /// JSON record value. `columns` lists the whole row, with struct fields named as in the query.
+    /// Only columns that the query reads, as flagged in `used`, are chosen.
     pub(crate) fn new(source: &Source, columns: Vec<(String, Type)>, used: &[bool]) -> Self {
         let is_plain_json = source.observed.as_ref().is_some_and(|observed| observed.value.is_plain_json());
         let has_objects = |(position, (_, ty)): &(usize, (String, Type))| {
@@ -34,9 +35,9 @@ impl ObjectColumns {
         )
     }
 
-    /// Attaches to each struct column of `row` the JSON object that it was decoded from, which is
-    /// read again from `bytes`. Returns `None` if there are no such columns, or `bytes` is not a
-    /// JSON object.
+    /// Attaches the original JSON from the record `bytes` to the struct columns of `row`. A struct
+    /// alone cannot tell which fields the record had. Returns `None` if no column needs its JSON,
+    /// or `bytes` is not a JSON object.
     pub(crate) fn add_json(&self, bytes: Option<&[u8]>, row: &mut [Value]) -> Option<()> {
         let mut reader = Reader::of_record(bytes.filter(|_| !self.0.is_empty())?);
         reader.begin_object().ok()?;
@@ -58,8 +59,8 @@ fn find<T>(fields: &[T], name: impl Fn(&T) -> &String, key: &str) -> Option<usiz
     position(key).or_else(|| position(&key.to_uppercase()))
 }
 
-/// Gives each struct in `value` an extra last field with the text of the JSON object that it was
-/// decoded from. Returns the text of the whole `json`.
+/// Keeps the source JSON with a decoded `value`, by appending each object's text to the
+/// corresponding struct as a hidden field. Returns `json` as text.
 fn attach_json(json: &Json, value: &mut Value, ty: &Type) -> String {
     match (json, value, ty) {
         (Json::Array(elements), Value::Array(values), Type::Array(ty)) if elements.len() == values.len() => {

@@ -25,7 +25,8 @@ const REFUSED_MAX: usize = 32;
 /// The columns of Connect's envelope.
 pub(super) const ENVELOPE: [&str; 2] = ["SCHEMA", "PAYLOAD"];
 
-/// The schemas and JSON shapes seen in an undeclared topic, from which its columns are inferred.
+/// The sampled schemas and JSON structure of a topic that is queried without a `CREATE STREAM` or
+/// `CREATE TABLE`. The topic's SQL columns are inferred from them.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicInference {
     topic: String,
@@ -94,6 +95,8 @@ impl PartialEq for TopicInference {
 
 impl TopicInference {
     /// Starts inferring a topic's key and value columns, with no records seen yet.
+    /// `has_logical_types` says whether to honour the logical types in the records' schemas, such
+    /// as dates.
     pub(crate) fn new(topic: &str, registry: Option<&Arc<dyn Registry>>, has_logical_types: bool) -> Self {
         let encoding = Encoding { nullables: Some(Nullables::Optional), ..Encoding::new(Format::Json) };
         let [key, value] = [true, false].map(|is_key| {
@@ -103,14 +106,16 @@ impl TopicInference {
         Self { topic: topic.to_owned(), key, value, expanded: Vec::new() }
     }
 
-    /// Sets whether a JSON field that holds only ISO times is given a time type.
+    /// Sets whether schema inference gives a date or time type, instead of a string type, to a JSON
+    /// field whose values are all ISO 8601 times.
     pub(crate) fn with_time_inference(mut self, types_times: bool) -> Self {
         self.value.types_times = types_times;
         self
     }
 
-    /// Creates a schema inference state that has seen no records. It takes its handling of logical
-    /// types and Connect's JSON envelopes from `guess`, the result of an earlier inference.
+    /// Starts inferring a topic's schema afresh, with no records sampled. It keeps two findings of
+    /// the earlier inference `guess`: whether to use logical types, and whether values have
+    /// Connect's `schema` and `payload` envelope.
     pub(super) fn from_guess(topic: &str, registry: Option<&Arc<dyn Registry>>, guess: Guess) -> Self {
         let mut observed = Self::new(topic, registry, guess.has_logical_types);
         observed.value.envelope = guess.has_envelopes.then(Shape::default);
@@ -137,26 +142,27 @@ impl TopicInference {
         Ok(())
     }
 
-    /// Returns the names of the fields that have values of mixed kinds.
+    /// Lists the JSON fields whose type differs between the sampled records, such as a number in
+    /// one and a string in another.
     pub(crate) fn mixed(&self) -> Vec<&str> {
         self.value.json.mixed()
     }
 
-    /// Returns the inferred type of the key or the value, with its field names spelt as in the
-    /// records.
+    /// Returns the inferred type of the topic's keys or values. Its field names keep the spelling
+    /// that the records use, rather than SQL's normalised one.
     pub(crate) fn written(&self, is_key: bool) -> Option<&Type> {
         if is_key { &self.key } else { &self.value }.written.as_ref()
     }
 
-    /// Returns the inferred type of the records' key or value, refined with dates and times. A
-    /// string field that mostly held dates or timestamps is given that type instead.
+    /// Returns the inferred type of the records' key or value, with strings that mostly held dates
+    /// or timestamps typed as such.
     pub(super) fn times(&self, is_key: bool) -> Option<&Type> {
         if is_key { &self.key } else { &self.value }.times.as_ref()
     }
 
-    /// Lists the keys that a map had in the sampled records, which are JSON with an embedded
-    /// Connect schema. `path` selects the map within `column`. Each result is `(column name, key)`,
-    /// where the name is the key, upper-cased like an inferred struct's field if `folds` is set.
+    /// Lists the keys seen in the map at `path` within `column`, as `(column name, key)` pairs. The
+    /// column name is the key, upper-cased like an inferred field if `folds` is set. The keys come
+    /// from sampled JSON records with an embedded Connect schema.
     pub(crate) fn map_keys(
         &self,
         column: &Column,
@@ -169,8 +175,9 @@ impl TopicInference {
         Some(pairs.map(|((name, _), (key, _))| (name.clone(), key.clone())).collect())
     }
 
-    /// Checks whether the sampled records have revealed new map keys in `column` since the
-    /// inference state `earlier`. Only a column that the query expands with `->*` counts.
+    /// Tells whether sampling has found more keys in the map `column` than the inference `earlier`
+    /// had. Always false unless the query expands the map with `->*`, which makes each key a result
+    /// column.
     pub(crate) fn has_new_map_keys(&self, earlier: &Self, column: &Column) -> bool {
         self.expanded.contains(column)
             && self.payload_shape(column).map(Shape::ty) != earlier.payload_shape(column).map(Shape::ty)
@@ -248,8 +255,8 @@ impl PayloadInference {
         self.envelope.is_some()
     }
 
-    /// Checks whether time columns must be parsed from JSON strings: `ottla.sql.infer.times` is on,
-    /// and no record has had a schema.
+    /// Tells whether the topic's date and time columns must be parsed from JSON strings. They must
+    /// if `ottla.sql.infer.times` is on and every record seen was schemaless JSON.
     pub(super) fn has_typed_texts(&self) -> bool {
         self.types_times && self.is_plain_json()
     }
@@ -260,17 +267,18 @@ impl PayloadInference {
         self.format.is_none()
     }
 
-    /// Adapts the schema with which a record was written to the names and types of the topic's
-    /// inferred columns. Returns the result, and whether schema inference has already seen
-    /// `schema`.
+    /// Adapts a record's writer schema to the names and types of the columns inferred for its
+    /// topic. The returned flag tells whether `schema` was among those from which the columns were
+    /// inferred.
     pub(super) fn aligned_schema(&self, schema: &Schema) -> (Schema, bool) {
         let aligned = self.names.clone().align(schema);
         let is_known = self.versions.iter().any(|(_, known, _)| known == schema);
         (if self.has_logical_types { aligned } else { topic::without_meanings(&aligned) }, is_known)
     }
 
-    /// Adds one serialised key or value to the sample from which the topic's format and columns are
-    /// inferred. Fails only on an error of the schema registry.
+    /// Adds a serialised key or value to the sample from which the topic's format and columns are
+    /// inferred. With `may_mix`, a field whose type differs between records becomes text. Fails
+    /// only on an error of the schema registry.
     fn add(&mut self, bytes: &[u8], headers: &Headers, is_key: bool, may_mix: bool) -> Result<(), String> {
         self.length = Some(bytes.len()).filter(|length| self.count == 0 || self.length == Some(*length));
         self.count += 1;
@@ -300,8 +308,8 @@ impl PayloadInference {
         Ok(())
     }
 
-    /// Adds a decoded key or value, whose schema id is `id`, to the inference state. With
-    /// `may_mix`, JSON values of mixed kinds turn their column into text.
+    /// Refines the inferred column types with one sampled key or value, whose schema id is `id`.
+    /// With `may_mix`, a field seen with different JSON types is inferred as text.
     fn add_decoded(&mut self, decoded: &Decoded<'_>, id: i32, may_mix: bool) {
         self.format = Some(Format::of(decoded.origin));
         let is_envelope = matches!(decoded.origin, Origin::Envelope(_));
@@ -368,9 +376,9 @@ impl PayloadInference {
         }
     }
 
-    /// Returns one SQL type for all sampled keys or values, merged from their schema versions and
-    /// from any schemaless JSON. A callback chooses each string field's type: `of_schemas` for a
-    /// field from a schema, and `of_json` for the others.
+    /// Infers one SQL type that covers all of a topic's sampled keys, or all its sampled values.
+    /// The callbacks pick a string field's SQL type from what its samples contain: `of_schemas` for
+    /// records with a schema, and `of_json` for schemaless JSON.
     fn ty(&self, of_schemas: fn(&StringStats) -> Type, of_json: fn(&StringStats) -> Type) -> Option<Type> {
         let versions = self
             .versions
@@ -415,7 +423,8 @@ fn create_stream_statement(source: &Source) -> String {
     )
 }
 
-/// Turns fields into value columns. A name that clashes with a pseudocolumn is lower-cased.
+/// Turns the fields found in a topic's record values into SQL columns. A name that is reserved for
+/// a pseudocolumn, such as `ROWTIME`, is lower-cased to avoid the clash.
 fn value_columns(fields: Vec<(String, Type)>) -> Vec<Column> {
     let named =
         |(name, ty): (String, Type)| (if is_reserved(&name) { name.to_lowercase() } else { name }, ty);

@@ -29,8 +29,7 @@ pub struct RawRecord<'a> {
     pub headers: &'a [(Bytes, Option<Bytes>)],
 }
 
-/// The facts about a decoded record that are not in its row, such as its timestamp, its window and
-/// whether it is a tombstone.
+/// A decoded record's metadata, such as its timestamp, its window and whether it is a tombstone.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Reading {
@@ -126,7 +125,8 @@ pub(crate) struct RowTime {
 }
 
 impl RowReader {
-    /// Creates a reader whose rows have all [`Source::fields`], with NULL in those not `used`.
+    /// Creates a decoder of the records of `source` into SQL rows. `used` has a flag for each of
+    /// the [`Source::fields`]. An unused field keeps its place in the row, but is left NULL.
     pub fn new(source: &Source, used: &[bool], registry: Option<Arc<dyn Registry>>) -> Result<Self> {
         let fields = (0..source.fields().len())
             .map(|field| used.get(field).filter(|is_used| **is_used).map(|_| field));
@@ -142,8 +142,9 @@ impl RowReader {
         Self::with_layout(source, fields.iter().copied().map(Some).collect(), registry)
     }
 
-    /// Creates a reader with a custom row layout. Position `i` of each row holds the source's field
-    /// number `fields[i]`, and is not read if that is `None`.
+    /// Creates a reader that decodes only the chosen columns of `source`, in a chosen order.
+    /// `fields[i]` is the index of the source column for position `i` of each row, or `None` to
+    /// leave that position unfilled.
     fn with_layout(
         source: &Source,
         mut fields: Vec<Option<usize>>,
@@ -186,7 +187,8 @@ impl RowReader {
         })
     }
 
-    /// Makes the reader replace a value that does not fit its column with NULL, and count it.
+    /// Makes the reader tolerate values that do not fit their column's type. Each such value
+    /// becomes NULL and is counted as a mismatch.
     #[must_use]
     pub fn lenient(self) -> Self {
         Self { key: self.key.lenient(), value: self.value.lenient(), ..self }
@@ -199,7 +201,8 @@ impl RowReader {
         Self { uses_key: true, gives_key: true, ..self }
     }
 
-    /// Decodes a record into `row`, replacing its contents.
+    /// Decodes a record into `row`, replacing its contents. Returns further facts about the record,
+    /// such as its event time and whether it is a tombstone.
     pub fn read(&self, record: &RawRecord<'_>, row: &mut Vec<Value>) -> Result<Reading, ReadError> {
         let mut reading = Reading {
             is_tombstone: record.value.is_none(),
@@ -279,9 +282,9 @@ impl RowReader {
 }
 
 impl ColumnOrigin {
-    /// Returns the part of a record, such as its key, a header or its offset, from which the column
-    /// at index `field` is read. Returns `None` for a value column. Indexes past the source's
-    /// columns are pseudocolumns.
+    /// Returns which part of a record, such as its key or a header, supplies the column at index
+    /// `field`. Returns `None` if the record's value does. Indexes past the source's columns stand
+    /// for pseudocolumns such as `ROWTIME`.
     fn of(source: &Source, field: usize) -> Option<Self> {
         let Some(column) = source.columns.get(field) else {
             let pseudo = [Self::Time, Self::Partition, Self::Offset, Self::WindowStart, Self::WindowEnd];
@@ -298,7 +301,8 @@ impl ColumnOrigin {
         }
     }
 
-    /// Returns the value of a key, header or pseudo column for a record.
+    /// Reads this column from `record`: a key field, a header, or a pseudo column such as the
+    /// offset or the raw value. `reading` holds the already decoded key and window.
     fn value(&self, record: &RawRecord<'_>, reading: &Reading, value: &PayloadReader) -> Value {
         let header = |(name, value): &(Bytes, Option<Bytes>)| {
             Value::Struct(vec![String::from_utf8_lossy(name).as_ref().into(), value.clone().into()])
@@ -454,8 +458,8 @@ impl RowTime {
         Err(Error::invalid(message))
     }
 
-    /// Converts a value of the source's `TIMESTAMP` column to epoch milliseconds, or returns the
-    /// reason why it cannot.
+    /// Converts a value of the column that holds a row's event time (the `TIMESTAMP` property) to
+    /// epoch milliseconds. Fails with the reason if it is not a valid time.
     pub(crate) fn of(&self, value: &Value) -> Result<i64, String> {
         let time = match (value, &self.pattern) {
             (Value::Int64(ms) | Value::Timestamp(ms), _) => Ok(*ms),

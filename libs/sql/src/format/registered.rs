@@ -48,6 +48,8 @@ enum Framing {
 }
 
 impl SchemaReader {
+    /// Creates a decoder for the record keys (if `is_key`) or values of `source`. Their schemas
+    /// come from `registry` if the format uses one, and otherwise from the declared columns.
     pub(super) fn new(source: &Source, is_key: bool, registry: Option<Arc<dyn Registry>>) -> Result<Self> {
         let (encoding, columns) = source.part(is_key);
         Ok(match encoding.format.is_registered() {

@@ -62,9 +62,9 @@ pub(super) struct NumberStats {
 }
 
 impl Shape {
-    /// Widens the inferred structure to hold `json`, which is at nesting depth `level`. Unless
-    /// `may_mix` is set, a value of a different JSON kind is ignored. `count` is the running total
-    /// of fields, which is capped.
+    /// Widens the inferred JSON structure to cover the sample `json`, found at nesting depth
+    /// `level`. A value of a conflicting type, such as an array among numbers, is ignored unless
+    /// `may_mix` is set. `count` is the total number of fields inferred so far, which is capped.
     pub(super) fn add(&mut self, json: &Json, level: usize, may_mix: bool, count: &mut usize) {
         if matches!(self, Shape::Null) {
             *self = match json {
@@ -118,7 +118,8 @@ impl Shape {
         }
     }
 
-    /// Finds a field by its exact name, or else in any case.
+    /// Returns the shape of an object's field. An exact match of `name` is preferred to a
+    /// case-insensitive match.
     pub(super) fn field(&self, name: &str) -> Option<&Shape> {
         let Shape::Object(fields) = self else { return None };
         let folded = name.to_uppercase();
@@ -126,8 +127,8 @@ impl Shape {
         fields.get(name).or_else(|| in_any_case().map(|(_, shape)| shape))
     }
 
-    /// Returns the shape of the nested value that `path` selects by `->` and array subscripts,
-    /// taking `self` as the shape of the path's root.
+    /// Returns the inferred structure of a nested value such as `a->b[1]`, where `self` is the
+    /// structure of `a`. Returns `None` if there is no such value.
     pub(super) fn at_path(&self, path: &Expr) -> Option<&Shape> {
         match &path.kind {
             ExprKind::Field { base, name } => self.at_path(base)?.field(&name.text),
@@ -159,7 +160,8 @@ impl Shape {
         self.ty_with(|_| Type::String)
     }
 
-    /// Returns the inferred type. `of_texts` chooses the type of each string field.
+    /// Returns the SQL type inferred from the sampled values. `of_texts` chooses each string
+    /// field's type from statistics about its values.
     pub(super) fn ty_with(&self, of_texts: fn(&StringStats) -> Type) -> Type {
         match self {
             Shape::Null | Shape::Quoted(_) | Shape::Mixed => Type::String,
@@ -176,7 +178,8 @@ impl Shape {
 }
 
 impl NumberStats {
-    /// Widens the digit counts to hold a number, and notes whether it exceeds `BIGINT` or `DOUBLE`.
+    /// Adds a sampled number to the statistics from which a column's type is inferred: the digits
+    /// needed, and whether `BIGINT` or `DOUBLE` can hold every sample.
     fn add(&mut self, number: &Number) {
         /// The most digits that a program writes for a double.
         const DOUBLE_DIGITS: usize = 17;
@@ -202,8 +205,9 @@ impl NumberStats {
         Type::decimal(precision, self.scale).unwrap_or(Type::String)
     }
 
-    /// Returns BIGINT if all numbers fit it, else DOUBLE if that loses no digit, else a decimal.
-    /// DOUBLE comes first because it has room for fractions that the sample lacks.
+    /// Infers a field's SQL type from its sampled numbers: `BIGINT` if all fit, else `DOUBLE` if no
+    /// digit is lost, else `DECIMAL`. `DOUBLE` is preferred because later values may have more
+    /// decimal places than the sample.
     fn ty(&self) -> Type {
         match (self.is_beyond_bigint, self.is_beyond_double) {
             (false, _) => Type::BigInt,
@@ -246,8 +250,9 @@ impl ValueStats {
         &mut self.inside[index]
     }
 
-    /// Returns the SQL type for a Connect schema, adjusted to fit the values seen in sampled
-    /// records. `of_texts` chooses the type of each string field.
+    /// Returns the SQL type for a Connect schema, adjusted to fit the sampled values, for example
+    /// by widening a decimal. `of_texts` infers a string field's SQL type from that field's
+    /// samples.
     pub(super) fn ty(&self, schema: &Schema, of_texts: fn(&StringStats) -> Type) -> Type {
         let inside = |index: usize, schema| {
             self.inside.get(index).unwrap_or(&ValueStats::default()).ty(schema, of_texts)
@@ -282,7 +287,8 @@ impl ValueStats {
     }
 }
 
-/// Returns a schema's logical type, except for strings: a time stored as text stays text.
+/// Returns the schema's logical type, such as date or decimal. Returns `None` for any string
+/// schema, so that a time stored as text is still treated as text.
 fn logical_type(schema: &Schema) -> Option<Meaning> {
     Meaning::of(schema).filter(|_| schema.kind() != Kind::String)
 }

@@ -31,8 +31,8 @@ pub(super) struct StructuredReader {
     times: Vec<(usize, Type)>,
 }
 
-/// The way in which a reader finds each record's schema: not at all, in Connect's JSON envelope, by
-/// the declared format, or by detecting the format.
+/// The source of each record's schema when SQL reads a topic: none (plain JSON), Connect's JSON
+/// envelope, the declared format, or whichever format is detected.
 #[derive(Debug)]
 enum SchemaLookup {
     /// No schema is used: the columns describe the JSON as it is written.
@@ -42,8 +42,8 @@ enum SchemaLookup {
     Anywhere(Box<PayloadInference>),
 }
 
-/// The SQL type into which a key or value is decoded. It comes with a JSON decoder for that type,
-/// and cached conversions to it from the records' schemas.
+/// The SQL type into which a record's key or value is decoded, with the means to do so. Those are a
+/// JSON decoder, and a cached conversion for each record schema seen so far.
 #[derive(Debug)]
 struct DecodeTarget {
     ty: Type,
@@ -147,8 +147,9 @@ impl StructuredReader {
         Ok(row)
     }
 
-    /// Decodes the bytes by their writer's schema or envelope, or returns `None` if they are to be
-    /// read as plain JSON.
+    /// Decodes a record's key or value with the schema that it was written with, whether looked up
+    /// or embedded in a Connect JSON envelope. Returns `None` if no schema applies, and the bytes
+    /// are to be read as plain JSON.
     #[inline]
     pub(super) fn decode<'a>(
         &self,
@@ -163,9 +164,9 @@ impl StructuredReader {
         }
     }
 
-    /// Converts a record's key or value to the SQL type of `target`. If `decoded` has a usable
-    /// schema, `value` is converted by it. Otherwise the JSON in `decoded` or `bytes` is decoded
-    /// directly. Values that do not fit are counted in `fit`.
+    /// Converts a record's key or value to the SQL type of `target`. With a usable writer schema in
+    /// `decoded`, the input is the already decoded `value`. Otherwise it is JSON text, from
+    /// `decoded` or else `bytes`. `fit` counts the values that do not match their SQL type.
     #[inline]
     fn convert(
         &self,
@@ -202,10 +203,9 @@ impl DecodeTarget {
         Self { json: Decoder::new(&ty.schema()), ty, conversions: RwLock::default() }
     }
 
-    /// Prepares to decode a record's key or value into a struct with one field for each position in
-    /// the row `layout`. `columns` must also include the columns that the query does not read.
-    /// Otherwise case-insensitive matching could put the value of an unread column `t` into a
-    /// column `T`.
+    /// Prepares to decode a record's key or value into a query's row. `layout` gives the column to
+    /// read at each row position. `columns` must list the unread columns too, or case-insensitive
+    /// matching could put the value of an unread `t` into `T`.
     fn for_row(layout: &Layout, columns: &[(String, Type)]) -> Self {
         // The decoder has to know a column `t` that is not read, or `T` would take its values.
         let is_unread = |column: &&(String, Type)| !layout.iter().flatten().any(|other| other.0 == column.0);
@@ -222,9 +222,9 @@ impl DecodeTarget {
         Self { ty: Type::Struct(fields.collect()), json, conversions: RwLock::default() }
     }
 
-    /// Returns the conversion from a record's writer `schema` to the SQL type that the record is
-    /// decoded into, building and caching it if needed. The accompanying `bool` is false if the SQL
-    /// columns were inferred without having seen that schema.
+    /// Returns the cached converter from records written with `schema` to the target SQL type,
+    /// building it on first use. The `bool` says whether the schema is accounted for: it is false
+    /// if the columns were inferred from samples that lacked it.
     fn conversion(&self, schema: &Schema, schemas: &SchemaLookup) -> Arc<(Conversion, bool)> {
         let known = self.conversions.read().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, conversion)) = known.iter().rfind(|(known_schema, _)| known_schema == schema) {

@@ -20,8 +20,8 @@ pub(super) struct StringStats {
 }
 
 impl StringStats {
-    /// Creates the statistics from which a string field's type is inferred. `others` is the initial
-    /// count of strings that were neither dates nor times.
+    /// Starts the statistics that decide whether a JSON field's strings are dates or times.
+    /// `others` is the number of strings already seen that were neither.
     pub(super) fn with_non_times(others: usize) -> Self {
         Self { others, ..Self::default() }
     }
@@ -50,18 +50,18 @@ impl StringStats {
         }
     }
 
-    /// Returns the column type to infer under `ottla.sql.infer.times`: `DATE` or `TIMESTAMP` if
-    /// that holds every string seen exactly, and otherwise `STRING`.
+    /// Infers a column's type from its sampled strings, for `ottla.sql.infer.times`. It is `DATE`
+    /// or `TIMESTAMP` if every string converts to that type without loss, and otherwise `STRING`.
     pub(super) fn column_type(&self) -> Type {
         if self.others > 0 || self.needs_text { Type::String } else { self.time_type().base().clone() }
     }
 }
 
 impl Source {
-    /// Returns `ty`, the type of the column at `position`, refined to show where it holds dates or
-    /// times. For example, a string seen to hold timestamps becomes a timestamp type: see
-    /// `expression/times.rs`. Returns `None` if it holds none. The field names in `ty` may be in
-    /// any case.
+    /// Returns the type `ty` of the column at `position`, with time types substituted wherever the
+    /// data was seen to hold dates or times. For example, a string of ISO timestamps becomes a
+    /// timestamp. Returns `None` if the column holds no dates or times. Field names in `ty` may be
+    /// in any case.
     pub(crate) fn times(&self, position: usize, ty: &Type) -> Option<Type> {
         let Some(column) = self.columns.get(position) else {
             let is_time = !matches!(position - self.columns.len(), 1 | 2);
@@ -90,8 +90,9 @@ impl Source {
     }
 }
 
-/// Parses the strings in `value` wherever `ty` has a DATE or TIMESTAMP. A string that the type
-/// cannot hold exactly becomes NULL, and is counted in `fit`.
+/// Converts the strings in `value` to dates or timestamps wherever `ty` expects those, including in
+/// arrays and structs. A string that cannot be converted exactly becomes NULL, and is counted as a
+/// mismatch in `fit`.
 pub(super) fn read_times(value: &mut Value, ty: &Type, fit: &mut ConversionState) {
     match (&mut *value, ty) {
         (Value::Array(elements), Type::Array(ty)) => {
@@ -122,9 +123,9 @@ fn field<'a>(parent: &'a Type, name: &str) -> Option<&'a Type> {
     fields.iter().find(|(own, _)| own == name).or_else(in_any_case).map(|(_, ty)| ty)
 }
 
-/// Returns `ty` with some of its nested scalar types replaced by those observed in the data. `seen`
-/// is the observed type. Each scalar is paired with the one at the same path in `seen`, and is
-/// replaced if `is_refined` accepts the pair.
+/// Makes `ty` more specific by using `seen`, the type observed in the data. Each scalar within `ty`
+/// is replaced by its counterpart in `seen` if `is_refined(scalar, counterpart)` is true, as when a
+/// string proves to be a timestamp.
 fn refine_type(ty: &Type, seen: Option<&Type>, is_refined: fn(&Type, &Type) -> bool) -> Type {
     match (ty, seen) {
         (Type::Array(own), Some(Type::Array(seen))) => Type::array(refine_type(own, Some(seen), is_refined)),

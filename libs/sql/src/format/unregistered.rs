@@ -12,8 +12,8 @@ use crate::{Error, Result, Type, Value};
 /// An empty stand-in for the schema registry's client, in a build without the feature `formats`.
 pub trait Registry: std::fmt::Debug + Send + Sync {}
 
-/// An uninhabited stand-in for the reader of formats with schemas, in a build without the feature
-/// `formats`.
+/// A stub for the reader of schema-based formats such as Avro, in a build without the `formats`
+/// feature. It has no variants, so it can never be created.
 #[derive(Debug)]
 pub(super) enum SchemaReader {}
 
@@ -72,7 +72,8 @@ impl Registration {
     }
 }
 
-/// Fails, since this build cannot derive columns from a registered schema.
+/// Fails with an unsupported-format error. In builds without the `formats` feature, this stub
+/// replaces the function that derives columns from a registry schema.
 pub(crate) fn columns(
     source: &mut Source,
     is_key: bool,
@@ -97,7 +98,8 @@ pub(crate) fn prepare(
     }
 }
 
-/// Does nothing, since this build has no schemas to choose or register for inserts.
+/// Does nothing in a build without the feature `formats`. With that feature, it chooses or
+/// registers the schemas for inserted rows.
 pub(crate) fn prepare_inserts(_: &mut Source, _: Option<&dyn Registry>) -> Result<()> {
     Ok(())
 }

@@ -28,7 +28,8 @@ const AGGREGATE: Category = Category("AGGREGATE");
 const COMPARED: &[&str] =
     &["INTEGER", "BIGINT", "DECIMAL", "DOUBLE", "STRING", "BYTES", "DATE", "TIME", "TIMESTAMP", "INTERVAL"];
 
-/// Declares one signature of an aggregate function, with the code that creates its implementation.
+/// Declares one overload of a SQL aggregate function. `code` creates the aggregator for a call that
+/// matches `signature`.
 const fn form(signature: &'static str, code: fn(&mut Binding<'_>) -> Result<Box<dyn Aggregator>>) -> Form {
     Form { signature, each: &[""], code: Implementation::Aggregate(code), takes_null: true, result: None }
 }
@@ -108,9 +109,9 @@ pub struct Aggregate {
     pub(crate) order: Vec<Order>,
 }
 
-/// An aggregate call after overload resolution, with its name, arguments and types. It is passed to
-/// the function that creates the aggregator. That function removes the constant arguments, and may
-/// adjust the other fields.
+/// The input from which an aggregator is created for a SQL call such as `SUM(x)`: the call's name,
+/// arguments and resolved types. Creating the aggregator removes the constant arguments, and may
+/// adjust the rest.
 pub(super) struct Binding<'a> {
     name: &'static str,
     arguments: &'a mut Vec<Node>,
@@ -123,7 +124,8 @@ pub(super) struct Binding<'a> {
 }
 
 impl Binding<'_> {
-    /// Returns the type of the first argument.
+    /// Returns the type of the aggregate call's first argument, or `STRING` if that argument is
+    /// missing or untyped.
     fn input_type(&self) -> Type {
         self.arguments.first().and_then(|node| node.ty.clone()).unwrap_or(Type::String)
     }
@@ -138,8 +140,8 @@ impl Binding<'_> {
             .ok_or_else(|| Error::invalid(format!("The count and the flag of {} are literals.", self.name)))
     }
 
-    /// Takes a constant argument of an aggregate function that gives a number of values, such as
-    /// the `k` of `TOPK`. Fails unless it is a positive integer.
+    /// Removes the aggregate call's last argument and returns it as a count, such as the `k` of
+    /// `TOPK`. Fails unless it is a constant positive integer.
     fn count(&mut self) -> Result<usize> {
         let count = self
             .pop_constant()?
@@ -152,12 +154,13 @@ impl Binding<'_> {
 
 /// The implementation of an aggregate function: how it updates its state and computes its result.
 pub(super) trait Aggregator: Debug + Send + Sync {
-    /// Returns the state of a group without rows.
+    /// Returns the aggregate's starting state, before any row has been added.
     fn initial(&self) -> Value {
         Value::Array(Vec::new())
     }
 
-    /// Adds an input to the state, and records any growth in [`Context::retained_bytes`].
+    /// Accumulates `input` into the aggregate's `state`. If the state then takes more memory, the
+    /// extra bytes are added to [`Context::retained_bytes`].
     fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), EvaluationError>;
 
     /// Merges the aggregate state in the second argument into that in the first. The default does
@@ -182,14 +185,16 @@ pub(super) trait Aggregator: Debug + Send + Sync {
         state.clone()
     }
 
-    /// Returns the error because of which a valid state has the result NULL, if there is one.
+    /// Explains why no result can be computed from an otherwise valid aggregate state, so that the
+    /// aggregate yields NULL. Returns `None` if there is no such error.
     fn result_error(&self, _: &Value) -> Option<String> {
         None
     }
 }
 
 impl Aggregate {
-    /// Compiles a call of an aggregate function, whose columns must already be qualified.
+    /// Compiles an aggregate function call, such as `SUM(t.x)`. Its column references must already
+    /// be qualified with their source.
     pub(crate) fn new(scope: &Scope, call: &Expr) -> Result<Aggregate> {
         Aggregate::bind(scope, call).map_err(|error| error.at(call.span))
     }
@@ -267,8 +272,8 @@ impl Aggregate {
         &self.ty
     }
 
-    /// Returns the SQL type of the aggregate's intermediate state. A running sum of integers has a
-    /// decimal instead while it is beyond this type.
+    /// Returns the SQL type of the aggregate's intermediate state. As an exception, an integer sum
+    /// that overflows this type is held as a decimal until it fits again.
     pub fn state_type(&self) -> Type {
         self.state_type.clone()
     }
@@ -278,7 +283,7 @@ impl Aggregate {
         self.input.columns()
     }
 
-    /// Returns the state of an empty group.
+    /// Returns the aggregate's starting state, before any row has been added.
     pub fn initial(&self) -> Value {
         self.method.initial()
     }
@@ -310,7 +315,8 @@ impl Aggregate {
         self.method.merge(state, other);
     }
 
-    /// Checks whether a row can be retracted, which aggregating a table requires.
+    /// Tells whether this aggregate function can subtract a row that it added earlier. Aggregating
+    /// a table requires that, since its rows get updated and deleted.
     pub fn can_undo(&self) -> bool {
         self.method.can_undo()
     }
@@ -326,7 +332,8 @@ impl Aggregate {
         self.method.result(state)
     }
 
-    /// Returns the error to report if [`Self::result`] is NULL because its type cannot hold it.
+    /// Returns an error message if the aggregate's value does not fit its result type.
+    /// [`Self::result`] gives NULL in that case.
     pub(crate) fn result_error(&self, state: &Value) -> Option<String> {
         self.method.result_error(state).map(|reason| format!("{}: {reason}", self.name))
     }

@@ -46,6 +46,8 @@ enum Encoding {
 }
 
 impl Encoding {
+    /// Parses a SQL function's encoding argument, ignoring case: `hex`, `utf8`, `ascii` or
+    /// `base64`.
     fn from_name(name: &str) -> Result<Encoding, EvaluationError> {
         match name.to_ascii_lowercase().as_str() {
             "hex" => Ok(Encoding::Hex),
@@ -56,8 +58,8 @@ impl Encoding {
         }
     }
 
-    /// Converts bytes to text in this encoding. `hex` does the conversion if the encoding is
-    /// hexadecimal.
+    /// Converts bytes to text in this encoding: hex, UTF-8, ASCII or base64. The caller supplies
+    /// the `hex` function, to choose upper or lower case.
     fn encode<'a>(self, bytes: &'a [u8], hex: fn(&'a [u8]) -> String) -> String {
         let ascii = |byte: &u8| if byte.is_ascii() { char::from(*byte) } else { char::REPLACEMENT_CHARACTER };
         match self {
@@ -112,8 +114,8 @@ fn recode(call: &mut Call<'_>) -> ValueResult {
     Ok(to.encode(&from.decode(&text)?, hex::encode).into())
 }
 
-/// Returns the first argument's `N` bytes in big-endian order, given the byte order in the optional
-/// second argument.
+/// Reads a SQL call's first argument, which must be `N` bytes, and returns it in big-endian order.
+/// The bytes are reversed if the optional second argument is `'LITTLE_ENDIAN'`.
 fn big_endian<const N: usize>(call: &Call<'_>) -> Result<[u8; N], EvaluationError> {
     let Ok(mut bytes) = <[u8; N]>::try_from(call.bytes(0)) else {
         return fail(format!("expected {N} bytes, but there are {}", call.bytes(0).len()));

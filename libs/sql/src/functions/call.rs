@@ -49,8 +49,9 @@ pub(crate) fn compile_call(
     Err(Error::invalid(format!("{} {misuse}.", function.name)).with_state(state::GROUPING))
 }
 
-/// Compiles a call of a table function. The node has the type of one output value, but evaluates to
-/// the array of all of them.
+/// Compiles a call of a table function such as `EXPLODE`, which turns one row into several. The
+/// expression evaluates to an array with one element per output row, but its declared type is the
+/// element type.
 pub(crate) fn compile_table_call(compiler: &mut Compiler<'_>, call: &Expr) -> Result<Node> {
     match &call.kind {
         ExprKind::Call { name, arguments, distinct: false } => {
@@ -60,12 +61,14 @@ pub(crate) fn compile_table_call(compiler: &mut Compiler<'_>, call: &Expr) -> Re
     }
 }
 
-/// Compiles the arguments, chooses the overload and builds the call's node.
+/// Compiles a SQL function call into an expression node, choosing the overload that fits the
+/// arguments.
 fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: &[Expr]) -> Result<Node> {
     node(function, compiler.is_standard(), overload::resolve(compiler, function, arguments)?)
 }
 
-/// Builds a call from compiled arguments, for an operator or cast that a function implements.
+/// Compiles a call of the SQL function `name` on already compiled arguments. It is used for
+/// operators and casts that are implemented as functions.
 pub(crate) fn call_with(compiler: &mut Compiler<'_>, name: &str, arguments: Vec<Node>) -> Result<Node> {
     let function = overload::function(compiler, &Name::new(name))?;
     node(
@@ -75,7 +78,8 @@ pub(crate) fn call_with(compiler: &mut Compiler<'_>, name: &str, arguments: Vec<
     )
 }
 
-/// Builds the expression node that calls a resolved overload.
+/// Builds the expression node for a SQL function call whose overload has been chosen. Fails unless
+/// the function is scalar.
 fn node(
     function: &Function,
     is_standard: bool,
@@ -98,9 +102,9 @@ fn node(
 }
 
 impl BoundCall {
-    /// Returns the date or timestamp type that the call's result is known to hold, if any. This may
-    /// differ from the result's declared type `ty`: `COALESCE` of strings that hold timestamps is
-    /// declared a string, but holds a timestamp. See `expression/times.rs`.
+    /// Returns the date or timestamp type that the call's result is known to represent, if any. It
+    /// may differ from the declared type `ty`. For example, `COALESCE` of timestamp strings is
+    /// declared a string, but represents a timestamp. See `expression/times.rs`.
     pub(crate) fn times(&self, ty: &Type) -> Option<&Type> {
         match self.name {
             "COALESCE" | "IFNULL" | "NULLIF" | "GREATEST" | "LEAST" | "AS_VALUE" => {
@@ -114,6 +118,8 @@ impl BoundCall {
         }
     }
 
+    /// Evaluates the SQL function call for the row in `frame`. A NULL argument gives NULL, unless
+    /// the function accepts NULLs.
     pub(crate) fn evaluate(&self, frame: &Frame<'_>, context: &mut Context) -> ValueResult {
         let mut values = Vec::with_capacity(self.arguments.len());
         for argument in &self.arguments[..self.arguments.len() - self.lambdas] {
@@ -160,7 +166,7 @@ impl<'a> Call<'a> {
         self.values.get(index).map_or(&NULL, |value| value)
     }
 
-    /// Iterates over the arguments from `index` on.
+    /// Iterates over the SQL function call's arguments, starting at `index`.
     pub(super) fn from(&self, index: usize) -> impl Iterator<Item = &'a Value> + Clone + use<'a> {
         self.values.iter().skip(index).map(|value| &**value)
     }
@@ -180,8 +186,8 @@ impl<'a> Call<'a> {
         self.value(index).as_bytes().map_or(self.text(index).as_bytes(), |bytes| bytes)
     }
 
-    /// Returns an integer, time unit (in milliseconds), DATE, TIME or TIMESTAMP argument as a
-    /// number.
+    /// Returns the SQL function's argument at `index` as an `i64`. A `DATE` gives days; a `TIME`, a
+    /// `TIMESTAMP` or a time unit gives milliseconds.
     pub(super) fn integer(&self, index: usize) -> i64 {
         match *self.value(index) {
             Value::Date(number) | Value::Time(number) => number.into(),
@@ -196,8 +202,8 @@ impl<'a> Call<'a> {
         if self.ty(index).is(Label::Zoned) { &self.context.zone } else { SessionZone::UTC }
     }
 
-    /// Converts the timestamp argument at `index` to local time in the argument's time zone, in
-    /// milliseconds.
+    /// Returns the timestamp argument at `index` as local time: epoch milliseconds shifted by its
+    /// time zone's offset. A `timestamptz` uses the session's zone, and any other type UTC.
     pub(super) fn clock(&self, index: usize) -> i64 {
         self.zone(index).clock(self.integer(index))
     }
@@ -208,8 +214,8 @@ impl<'a> Call<'a> {
         if self.bound.is_standard { values::standard_order } else { values::order }
     }
 
-    /// Returns whether two values are equal. Depending on how the call was compiled, either
-    /// standard SQL's rules or ksqlDB's apply.
+    /// Tells whether two values are equal by the rules of this call's dialect, which is standard
+    /// SQL or ksqlDB.
     pub(super) fn are_equal(&self, left: &Value, right: &Value) -> bool {
         (if self.bound.is_standard { values::are_alike_by_standard } else { values::are_not_distinct })(
             left, right,
@@ -258,8 +264,9 @@ impl<'a> Call<'a> {
         self.parse_text_cached(index, self.text(index), make)
     }
 
-    /// Parses `text`, which may combine several arguments, with `make`. Caches the result under
-    /// argument `index` until the text changes.
+    /// Parses `text` with `make`, reusing the previous row's result if the text is unchanged. Each
+    /// argument has one cache slot, which `index` selects. `text` may combine several arguments,
+    /// such as a regular expression and its flags.
     pub(super) fn parse_text_cached<T: Any + Send + Sync, E: std::error::Error>(
         &self,
         index: usize,

@@ -217,8 +217,9 @@ fn transform_map(call: &mut Call<'_>) -> ValueResult {
     if entries.len() < call.map(0).len() { fail("two entries get the same key") } else { Ok(entries.into()) }
 }
 
-/// Implements `CUBE_EXPLODE`: every combination of the elements kept or replaced by NULL. The first
-/// element varies slowest, and an element that is already NULL adds no rows.
+/// Implements `CUBE_EXPLODE`, which lists every way of replacing some array elements with NULL.
+/// `[1, 2]` gives `[NULL, NULL]`, `[NULL, 2]`, `[1, NULL]` and `[1, 2]`, in that order. An element
+/// that is already NULL adds no rows.
 fn cube(call: &mut Call<'_>) -> ValueResult {
     let elements = call.array(0);
     if elements.len() > CUBE_ELEMENTS_MAX {

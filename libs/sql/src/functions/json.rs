@@ -62,7 +62,8 @@ fn fields(call: &Call<'_>) -> Result<Option<Vec<(Value, Value)>>, EvaluationErro
     Ok(Some(fields.iter().map(|(name, value)| (name.as_str().into(), text(value))).collect()))
 }
 
-/// Returns the text of the JSON value at a path such as `$.a[0]`, or NULL if there is none.
+/// Implements SQL's `EXTRACTJSONFIELD`: returns the text of the JSON value at a path such as
+/// `$.a[0]`, or NULL if there is none.
 fn extract(call: &mut Call<'_>) -> ValueResult {
     let path = call.parse_cached(1, |path| path_segments(path).ok_or(PathError))?;
     let Some(json) = parse(call.text(0))? else { return Ok(Value::Null) };

@@ -117,6 +117,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ]),
 ];
 
+/// Evaluates SQL's `ABS`. Fails for the smallest value of an integer type, whose absolute value
+/// overflows.
 fn abs(call: &mut Call<'_>) -> ValueResult {
     Ok(match call.value(0) {
         Value::Int32(i32::MIN) | Value::Int64(i64::MIN) => {
@@ -151,8 +153,8 @@ fn trunc(call: &mut Call<'_>) -> ValueResult {
     to_places(call, |_| RoundingMode::Down)
 }
 
-/// Rounds to a number of decimal places. A double is rounded as it prints: 1.005 is slightly less
-/// in binary, but gives 1.01.
+/// Rounds the call's first argument to the number of decimal places in its second. A double is
+/// rounded by its printed digits: 1.005 gives 1.01, although its binary value is slightly less.
 fn to_places(call: &Call<'_>, mode: fn(&BigDecimal) -> RoundingMode) -> ValueResult {
     let Some(number) = values::to_decimal(call.value(0)) else { return Ok(call.value(0).clone()) };
     let places = call.integer(1).clamp(-i64::from(MAX_PRECISION) - 1, MAX_PRECISION.into());
@@ -189,6 +191,7 @@ fn log(call: &mut Call<'_>) -> ValueResult {
     Ok(if base <= 0.0 || base == 1.0 { f64::NAN } else { call.double(1).ln() / base.ln() }.into())
 }
 
+/// Implements SQL's `COALESCE`, which returns its first non-null argument.
 fn coalesce(call: &mut Call<'_>) -> ValueResult {
     Ok(call.from(0).find(|value| !value.is_null()).cloned().into())
 }

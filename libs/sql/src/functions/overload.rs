@@ -146,7 +146,8 @@ fn untyped_null_error(function: &Function) -> Error {
     ))
 }
 
-/// Checks a lambda's body against its expected result type, binding type variables in `letters`.
+/// Checks that a lambda's `body` has the result type that the function's signature expects, and
+/// returns the body. Type variables in `pattern`, such as `T`, are bound in `letters`.
 fn lambda_result(body: Node, pattern: &Pattern, letters: &mut TypeBindings) -> Result<Node> {
     let (expected, found) = (pattern.resolve(letters), body.type_text());
     match body.ty.as_ref().is_none_or(|ty| pattern.accepts(ty, Coercion::Exact, letters)) {
@@ -198,7 +199,9 @@ fn result_type(
     ty.ok_or_else(|| untyped_null_error(function))?.check_limits()
 }
 
-/// Chooses the overload that needs the least conversion. By ksqlDB's rules a tie is an error.
+/// Chooses the SQL function's overload that needs the least conversion of the arguments.
+/// `is_standard` selects PostgreSQL's rules; otherwise ksqlDB's apply, under which a tie is an
+/// error.
 fn choose(
     function: &Function,
     arguments: &[Argument<'_>],
@@ -245,8 +248,9 @@ fn parameter_type_rank(overload: &Overload, arguments: &[Argument<'_>]) -> usize
     overload.patterns(arguments.len()).into_iter().flatten().zip(arguments).map(rank).sum()
 }
 
-/// Returns the bindings of the type variables if the overload accepts the arguments, and `None`
-/// otherwise.
+/// Matches a call's arguments against one overload of a SQL function, allowing the implicit
+/// conversions that `fit` permits. Returns the types inferred for the overload's type variables, or
+/// `None` on a mismatch.
 fn match_overload(overload: &Overload, arguments: &[Argument<'_>], fit: Coercion) -> Option<TypeBindings> {
     let mut letters = TypeBindings::new();
     let accepts = |(pattern, argument): (&Pattern, &Argument<'_>)| match (pattern, argument) {

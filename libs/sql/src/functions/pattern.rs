@@ -56,8 +56,9 @@ pub(super) enum Coercion {
 }
 
 impl Overload {
-    /// Expands a SQL function's declared signature into its overloads. There is one for each type
-    /// that may replace the placeholder `#`, and for each number of optional arguments.
+    /// Expands a SQL function's signature template into its overloads. The placeholder `#` is
+    /// replaced by each type that `form` lists. Each optional parameter adds an overload that stops
+    /// before it.
     pub(super) fn expand(form: &'static Form) -> Vec<Overload> {
         let mut overloads = Vec::new();
         for ty in form.each {
@@ -144,8 +145,9 @@ impl Pattern {
         }
     }
 
-    /// Returns whether a type matches this pattern as closely as `fit` requires, binding type
-    /// variables in `letters`.
+    /// Tells whether an argument of type `ty` suits this parameter of a SQL function. `fit` says
+    /// which implicit conversions are allowed. The types inferred for type variables, such as `T`,
+    /// are recorded in `letters`.
     pub(super) fn accepts(&self, ty: &Type, fit: Coercion, letters: &mut TypeBindings) -> bool {
         match (self, ty) {
             (Pattern::Any, _) | (Pattern::Decimal, Type::Decimal { .. }) => true,

@@ -107,7 +107,8 @@ fn to_places(call: &Call<'_>, mode: RoundingMode) -> ValueResult {
     Ok(number.with_scale_round(places, mode).with_scale(places.max(0)).into())
 }
 
-/// Joins the texts of the non-null arguments from index `first` on.
+/// Concatenates a SQL call's arguments as text, with `separator` between them. Starts at the
+/// argument with index `first`, and skips NULLs.
 fn join(call: &mut Call<'_>, separator: &str, first: usize) -> ValueResult {
     call.context.charge_bytes(call.from(first).map(|part| values::weight(part) + separator.len()).sum())?;
     let present = (first..call.count()).filter(|at| !call.value(*at).is_null());

@@ -9,7 +9,8 @@ use crate::syntax::RESERVED;
 use crate::values::postgres::{self, TYPES};
 use crate::{Label, Value};
 
-/// The session that runs a bounded query: its user, its variables and the tables that it sees.
+/// The details of a client's session that SQL functions can read in a bounded query: the user, the
+/// variables and the visible tables.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SessionFacts {
@@ -148,8 +149,9 @@ fn split_qualified_name(name: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Converts a PostgreSQL catalogue object's name to its OID, or its OID to its name. `label` says
-/// whether the object is a table, type, function or schema.
+/// Converts between a PostgreSQL object's name and its OID, as a cast such as `::regclass` does. A
+/// number gives the name, and text gives the OID. `label` says whether the object is a table, type,
+/// function or schema.
 fn convert_oid(call: &Call<'_>, label: Label) -> ValueResult {
     let types = TYPES.iter().map(|entry| entry.2).chain(["array"]).filter(|_| label == Label::Procedure);
     let functions: Vec<_> = types.map(postgres::receive_function).collect();

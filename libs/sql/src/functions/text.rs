@@ -111,8 +111,8 @@ impl<'a> Units<'a> {
         &self.bytes[position(start)..position(end)]
     }
 
-    /// Wraps `bytes` in a `STRING` value if `self` was made from text, and otherwise in a `BYTES`
-    /// value.
+    /// Builds a SQL value from `bytes`, with the same type as the value that `self` views: `STRING`
+    /// or `BYTES`.
     fn make(self, bytes: &[u8]) -> Value {
         if self.is_text { Value::from(&*String::from_utf8_lossy(bytes)) } else { bytes.to_vec().into() }
     }
@@ -139,7 +139,8 @@ fn concat_ws(call: &mut Call<'_>) -> ValueResult {
     if call.value(0).is_null() || call.count() < 2 { Ok(Value::Null) } else { join(call, call.bytes(0), 1) }
 }
 
-/// Joins the non-null string or bytes arguments from index `first` on.
+/// Concatenates a SQL call's string or bytes arguments with `separator` between them. Starts at the
+/// argument with index `first`, and skips NULLs.
 fn join(call: &mut Call<'_>, separator: &[u8], first: usize) -> ValueResult {
     let present = (first..call.count()).filter(|index| !call.value(*index).is_null());
     let parts: Vec<&[u8]> = present.map(|index| call.bytes(index)).collect();
@@ -196,9 +197,9 @@ pub(super) fn pad(call: &mut Call<'_>, is_left: bool) -> ValueResult {
     Ok(text.make(&if is_left { [&filling, kept] } else { [kept, &filling] }.concat()))
 }
 
-/// Implements the `MASK` functions. A character is masked if `is_masked(before, after, count)` is
-/// true, given the numbers of characters before and after it and the call's count argument. The
-/// replacement characters are the arguments from index `first_mask` on.
+/// Implements the SQL `MASK` functions, which hide characters of a string. `is_masked` decides for
+/// each character, from how many precede it, how many follow it, and the count argument, as in
+/// `MASK_LEFT(s, 4)`. The call's optional replacement characters start at argument `first_mask`.
 fn mask(call: &mut Call<'_>, first_mask: usize, is_masked: fn(usize, usize, usize) -> bool) -> ValueResult {
     if call.from(0).take(first_mask).any(Value::is_null) {
         return Ok(Value::Null);

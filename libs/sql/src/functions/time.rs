@@ -82,7 +82,8 @@ fn zone(call: &Call<'_>, index: usize) -> Result<Arc<Zone>, EvaluationError> {
     if index < call.count() { call.parse_cached(index, Zone::new) } else { Ok(Arc::new(Zone::UTC)) }
 }
 
-/// Adds a number of time units, multiplied by `sign`, to a date, time or timestamp.
+/// Implements SQL functions such as `DATEADD` (`sign` is 1) and `DATESUB` (`sign` is −1). They move
+/// a date, time or timestamp by a number of time units.
 fn shift(call: &Call<'_>, sign: i128) -> ValueResult {
     let distance_ms = sign * i128::from(call.integer(0)) * i128::from(call.integer(1));
     let (start, day_ms) = (i128::from(call.integer(2)), i128::from(DAY_MS));
@@ -114,6 +115,8 @@ fn parse_ms(call: &Call<'_>) -> Result<i64, EvaluationError> {
     Ok(parse(call)?.epoch_ms(&*zone(call, 2)?)?)
 }
 
+/// Implements SQL's `PARSE_DATE(text, pattern)`, with a `SimpleDateFormat` pattern. Fails unless
+/// the parsed time is midnight UTC.
 fn parse_date(call: &mut Call<'_>) -> ValueResult {
     let pattern = call.parse_cached(1, |text| TimePattern::new(text, Dialect::SimpleDateFormat))?;
     match pattern.parse(call.text(0))?.epoch_ms(&Zone::UTC)? {

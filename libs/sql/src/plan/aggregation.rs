@@ -39,7 +39,8 @@ pub(super) struct Clauses {
 }
 
 impl Clauses {
-    /// Collects the clauses of an aggregation. Returns `None` if the query does not aggregate.
+    /// Collects and validates a query's `GROUP BY`, `HAVING`, `WINDOW` and `EMIT FINAL` clauses.
+    /// Returns `None` if the query does not aggregate.
     pub(super) fn new(
         query: &Query,
         relations: &Relations,
@@ -100,8 +101,9 @@ impl Clauses {
         self.outputs(values).flat_map(Expr::walk).filter(is_call)
     }
 
-    /// Returns the aggregate calls and the `GROUP BY` expressions. These are the expressions whose
-    /// input columns the query may write to a state store or an internal topic.
+    /// Returns the expressions whose input columns an aggregation may write to a state store or an
+    /// internal topic: its aggregate calls and `GROUP BY` expressions. `values` holds the query's
+    /// named output expressions.
     pub(super) fn stored_expressions<'a>(
         &'a self,
         values: &'a [(String, Expr)],
@@ -210,7 +212,8 @@ impl Aggregation {
     }
 }
 
-/// Returns 0 if `expr` is the column `WINDOWSTART`, 1 if it is `WINDOWEND`, and otherwise `None`.
+/// Returns which element of a window's `[start, end]` pair `expr` refers to: 0 for the column
+/// `WINDOWSTART`, 1 for `WINDOWEND`, and otherwise `None`.
 pub(super) fn window_bound(expr: &Expr) -> Option<usize> {
     let ExprKind::Column { name, .. } = &expr.kind else { return None };
     WINDOW_BOUNDS.iter().position(|bound| *bound == name.text)

@@ -15,8 +15,9 @@ pub(super) struct Condition {
 }
 
 impl Condition {
-    /// Splits the `ON` condition of relation `index` into the join keys and the remaining
-    /// conditions. A table is joined by its primary key if `on` covers all of it.
+    /// Splits a join's `ON` condition into equi-join keys and residual filters. `index` is the
+    /// joined relation's position in `relations`. If that is a table and `on` equates its whole
+    /// primary key, only those columns become join keys.
     pub(super) fn new(relations: &Relations, index: usize, on: &Expr) -> Result<Self> {
         let (qualified, mut parts) = (relations.qualify(on)?, Vec::new());
         for part in qualified.conjuncts() {
@@ -44,8 +45,9 @@ impl Condition {
     }
 }
 
-/// Splits a join's equality into its two sides, and checks their types. The first side returned
-/// reads an earlier relation, and the second reads relation `index`.
+/// Splits a join condition `a = b` into its two sides, and checks that their types match. `index`
+/// is the position in `FROM` of the relation being joined. Its side is returned second, after the
+/// side that reads an earlier relation.
 fn equality(relations: &Relations, index: usize, on: &Expr) -> Result<[Expr; 2]> {
     let ExprKind::Compare { operator: Comparison::Equal, left, right } = on.kind.clone() else {
         let message = "A query that keeps running joins on an equality, or on several with AND.";

@@ -70,9 +70,8 @@ struct PlannedJoin {
     partitioning: Partitioning,
 }
 
-/// The way in which one side of a join is partitioned, which decides whether two sides are
-/// co-partitioned. Its keys were hashed as serialised by the source, as serialised for the state
-/// stores, or in an unknown way.
+/// The key encoding by whose hash one side of a join was partitioned: the source topic's, the
+/// query's internal encoding, or unknown. It decides whether two sides are co-partitioned.
 #[derive(Clone, Copy, PartialEq)]
 enum Partitioning {
     /// The bytes of a relation's key format. The fields are its index and its partition count.
@@ -129,8 +128,8 @@ impl Joins {
         keys.len() == self.equals.len() && keys.iter().zip(&self.equals).all(|(key, all)| all.contains(key))
     }
 
-    /// Plans the join with the relation at `index`: its strategy, its keys and the sides to
-    /// repartition.
+    /// Plans the query's next join, with the stream or table at `index`: its strategy, its keys and
+    /// the sides to repartition. `own` is how that stream or table is partitioned now.
     fn add(&mut self, relations: &Relations, index: usize, join: &Join, own: Partitioning) -> Result<()> {
         let Condition { keys: [left, right], rest } = Condition::new(relations, index, &join.on)?;
         if left.len() > 1 && relations.sources().any(|source| source.window.is_some()) {
@@ -191,8 +190,8 @@ impl Joins {
         Ok(None)
     }
 
-    /// Chooses the join strategy by the kinds and keys of both sides, and rejects unsupported
-    /// combinations.
+    /// Chooses a stream-stream, stream-table, table-table or foreign-key join, and rejects
+    /// unsupported combinations. The two flags tell whether each side is joined on its own key.
     fn strategy(
         &self,
         join: &Join,
@@ -221,9 +220,10 @@ impl Joins {
         Err(Error::invalid(message))
     }
 
-    /// Records which expressions are known to equal the key of a join's output. `sides` holds the
-    /// join keys of both inputs. After a full join no expression qualifies, since either side may
-    /// be null.
+    /// Updates which expressions are known to equal the record key after a join, such as `a.id` and
+    /// `b.id` after `ON a.id = b.id`. `sides` holds both inputs' join keys, and `keeps_key` says
+    /// that the previous key is unchanged. After a full join no expression qualifies, since either
+    /// side may be null.
     fn rekey(&mut self, kind: JoinKind, keeps_key: bool, sides: [&[Expr]; 2]) {
         if !keeps_key || kind == JoinKind::Full {
             self.equals = vec![Vec::new(); sides[0].len()];
@@ -237,8 +237,8 @@ impl Joins {
         self.keys = self.equals.iter().map(|all| all.iter().filter(is_column).cloned().collect()).collect();
     }
 
-    /// Returns the expressions that the joins evaluate: the join keys of the sides that are not
-    /// already keyed by them, and the join conditions.
+    /// Returns the expressions that the joins must evaluate: their conditions and their join keys.
+    /// A join key is left out if it is already its input's record key.
     pub(super) fn expressions(&self) -> impl Iterator<Item = &Expr> {
         let sides = self.links.iter().flat_map(|link| &link.sides);
         let keys = sides.filter(|(_, is_keyed, _)| !is_keyed).flat_map(|(key, ..)| key);
@@ -301,10 +301,10 @@ impl Joins {
 }
 
 impl Partitioning {
-    /// Determines how the topic of relation `index` is partitioned. With several partitions this is
-    /// unknown by default, since librdkafka and the Java producer hash keys differently. The
-    /// partitioning of a topic that a query writes is trusted. So is that of a windowed topic,
-    /// which cannot always be repartitioned.
+    /// Determines whether a join can rely on the existing partitioning of its input `index`. With
+    /// several partitions it cannot by default, since librdkafka and the Java producer hash keys
+    /// differently. The exceptions are topics that a query writes, and windowed topics, which
+    /// cannot always be repartitioned.
     fn of(relations: &Relations, index: usize, partitions: &[i32], settings: &Settings) -> Self {
         let (source, count) = (&relations.all[index].1, partitions.get(index).copied().unwrap_or(1));
         let is_placed =
@@ -331,8 +331,8 @@ impl Partitioning {
 }
 
 /// Checks that both sides of a join have compatible windows. A window is part of the key, so
-/// windowed sides must be joined on their keys. `is_keyed` says which sides are joined on their
-/// key, and `is_moved` which are repartitioned.
+/// windowed sides must be joined on their keys. The arrays say, for left and right, whether the
+/// side is joined on its key (`is_keyed`) and whether it is repartitioned (`is_moved`).
 fn check_windows(left: &Source, right: &Source, is_keyed: [bool; 2], is_moved: [bool; 2]) -> Result<()> {
     let describe = |source: &Source| {
         let size = source.window.and_then(SourceWindow::size_ms).map(|ms| format!(" of {ms} ms"));

@@ -41,8 +41,8 @@ impl Relations {
         Ok(relations)
     }
 
-    /// Fails if adding the source would exceed the limit of relations, or repeat a topic or a
-    /// qualifier.
+    /// Checks that a continuous query may also read `source`, under the name or alias `qualifier`.
+    /// Fails if it would join too many sources, read a topic twice or use a name twice.
     fn check_can_add(&self, qualifier: &Name, source: &Source) -> Result<()> {
         if self.all.len() == RELATIONS_MAX {
             let message =
@@ -73,8 +73,9 @@ impl Relations {
         self.scope.qualify(expr)
     }
 
-    /// Qualifies the expressions of `GROUP BY` or `PARTITION BY`, and fails if one is repeated or
-    /// has a type that a key cannot have.
+    /// Resolves the key expressions of `GROUP BY` or `PARTITION BY`, prefixing each column with its
+    /// stream or table. Fails if an expression is repeated, or has a type that keys cannot have.
+    /// `clause` names the clause in errors.
     pub(super) fn keys(&self, exprs: &[Expr], clause: &str) -> Result<Vec<Expr>> {
         let mut keys = Vec::new();
         for expr in exprs {
@@ -105,8 +106,8 @@ impl Relations {
         })
     }
 
-    /// Returns one input for each relation, listing the columns that `exprs` read from it in order
-    /// of first use. The expressions must be qualified.
+    /// Works out which columns must be read from each of the query's relations to evaluate `exprs`,
+    /// in order of first use. Column references must already be qualified with their relation.
     pub(super) fn inputs<'a>(&'a self, exprs: impl Iterator<Item = &'a Expr>) -> Vec<Input> {
         let fields: Vec<_> = self.sources().map(Source::fields).collect();
         let mut inputs: Vec<_> =
@@ -121,7 +122,8 @@ impl Relations {
         inputs
     }
 
-    /// Adds to `scope` the columns that `input` reads, qualified by the name of relation `index`.
+    /// Lets SQL expressions refer to the columns that `input` reads, by adding them to `scope`.
+    /// Each is qualified by the name of the query's relation at `index`, as in `orders.id`.
     pub(super) fn extend(&self, scope: &mut Scope, index: usize, input: &Input) {
         let fields = input.source.fields();
         for (name, ty) in input.fields.iter().map(|field| &fields[*field]) {
@@ -180,8 +182,9 @@ impl Relations {
         selected.into_iter().map(|(name, expr)| Ok((name, self.qualify(&expr)?))).collect()
     }
 
-    /// Gives a selected column its default alias, prefixed with its source's name if several
-    /// sources have that column. Also checks the alias against the reserved names.
+    /// Fills in the `alias` of a selected column that has no `AS`. The default is the column's
+    /// name, prefixed with its source's name if several sources have that column. Fails for a
+    /// reserved name, unless a non-persistent query selects that column under its own name.
     fn name_column(&self, expr: &Expr, alias: &mut Option<Name>, is_persistent: bool) -> Result<()> {
         let mut own_name = None;
         if let ExprKind::Column { source, name } = self.qualify(expr)?.kind {
@@ -211,12 +214,14 @@ impl Relations {
         }
     }
 
-    /// Returns a column's name in the result: `qualifier_name` in a join, and otherwise `name`.
+    /// Returns a column's name in the query's result. A join prefixes it with its source's
+    /// `qualifier`, so that `O.ID` becomes `O_ID`.
     fn output_name(&self, qualifier: &str, name: &str) -> String {
         if self.all.len() > 1 { format!("{qualifier}_{name}") } else { name.to_owned() }
     }
 
-    /// Returns the columns of `*` or of `source.*`, in ksqlDB's order.
+    /// Expands `*` in a select list into named columns, in ksqlDB's order. For `source.*`, `only`
+    /// names the source.
     fn star(
         &self,
         only: Option<&Name>,
@@ -273,10 +278,10 @@ fn is_unknown_call(expr: &Expr) -> bool {
     matches!(&expr.kind, ExprKind::Call { name, .. } if functions::find(&name.text).is_none())
 }
 
-/// Removes the source qualifier from `WINDOWSTART` and `WINDOWEND` in `expr`, since an
-/// aggregation's window belongs to no source. After a join, ksqlDB requires a qualifier, and the
-/// caller passes the first source's name as `first`. A missing qualifier is then an error that
-/// suggests that name.
+/// Rewrites `s.WINDOWSTART` and `s.WINDOWEND` in `expr` without the `s.`, since an aggregation's
+/// window belongs to no source. `first` is the first source's name if the query has a join. ksqlDB
+/// requires the qualifier in such a query, so a missing qualifier is an error that suggests
+/// `first`.
 fn detach_window_bounds(expr: &mut Expr, first: Option<&str>) -> Result<()> {
     match &mut expr.kind {
         ExprKind::Column { source, name } if WINDOW_BOUNDS.contains(&&*name.text) => {

@@ -18,9 +18,9 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// Splits the select list into the result's key columns and value columns. `keys` lists, for
-    /// each key column, the equivalent expressions by which it may be selected. A query that is not
-    /// persistent keeps all columns as values.
+    /// Splits the select list `values` into the result's key columns and value columns. Each entry
+    /// of `keys` lists equivalent ways to select one key column, such as either side of a join's
+    /// equality. Only a persistent query gets key columns.
     pub(super) fn new(
         mut values: Vec<(String, Expr)>,
         keys: &[Vec<Expr>],
@@ -63,8 +63,9 @@ impl Selection {
         Ok(Self { keys: columns, values, repeated_keys: Vec::new() })
     }
 
-    /// Compiles the select list into the plan's result columns, widening numbers to an existing
-    /// sink's decimal types. Fails if a column name is repeated.
+    /// Compiles the `SELECT` list into the plan's result columns. If the query writes to an
+    /// existing stream or table, numbers are widened to that target's decimal types. Fails if a
+    /// column name is repeated.
     pub(super) fn finish(self, plan: &mut Plan, scope: &Scope, target: Target<'_>) -> Result<()> {
         (plan.columns, plan.repeated_keys) = (self.keys, self.repeated_keys);
         for (index, (name, expr)) in self.values.into_iter().enumerate() {
@@ -90,7 +91,8 @@ impl Selection {
     }
 }
 
-/// Tells whether a decimal or a literal number goes into a wider decimal without a loss.
+/// Tells whether `to` is a decimal type that can hold `expr`, of type `from`, without losing
+/// digits. Only decimals and integer literals qualify.
 fn widens_losslessly(expr: &Expr, from: &Type, to: &Type) -> bool {
     let (digits, places) = match (&expr.kind, from) {
         (_, Type::Decimal { precision, scale }) => (precision - scale, *scale),

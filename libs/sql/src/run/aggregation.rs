@@ -71,8 +71,8 @@ pub(super) fn aggregate(
     unchecked_results(assembly, &finisher, flow).try_map_values(move |_, row| finisher.check_failure(row))
 }
 
-/// Adds a table, stream or windowed aggregation to the topology, and returns the stream of its
-/// result rows. The caller must still check those rows for aggregates that have failed.
+/// Adds a query's aggregation to the Streams topology, and returns the stream of result rows. Rows
+/// in which an aggregate function has failed are still included, so the caller must check for them.
 fn unchecked_results(
     assembly: &TopologyAssembler<'_>,
     finisher: &SharedAggregation,
@@ -123,7 +123,8 @@ pub(super) fn grace_ms(window: Window, is_final: bool) -> i64 {
     window.grace_ms.unwrap_or(if is_final { 0 } else { (DAY_MS - size_ms(window)).max(0) })
 }
 
-/// Returns how long the state store keeps a window, in stream time from the window's start.
+/// Returns how long the state store keeps a window, in stream time from the window's start. That is
+/// at least its size plus its grace period. `is_final` is true for `EMIT FINAL`.
 pub(crate) fn retention_ms(window: Window, is_final: bool) -> i64 {
     size_ms(window).saturating_add(grace_ms(window, is_final)).max(window.retention_ms.unwrap_or(0))
 }
@@ -142,18 +143,20 @@ pub(super) fn duration(ms: i64) -> Duration {
 }
 
 impl SharedAggregation {
-    /// Creates the handle to the aggregation of the plan being assembled, or returns `None` if the
-    /// plan has none.
+    /// Wraps the query's aggregation so that the topology's closures can share it. Returns `None`
+    /// if the query does not aggregate.
     pub(super) fn new(assembly: &TopologyAssembler<'_>) -> Option<Self> {
         let (aggregation, values) = (assembly.plan.aggregation.clone()?, assembly.plan.values.clone());
         Some(Self(Arc::new(AggregationInner { aggregation, values, evaluator: assembly.evaluator.clone() })))
     }
 
+    /// Returns the query's aggregate function calls, such as `COUNT(*)`.
     fn aggregates(&self) -> &[Aggregate] {
         &self.0.aggregation.grouping.aggregates
     }
 
-    /// Groups the non-null events by the `GROUP BY` key, rekeying them unless they have it already.
+    /// Groups a stream's rows by the `GROUP BY` key, dropping null rows. The stream is rekeyed
+    /// unless that is already its key.
     fn group(&self, events: &KStream<Key, Row>) -> KGroupedStream<Key, Row> {
         if self.0.aggregation.is_keyed {
             return events
@@ -178,9 +181,9 @@ impl SharedAggregation {
         Key::default()
     }
 
-    /// Clears the columns of a row that the aggregation no longer needs once the group key is
-    /// computed. Unneeded columns at the end of the row are removed, and the other unneeded ones
-    /// become NULL.
+    /// Shrinks a row to the values that the aggregation still needs once the group key is computed.
+    /// Unneeded columns become NULL, so that the others keep their positions; trailing unneeded
+    /// columns are removed.
     fn kept(&self, mut row: Vec<Value>) -> Vec<Value> {
         let kept = &self.0.aggregation.kept;
         row.truncate(kept.len());
@@ -196,8 +199,9 @@ impl SharedAggregation {
         Row::of(self.aggregates().iter().map(Aggregate::initial).collect())
     }
 
-    /// Updates each aggregate's state with `row` by calling `apply`. If an aggregate fails, its
-    /// error message is appended to the returned states, and later fails the query.
+    /// Applies `row` to a group's aggregate `states`, calling `apply` for each aggregate, and
+    /// returns the new states. A failure is reported as an extra last element holding the error
+    /// message, which later fails the query.
     fn update_states(&self, mut states: Row, row: &Row, apply: UpdateFn) -> Row {
         // A shorter row was not written by this query, but by another producer of its topic.
         let row = row.0.as_ref().filter(|row| row.len() >= self.0.aggregation.kept.len());
@@ -225,8 +229,9 @@ impl SharedAggregation {
         states
     }
 
-    /// Computes a group's result row from its key and aggregate states, or a null row if `HAVING`
-    /// drops it. Pass the row to [`Self::check_failure`], which reports a failed aggregate.
+    /// Computes the result row of one `GROUP BY` key from its aggregate states, or a null row if
+    /// `HAVING` drops it. If an aggregate has failed, the row carries the error instead, so pass it
+    /// to [`Self::check_failure`].
     pub(super) fn finish(&self, key: &Key, states: Row) -> Row {
         let AggregationInner { aggregation, values, evaluator } = &*self.0;
         if states.is_null() {
@@ -260,8 +265,8 @@ impl SharedAggregation {
         }
     }
 
-    /// Streams a windowed aggregation's results: every update or, with `EMIT FINAL`, only those of
-    /// closed windows.
+    /// Streams a windowed aggregation's results. Normally every update is emitted. With `EMIT
+    /// FINAL`, the suppression `rule` holds each result back until its window closes.
     fn emit_windows<G: GroupKey>(&self, table: &KTable<G, Row>, rule: Suppressed<G>) -> KStream<Key, Row> {
         if !self.0.aggregation.is_final {
             return self.emit(table);

@@ -25,8 +25,8 @@ pub(super) struct SourceDecoder {
 }
 
 impl SourceDecoder {
-    /// Creates the decoder that turns the records of one query input into rows. With `reads_key`,
-    /// it always decodes their keys too.
+    /// Creates the decoder that turns the records of one query input into rows. `reads_key` makes
+    /// it decode each record's key even if the query selects no key column.
     pub(super) fn new(
         input: &Input,
         reads_key: bool,
@@ -106,10 +106,9 @@ impl Encoder<Key, Row> for RowWriter {
     }
 }
 
-/// A check for decimals that gain a digit through rounding, as when 9.99 becomes 10.0, and so
-/// overflow the target stream's declared column. It fails the `INSERT INTO`, since the stream's
-/// readers would skip the record. A stream created by a query needs no check, since its readers
-/// accept such a value.
+/// A check that fails an `INSERT INTO` if rounding makes a decimal overflow its column, as when
+/// 9.99 becomes 10.0. The target stream's readers would otherwise skip the record. Streams created
+/// by a query are exempt, since their readers accept such values.
 #[derive(Clone)]
 pub(super) struct CarryCheck {
     stream: String,
@@ -128,8 +127,8 @@ impl CarryCheck {
         is_needed.then(|| Self { stream: sink.name.clone(), columns, key_width: sink.keys().count() })
     }
 
-    /// Returns the row unchanged, or an error message if rounding has given a `DECIMAL` value one
-    /// more digit than its column in the target stream allows.
+    /// Passes a row through if its `DECIMAL` values fit the target stream's columns. Fails if
+    /// rounding has added a digit too many, as when 9.99 becomes 10.0 in a `DECIMAL(2, 1)`.
     pub(super) fn checked(&self, key: &Key, row: Row) -> std::result::Result<Row, String> {
         for (position, column) in &self.columns {
             let value = match position.checked_sub(self.key_width) {

@@ -120,7 +120,8 @@ impl Inserter {
         })
     }
 
-    /// Builds the record of a row, in which `None` is a column that was left out.
+    /// Serialises an inserted row as a Kafka record. `row` holds the key columns, the value columns
+    /// and then `ROWTIME`, with `None` for each that the `INSERT` omitted.
     fn record(&self, mut row: Vec<Option<Value>>) -> Result<ProducerRecord> {
         let timestamp =
             row.pop().flatten().and_then(|value| value.as_i64()).unwrap_or_else(&*self.environment.now_ms);

@@ -15,8 +15,8 @@ use crate::format::PayloadWriter;
 use crate::plan::{JoinStep, Side, Strategy};
 use crate::syntax::{JoinKind, Within};
 
-/// Adds the join of `left` with `right`, the plan's input at `index`, to the topology. Returns the
-/// joined rows.
+/// Adds one of a query's joins to the Streams topology, and returns the resulting stream or table.
+/// `index` is the position of `right` among the plan's inputs.
 pub(super) fn join(
     assembly: &TopologyAssembler<'_>,
     index: usize,
@@ -151,7 +151,8 @@ struct JoinKeySelector {
 }
 
 impl JoinKeySelector {
-    /// Rekeys the records by the join key if this side is repartitioned.
+    /// Makes the join key the key of each record, if the join input `side` needs repartitioning.
+    /// Otherwise returns `records` unchanged.
     fn apply(self, records: KStream<Key, Row>, side: &Side) -> KStream<Key, Row> {
         if side.is_repartitioned { records.select_key(move |key, row| self.key(key, row)) } else { records }
     }

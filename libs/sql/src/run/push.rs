@@ -46,8 +46,8 @@ pub struct PushQuery {
     environment: Environment,
 }
 
-/// A reader of the event time of each input record of a push query. The query merges its partitions
-/// in the order of these times.
+/// A timestamp extractor for a push query's input records. The query merges its input partitions in
+/// the order of the extracted event times.
 #[doc(hidden)]
 pub struct Clock {
     /// The reader of each input, with its topic and whether it is a table.
@@ -120,7 +120,8 @@ impl PushQuery {
         &self.inputs
     }
 
-    /// Returns the extractor of the event times by which the query's input records must be ordered.
+    /// Returns the query's timestamp extractor. The caller must feed the input records in the order
+    /// of the event times that it gives.
     #[doc(hidden)]
     pub fn clock(&self) -> Arc<Clock> {
         Arc::clone(&self.clock)
@@ -148,9 +149,10 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Processes a record whose event time is `time`. Its order among other records is decided by a
-    /// second timestamp, `place`, from [`Clock::lookahead`]. That is earlier than `time` if the
-    /// record's timestamp is too far ahead of the records that follow it.
+    /// Feeds the push query a record whose event time is `time`. `place`, from
+    /// [`Clock::lookahead`], is the timestamp used to order it among other records. It equals
+    /// `time` unless the record is an outlier, far ahead of the records after it; then it is
+    /// earlier.
     #[doc(hidden)]
     pub fn feed_placed(&mut self, record: ConsumerRecord, time: i64, place: i64) -> Result<()> {
         self.task.set_wall_clock((self.environment.now_ms)());
@@ -161,9 +163,9 @@ impl PushQuery {
         self.collect(outcome)
     }
 
-    /// Tells the query that all its inputs have been read to their ends. Timestamps far ahead of
-    /// the other records were ignored until now; stream time advances to the highest of them.
-    /// Windows that become due are closed.
+    /// Tells the query that it has caught up with all its input topics, so that more windows can
+    /// close. While it catches up, timestamps far ahead of the other records do not advance stream
+    /// time. Stream time now moves to the highest of them.
     #[doc(hidden)]
     pub fn end_backlog(&mut self) -> Result<()> {
         let outcome = self.task.end_backlog();
@@ -197,8 +199,9 @@ impl PushQuery {
         Some(self.task.stream_time()).filter(|time| *time >= 0)
     }
 
-    /// Returns, for `EMIT FINAL`, the stream time at which the next window or the latest session
-    /// closes.
+    /// Returns the stream time at which an `EMIT FINAL` query's next window closes, including the
+    /// grace period. With session windows, this is when the newest session closes. Returns `None`
+    /// for other queries, or before the first record.
     pub fn next_close_ms(&self) -> Option<i64> {
         let (window, now) = self.final_window.zip(self.stream_time())?;
         let grace_ms = grace_ms(window, true);
@@ -312,9 +315,9 @@ impl Clock {
         })
     }
 
-    /// Returns a record's `ROWTIME`, which may need a call to the schema registry. Returns −1 if
-    /// the time cannot be read, or if the record should be processed at once instead of in time
-    /// order.
+    /// Returns the event time (`ROWTIME`) by which a push query orders the record. Decoding it may
+    /// call the schema registry. Returns −1, meaning "process at once", if the time is unreadable
+    /// or the record is exempt from ordering.
     pub fn time_of(&self, record: &ConsumerRecord) -> i64 {
         let found = self.inlets.iter().find(|(topic, ..)| **topic == *record.topic);
         let timed = found.filter(|(topic, ..)| !self.read_ahead.contains(topic));
@@ -324,9 +327,9 @@ impl Clock {
         if may_pass && is_ahead(time, (self.environment.now_ms)()) { -1 } else { time }
     }
 
-    /// Creates a detector of records whose timestamps run ahead of the following records', for use
-    /// while the push query reads its backlog. Returns `None` if the query has neither windows nor
-    /// tables.
+    /// Creates the rule by which a push query spots records from a producer whose clock runs fast,
+    /// while reading its backlog. Returns `None` if the query has neither windows nor tables, and
+    /// so does not need the rule.
     pub fn lookahead(&self) -> Option<Lookahead> {
         let has_table = self.inlets.iter().any(|(_, is_table, _)| *is_table);
         Some(Lookahead::new(self.grace_ms.or(has_table.then_some(0))?, has_table))
@@ -355,8 +358,9 @@ impl std::fmt::Debug for Clock {
     }
 }
 
-/// Creates an in-process task that runs a whole topology without caching, so that every change is
-/// forwarded at once. Without `has_watermarks`, rows are emitted at the same moments as in ksqlDB.
+/// Creates the in-process task that runs a push query's whole topology. Caching is off, so every
+/// change is forwarded at once. If `has_watermarks` is false, output does not wait for event-time
+/// watermarks, which matches ksqlDB's timing.
 pub(crate) fn local_task(
     topology: Topology,
     settings: &Settings,

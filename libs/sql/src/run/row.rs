@@ -56,8 +56,9 @@ impl Key {
         Self { values, window: None, route: None }
     }
 
-    /// Attaches the murmur2 hash of the key as `writer` serialises it, so that it is partitioned
-    /// like the keys of a topic in that format.
+    /// Attaches the hash that decides this key's partition: murmur2 of the bytes that `writer`
+    /// serialises it to. The key is thus co-partitioned with topics that use that key format.
+    /// Without a `writer`, no hash is attached.
     pub(super) fn with_partition_hash(self, writer: Option<&PayloadWriter>) -> Self {
         let mut bytes = Vec::new();
         let is_written = writer.is_some_and(|writer| writer.write(&self.values, &mut bytes) == Ok(true));
@@ -68,6 +69,7 @@ impl Key {
 impl Row {
     pub(crate) const NULL: Self = Self(None);
 
+    /// Creates a row with these column values, as opposed to a null row.
     pub(crate) fn of(values: Vec<Value>) -> Self {
         Self(Some(values))
     }
@@ -184,8 +186,9 @@ fn put(bytes: &mut Vec<u8>, value: &Value) {
     }
 }
 
-/// Appends an integer in a variable-length encoding. A tag byte holds `kind`, the sign and the
-/// length. The big-endian bytes follow, without leading zeros or, if negative, leading ones.
+/// Appends an integer to a serialised row, as a tag byte followed by only its significant
+/// big-endian bytes. The tag encodes the sign, the length and `kind`, a code for the SQL type, such
+/// as `BIGINT` or `DATE`.
 fn put_integer(bytes: &mut Vec<u8>, kind: u8, number: i64) {
     let length = 8 - (if number < 0 { !number } else { number }.leading_zeros() / 8) as u8;
     bytes.push(INTEGERS + kind * LENGTHS + if number < 0 { 8 - length } else { 9 + length });
@@ -234,8 +237,8 @@ impl<'a> Input<'a> {
         self.rest.split_off(..N)?.try_into().ok()
     }
 
-    /// Decodes values up to the tag `end`, which stays unread, or to the end of the bytes. Returns
-    /// `None` if one is malformed.
+    /// Decodes SQL values until the terminator byte `end` or the end of the input. The terminator
+    /// is not consumed. Returns `None` if a value is malformed.
     fn values_until(&mut self, end: Option<&u8>) -> Option<Vec<Value>> {
         let mut values = Vec::new();
         while !self.rest.is_empty() && self.rest.first() != end {

@@ -60,8 +60,8 @@ impl Materialization {
         Ok(Self { rows, writer: RowWriter::new(&Self::source(table))? })
     }
 
-    /// Returns the table definition with which to decode the output of [`Self::records`]: the same
-    /// columns in JSON, which needs no schema registry.
+    /// Returns a copy of the `table` definition with JSON as its key and value format, for decoding
+    /// the rows that [`Self::records`] exports. JSON is used since it needs no schema registry.
     pub fn source(table: &Source) -> Source {
         let role = |column: &Column| if column.role == Role::Key { Role::Key } else { Role::Value };
         let columns = table
@@ -73,7 +73,7 @@ impl Materialization {
         Source { columns, key_format: json.clone(), value_format: json, timestamp: None, ..table.clone() }
     }
 
-    /// Returns the name of the store in the query's topology.
+    /// Returns the name of the state store that holds the query's result table.
     pub fn store(&self) -> &str {
         RESULT_STORE
     }
@@ -147,9 +147,9 @@ impl Materialization {
         })
     }
 
-    /// Serialises a key and row from a materialised table's state store as a Kafka record. An
-    /// aggregate's state is first turned into its result row, and `None` is returned if that gives
-    /// no row.
+    /// Converts an entry of a materialised table's state store to a Kafka record. For an
+    /// aggregation, the record holds the result computed from the stored state. Returns `None` if
+    /// the aggregation yields no row for this key.
     fn record(&self, key: &Key, row: Row, timestamp: i64) -> ottla_streams::Result<Option<ConsumerRecord>> {
         let row = match &self.rows {
             StoreContents::Stored { width } => Some(row.padded(*width)),
@@ -286,9 +286,10 @@ fn is_column(expr: &Expr, column: &Column) -> bool {
     matches!(&expr.kind, ExprKind::Column { name, .. } if name.text == column.name)
 }
 
-/// Evaluates an expression without columns or calls to a value of the key column's type, so that a
-/// row can be looked up by its serialised key. Returns `None` if such a lookup could miss the row
-/// because equal values may serialise differently, as doubles do.
+/// Evaluates a constant, such as the `5` in `WHERE id = 5`, as a value of the key `column`, for a
+/// lookup by serialised key. Returns `None` if `expr` contains columns or calls. Also returns
+/// `None` if equal values may serialise differently, as doubles do, since the lookup could miss the
+/// row.
 fn constant(expr: &Expr, column: &Column) -> Option<Value> {
     let compiled = Scope::default().compile(expr).ok()?;
     let is_exact = match (compiled.ty()?, &column.ty) {

@@ -112,8 +112,8 @@ impl Job {
         })
     }
 
-    /// Builds the stream topology of a push query. Its result rows go to [`CLIENT_TOPIC`], encoded
-    /// as they are in state stores.
+    /// Builds the stream topology of a push query. It writes the result rows for the client to
+    /// [`CLIENT_TOPIC`], in the internal row encoding that state stores also use.
     pub(crate) fn push(plan: &Plan, settings: &Settings, environment: &Environment) -> Result<Self> {
         let mut assembly = TopologyAssembler::new(plan, settings, environment);
         let made_bytes = Arc::clone(assembly.evaluator.made_bytes.insert(Arc::default()));
@@ -133,9 +133,8 @@ impl<'a> TopologyAssembler<'a> {
         Self { builder: StreamsBuilder::new(), plan, evaluator: Evaluator::new(environment), settings }
     }
 
-    /// Adds the query's steps to the topology, from its sources to its projection, and returns the
-    /// stream of result rows. `is_kept` is true for the query that materialises a source table,
-    /// which reads its topic from the start.
+    /// Adds the query's steps to the topology and returns the stream of result rows. Set `is_kept`
+    /// if the query materialises a source table, so that the table's topic is read from the start.
     fn result(&self, is_kept: bool) -> Result<KStream<Key, Row>> {
         let mut flow = self.input(0, is_kept)?;
         for (index, step) in (1..).zip(&self.plan.joins) {
@@ -158,8 +157,9 @@ impl<'a> TopologyAssembler<'a> {
         })
     }
 
-    /// Adds the source node for the plan's input at `index`. `is_kept` means that the query
-    /// materialises a source table, and so reads its topic from the start.
+    /// Adds the topology's source node for the query's input number `index`. Set `is_kept` if the
+    /// query keeps that input table in a state store, which requires reading its topic from the
+    /// start.
     fn input(&self, index: usize, is_kept: bool) -> Result<Flow> {
         let input = &self.plan.inputs[index];
         let inlet = SourceDecoder::new(
@@ -284,9 +284,9 @@ fn changes(table: &KTable<Key, Row>) -> KStream<Key, Row> {
 }
 
 impl Evaluator {
-    /// Evaluates the expressions for a row. A value that would make the row too large (see
-    /// [`ROW_BYTES_MAX`]) becomes NULL and is logged as an error. In a push query, such a value
-    /// also ends the query.
+    /// Evaluates each expression against `row` to build an output row. A value that would make the
+    /// output too large (see `ROW_BYTES_MAX`) becomes NULL and is logged as an error. It also ends
+    /// the query, if that is a push query.
     pub(super) fn all(&self, expressions: &[Expression], row: &[Value]) -> Vec<Value> {
         let count =
             |bytes| self.made_bytes.as_ref().map_or(0, |made| made.fetch_add(bytes, Ordering::Relaxed));
@@ -310,8 +310,9 @@ impl Evaluator {
         self.run(|cx| expressions.iter().map(|expression| evaluate(expression, cx)).collect())
     }
 
-    /// Expands a row with the table functions, and evaluates `selected` for each resulting row.
-    /// Logs an error and returns no rows if together they exceed `EXPLODED_BYTES_MAX`.
+    /// Expands one row into several with table functions such as `EXPLODE`, and evaluates
+    /// `selected` for each. Logs an error and returns no rows if their total size exceeds
+    /// `EXPLODED_BYTES_MAX`.
     fn exploded(&self, explosion: &Explosion, selected: &[Expression], mut row: Vec<Value>) -> Vec<Row> {
         let (width, mut rows, mut bytes) = (row.len(), Vec::new(), 0);
         for results in self.run(|cx| explosion.results(&row, cx)) {

@@ -56,8 +56,8 @@ impl Case {
         tests.iter().enumerate().map(test).collect()
     }
 
-    /// Reads a test case from JSON, replacing `{FORMAT}` in its statements, topics and expected
-    /// sources.
+    /// Parses a SQL test case for one serialisation format. `format`, such as `AVRO`, replaces the
+    /// placeholder `{FORMAT}` in its statements, topics and expected sources.
     fn of(test: &Json, format: &str) -> Self {
         let filled = |json: &Json| {
             let filled =
@@ -104,8 +104,8 @@ impl Case {
     }
 }
 
-/// Compares a source with a test's JSON description of it, and returns the name of the first
-/// property that differs, with its actual value.
+/// Checks a stream or table against a test case's `expected` JSON description. Returns the name and
+/// actual value of the first property that differs, or `None` if all match.
 fn difference(source: &Source, expected: &Json) -> Option<(&'static str, String)> {
     let is = |json: &Json, actual: &str| json.as_str().is_none_or(|text| text.eq_ignore_ascii_case(actual));
     let features = |member: &'static str, encoding: &Encoding| {

@@ -78,8 +78,8 @@ fn run(arguments: &[String]) -> Result<(), String> {
     }
 }
 
-/// Runs the SQL tests in `files` whose names contain `wanted`, and reports the results. A test that
-/// runs in several formats gets the worst of their outcomes.
+/// Runs the SQL tests in `files` and prints the results. Only tests with `wanted` in their name
+/// run. A test that runs in several serialisation formats gets its worst outcome.
 fn run_files(
     files: &[String],
     wanted: &str,

@@ -17,8 +17,8 @@ const ABSENT: &str = "its format is not built";
 pub(super) struct Schemas<'a>(PhantomData<&'a Json>);
 
 impl<'a> Schemas<'a> {
-    /// Creates the empty stand-in and ignores the test's topics, since this build has no schema
-    /// registry.
+    /// Creates a stub of the SQL test runner's schemas, for builds without schema registry support.
+    /// The argument, the test's topics, is ignored.
     pub(super) fn new(_: &'a [Json]) -> Result<Self, String> {
         Ok(Self(PhantomData))
     }
@@ -28,7 +28,8 @@ impl<'a> Schemas<'a> {
         None
     }
 
-    /// Does nothing, since this build has no schema registry.
+    /// Does nothing. This is the stub for registering a SQL test's schemas in a build without a
+    /// schema registry.
     pub(super) fn register(&mut self, _: impl Fn(&str) -> bool) -> Result<(), String> {
         Ok(())
     }
@@ -39,7 +40,8 @@ pub(super) fn write(_: &Json, _: &Source, _: bool, _: &Environment) -> Result<Ve
     Err(ABSENT.to_owned())
 }
 
-/// Fails, since this build cannot deserialise formats with schemas.
+/// Stands in for the deserialiser of formats with schemas, such as Avro, in a build without them.
+/// Always fails.
 pub(super) fn read(_: &[u8], _: &Source, _: bool, _: &Environment) -> Result<Value, String> {
     Err(ABSENT.to_owned())
 }

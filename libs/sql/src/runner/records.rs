@@ -21,8 +21,8 @@ use crate::{Type, Value};
 /// Doubles that differ by less are equal.
 const TOLERANCE: f64 = 0.000_001;
 
-/// A record that a test has produced, decoded for comparison with the expected one. Structs are
-/// maps here, and times are numbers.
+/// An output record of a SQL test, decoded for comparison with the expected record. For that
+/// comparison, SQL structs are converted to maps, and times to numbers.
 pub(super) struct ActualRecord {
     key: Value,
     window: Option<(i64, i64)>,
@@ -81,7 +81,9 @@ fn write_payload(
     }))
 }
 
-/// Deserialises a key or value in the source's format, for comparison with the expected JSON.
+/// Deserialises a record's key or value in the format of `source`, for comparison with a SQL test's
+/// expected output. With `is_exact`, fractional JSON numbers are read as decimals rather than
+/// doubles.
 fn read_payload(
     bytes: Option<&[u8]>,
     source: &Source,
@@ -108,8 +110,8 @@ fn read_payload(
 }
 
 impl ActualRecord {
-    /// Decodes a record's key, window and value in the formats of `source`. JSON numbers can become
-    /// decimals only if `is_exact`.
+    /// Decodes the key, window and value of a SQL test's output record, in the formats of `source`.
+    /// With `is_exact`, fractional JSON numbers may be read as exact decimals instead of doubles.
     pub(super) fn read(
         record: &ConsumerRecord,
         source: &Source,
@@ -138,9 +140,9 @@ impl ActualRecord {
         })
     }
 
-    /// Tells whether this output record matches the test's expected one. If the test has no input
-    /// records (`has_inputs` is false), an expected timestamp of 0 matches any, since rows are then
-    /// stamped with their time of insertion.
+    /// Tells whether this output record matches the test's `expected` record. In a test without
+    /// input records, rows get their time of insertion. So if `has_inputs` is false, an expected
+    /// timestamp of 0 matches any.
     pub(super) fn matches(&self, expected: &Json, has_inputs: bool) -> bool {
         let timestamp = expected["timestamp"].as_i64().filter(|timestamp| has_inputs || *timestamp != 0);
         matches(&self.key, &expected["key"])
@@ -206,8 +208,9 @@ fn matches(actual: &Value, expected: &Json) -> bool {
     }
 }
 
-/// Converts JSON to a value, with objects as maps. A number that is no 64-bit integer becomes a
-/// double, or may become a decimal if `is_exact` is set.
+/// Converts JSON to a SQL value, with objects as maps. Numbers other than 64-bit integers become
+/// doubles. With `is_exact` they become decimals where possible, except for doubles in scientific
+/// notation.
 fn from_json(json: &Json, is_exact: bool) -> Value {
     match json {
         Json::Number(number) => {
@@ -229,8 +232,8 @@ fn from_json(json: &Json, is_exact: bool) -> Value {
     }
 }
 
-/// Tells whether a number's text is in Java's scientific notation for a double, such as `1.0E10`.
-/// Java before 19 prints some of these with an extra digit.
+/// Tells whether a number is written in Java's scientific notation for a double, such as `1.0E10`.
+/// Tests cannot compare such numbers digit by digit, since Java before 19 may print an extra digit.
 fn is_scientific_double(number: &str) -> bool {
     number.split_once('E').is_some_and(|(_, exponent)| !exponent.starts_with('+'))
 }

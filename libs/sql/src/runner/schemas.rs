@@ -29,8 +29,9 @@ pub(super) struct Schemas<'a> {
 }
 
 impl<'a> Schemas<'a> {
-    /// Creates an in-memory schema registry for a test case's `topics`. Schemas with an explicit id
-    /// are registered at once, and the others are kept for later.
+    /// Creates an in-memory schema registry for a SQL test case's `topics`. Schemas with an
+    /// explicit id are registered at once. The rest are registered when first needed, so that they
+    /// get the ids that the test expects.
     pub(super) fn new(topics: &'a [Json]) -> Result<Self, String> {
         let parts = topics.iter().flat_map(|topic| [(topic, "key"), (topic, "value")]);
         let (unregistered, numbered): (_, Vec<_>) =
@@ -40,7 +41,8 @@ impl<'a> Schemas<'a> {
         add_all(&registry, numbered).map(|()| Self { registry, unregistered })
     }
 
-    /// Returns the schema registry that the SQL test uses. In this build it is always present.
+    /// Returns the schema registry that the SQL test uses. It is an `Option` only because builds
+    /// without the `formats` feature have none.
     pub(super) fn registry(&self) -> Option<Arc<dyn Registry>> {
         Some(self.registry.clone())
     }
@@ -63,7 +65,8 @@ fn add_all(registry: &MemoryRegistry, parts: Vec<(&Json, &str)>) -> Result<(), S
     })
 }
 
-/// Registers a test topic's key or value schema with its references, if it has one.
+/// Registers the schema that a SQL test case declares for a topic, if any, along with the schemas
+/// that it references. `part` is `key` or `value`.
 fn add(registry: &MemoryRegistry, topic: &Json, part: &str) -> Result<(), Box<dyn Error>> {
     let member = |suffix: &str| &topic[&*format!("{part}{suffix}")];
     if member("Schema").is_null() {
@@ -99,8 +102,8 @@ fn add(registry: &MemoryRegistry, topic: &Json, part: &str) -> Result<(), Box<dy
     Ok(())
 }
 
-/// Serialises a test's JSON key or value with the latest schema of the topic's subject or, if no
-/// registry is used, with the schema derived from the source's columns.
+/// Serialises a SQL test's JSON key or value in the format of `source`. It uses the subject's
+/// latest registered schema. Without a registry, it derives a schema from the source's columns.
 pub(super) fn write(
     json: &Json,
     source: &Source,
@@ -122,7 +125,8 @@ pub(super) fn write(
     write().map_err(|cause| cause.to_string())
 }
 
-/// Deserialises a key or value in a format with a schema.
+/// Decodes a record's key (if `is_key`) or value in a schema-based format such as Avro, for a SQL
+/// test to compare with its expected output.
 pub(super) fn read(
     bytes: &[u8],
     source: &Source,
@@ -148,8 +152,8 @@ fn schema(codec: &Codec) -> Result<&Schema, String> {
     codec.schema().map_err(ToString::to_string)
 }
 
-/// Converts a test's JSON to a value of `schema`. Members match fields regardless of case, and
-/// numbers may be quoted.
+/// Converts JSON from a SQL test case to a value of `schema`. Object keys match field names
+/// regardless of case, and numbers may be quoted.
 fn value(json: &Json, schema: &Schema) -> Result<Value, Box<dyn Error>> {
     let (no, text) = (|| format!("{json} is no {}", schema.type_name()), text(json));
     let inner = |json: &Json, schema: Option<&Schema>| value(json, schema.ok_or_else(no)?);

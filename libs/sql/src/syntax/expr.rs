@@ -160,6 +160,7 @@ impl Comparison {
     }
 }
 
+/// The unit of a duration in SQL text, from `MILLISECONDS` to `DAYS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeUnit {
     Milliseconds,
@@ -301,7 +302,8 @@ impl Expr {
         })
     }
 
-    /// Fails if a tree assembled from other trees is deeper than the parser allows.
+    /// Fails if the expression is nested deeper than the parser's limit. An expression built by
+    /// combining parsed expressions can exceed that limit.
     pub(crate) fn check_depth(&self) -> Result<()> {
         let mut levels = std::iter::successors(Some(vec![self]), |level| {
             Some(level.iter().flat_map(|expr| expr.operands()).collect())

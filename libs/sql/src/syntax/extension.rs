@@ -46,7 +46,8 @@ pub(crate) enum Extension {
     Over(Box<FilteredCall>, Box<WindowSpec>),
 }
 
-/// How an expression uses the rows of a subquery.
+/// The way in which an expression uses a subquery's rows, for example as a scalar, in `EXISTS` or
+/// in `IN`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum SubqueryUsage {
     Scalar,
@@ -124,8 +125,9 @@ impl Expr {
         !self.is_random() && !self.walk().any(depends_on_rows)
     }
 
-    /// Returns the construct that this expression stands for, if it is one that only bounded
-    /// queries have, such as a subquery. These are stored as calls of pseudo-functions.
+    /// Decodes this expression as standard SQL syntax that only non-streaming queries support, such
+    /// as a subquery or `TRY_CAST`. The syntax tree stores such syntax as special function calls.
+    /// Returns `None` for an ordinary expression.
     pub(crate) fn extension(&self) -> Option<Extension> {
         Some(match self.as_call()? {
             ("subquery", [usage, block, values @ ..]) => {
@@ -190,9 +192,9 @@ impl FilteredCall {
         Expr { span: name.span, kind: ExprKind::Call { name, arguments, distinct } }
     }
 
-    /// Flattens the call's name, `DISTINCT`, `ORDER BY`, `FILTER` and arguments into a list of
-    /// expressions, for storing in the syntax tree. Stored as an ordinary call node, `SUM(x) OVER
-    /// ()` would wrongly count as an aggregate of its query.
+    /// Encodes the function call as a list of expressions for the syntax tree: its name,
+    /// `DISTINCT`, `ORDER BY`, `FILTER`, then its arguments. An ordinary call node would not do, as
+    /// `SUM(x) OVER ()` would then count as an aggregate of its query.
     fn write(self) -> impl Iterator<Item = Expr> {
         let head = [
             write_name(&self.name),
@@ -283,8 +285,8 @@ fn is_true_literal(expr: &Expr) -> bool {
     *expr == Expr::boolean(true)
 }
 
-/// Wraps an identifier in a string literal with the same source span, so that it can be stored as
-/// an argument of a call.
+/// Converts an identifier to a string literal with the same source span, so that the syntax tree
+/// can hold it as a function call's argument.
 fn write_name(name: &Name) -> Expr {
     Expr { span: name.span, ..Expr::text(&name.text) }
 }

@@ -80,6 +80,7 @@ pub fn words(text: &str) -> impl Iterator<Item = (String, Span)> {
     })
 }
 
+/// Tells whether `word` is a reserved SQL keyword. The comparison is case-sensitive.
 pub(super) fn is_reserved(word: &str) -> bool {
     RESERVED.binary_search(&word).is_ok()
 }
@@ -162,7 +163,8 @@ fn quoted(text: &str, quote: char) -> Option<(String, usize)> {
     }
 }
 
-/// Scans an `E'…'` string with backslash escapes. Octal, hex and Unicode escapes are unsupported.
+/// Scans the PostgreSQL `E'…'` string at the start of `text`, and returns its token and its length
+/// in bytes. Octal, hex and Unicode escapes are unsupported.
 fn escaped(text: &str) -> (Kind, usize) {
     let (mut content, mut letters, mut is_known) = (String::new(), text[2..].chars(), true);
     while let Some(letter) = letters.next() {

@@ -44,8 +44,8 @@ pub fn parse(text: &str, types: &CustomTypes) -> Result<Statement> {
     })
 }
 
-/// Parses a bounded query, and also returns whether `EXPLAIN` precedes it. Returns `None` for any
-/// other statement, including a query with `EMIT`.
+/// Parses a one-off SQL query with a finite result. The `bool` tells whether `EXPLAIN` precedes it.
+/// Returns `None` for any other statement, including a continuous query with `EMIT`.
 pub(super) fn parse_select(
     text: &str,
     types: &CustomTypes,
@@ -157,6 +157,7 @@ impl<'a> Parser<'a> {
         if *parser.kind() == Kind::End { Ok(read) } else { Err(parser.expected("the end of the statement")) }
     }
 
+    /// Tells whether the statement is being parsed in PostgreSQL's dialect.
     fn is_postgres(&self) -> bool {
         self.select.dialect == Dialect::Postgres
     }
@@ -176,7 +177,8 @@ impl<'a> Parser<'a> {
         matches!(self.token(ahead).kind, Kind::String(_) | Kind::Escaped(_))
     }
 
-    /// Returns whether the current token is a known schema name followed by a dot.
+    /// Tells whether the parser is at the `schema.` prefix of a qualified name. Only the built-in
+    /// SQL schemas count.
     fn is_schema(&self) -> bool {
         matches!(self.kind(), Kind::Word(text) | Kind::Quoted(text) if self.is(1, ".") && SCHEMAS.contains(&&*text.to_uppercase()))
     }
@@ -361,7 +363,8 @@ impl<'a> Parser<'a> {
         if self.is_name(0) { self.word() } else { Err(self.expected("a name")) }
     }
 
-    /// Parses a name where no keyword can occur, so reserved words are accepted.
+    /// Parses an identifier, accepting even reserved words. Use it where the grammar allows no
+    /// keyword.
     fn word(&mut self) -> Result<Name> {
         match self.kind().clone() {
             Kind::Word(_) if self.is_postgres() => {

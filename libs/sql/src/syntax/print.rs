@@ -132,6 +132,8 @@ impl Display for Comparison {
 }
 
 impl Expr {
+    /// Returns how tightly the expression's outermost operator binds, which decides where printed
+    /// SQL needs parentheses.
     fn precedence(&self) -> Precedence {
         match &self.kind {
             ExprKind::Or(_) => Precedence::Or,
@@ -154,19 +156,19 @@ impl Expr {
         }
     }
 
-    /// Formats the expression, in parentheses if it binds less tightly than `lowest`.
+    /// Formats the expression, in parentheses if its operator's precedence is below `lowest`.
     fn within(&self, lowest: Precedence) -> impl Display {
         fmt::from_fn(move |f| if self.precedence() < lowest { write!(f, "({self})") } else { self.fmt(f) })
     }
 
-    /// Formats the expression as an SQL operand. It gets parentheses if its operator has a lower
-    /// precedence than the concatenation operator `||`.
+    /// Formats the expression as an SQL operand. It gets parentheses if it binds less tightly than
+    /// `||`, as a comparison or `AND` does.
     fn value(&self) -> impl Display {
         self.within(Precedence::Concat)
     }
 
-    /// Writes an `IS NULL`, `BETWEEN`, `IN` or `LIKE` expression, with the text `not` in the place
-    /// where `NOT` belongs. Returns `None` for any other kind.
+    /// Writes an `IS NULL`, `BETWEEN`, `IN` or `LIKE` expression as SQL. `not` is `"NOT "` for the
+    /// negated form, and otherwise empty. Returns `None` for any other kind of expression.
     fn fmt_predicate(&self, not: &str, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match &self.kind {
             ExprKind::IsNull(value) => write!(f, "{} IS {not}NULL", value.value()),
@@ -182,8 +184,8 @@ impl Expr {
         })
     }
 
-    /// Prints this expression as SQL if it is a `CASE`, a cast, an array, map or struct
-    /// constructor, a call or a lambda. Any other kind is passed to `fmt_predicate`.
+    /// Writes the SQL text of a `CASE`, cast, function call, lambda, or `ARRAY`, `MAP` or `STRUCT`
+    /// constructor. Other expressions are delegated to `fmt_predicate`.
     fn fmt_construction(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.kind {
             ExprKind::Case { operand, branches, otherwise } => write!(

@@ -147,14 +147,14 @@ impl Query {
         }
     }
 
-    /// Checks whether the query refers to a column or field named `wanted`, ignoring case.
+    /// Tells whether the query refers to a column or field named `wanted`, ignoring case.
     #[doc(hidden)]
     pub fn names(&self, wanted: &str) -> bool {
         self.clone().expressions_mut().any(|expr| expr.walk().any(|node| node.is_named(wanted)))
     }
 
-    /// Checks whether the query uses a column that a table's state stores lack, such as
-    /// `ROWOFFSET`.
+    /// Tells whether the query uses a column such as `ROWOFFSET`, which only the Kafka records
+    /// have. A table's state store cannot answer such a query.
     #[doc(hidden)]
     pub fn needs_records(&self) -> bool {
         RECORD_COLUMNS.iter().any(|name| self.names(name))

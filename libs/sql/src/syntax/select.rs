@@ -93,8 +93,8 @@ pub(crate) struct NamedQuery {
 }
 
 impl Select {
-    /// Parses a bounded query. The returned flag is true if `EXPLAIN` precedes it. Returns `None`
-    /// for any other statement.
+    /// Parses a one-off `SELECT`, which ends rather than streaming for ever. The flag is true if
+    /// `EXPLAIN` precedes it. Returns `None` for any other statement.
     pub fn parse(text: &str, types: &CustomTypes, dialect: Dialect) -> Result<Option<(Select, bool)>> {
         super::parser::parse_select(text, types, dialect)
     }
@@ -134,13 +134,13 @@ impl Select {
         self.clone().expressions_mut().into_iter().any(|expr| expr.walk().any(&is_wanted))
     }
 
-    /// Checks whether the query refers to a column or field named `wanted`, ignoring case.
+    /// Tells whether the query refers to a column or field named `wanted`, ignoring case.
     pub fn names(&self, wanted: &str) -> bool {
         self.has(|expr| expr.is_named(wanted))
     }
 
-    /// Checks whether the query uses a column that a table's state stores lack, such as
-    /// `ROWOFFSET`.
+    /// Tells whether the query must read the topic's records, because it uses a column such as
+    /// `ROWOFFSET` that a table's state stores do not keep.
     pub fn needs_records(&self) -> bool {
         self.has(|expr| super::query::RECORD_COLUMNS.iter().any(|name| expr.is_named(name)))
     }

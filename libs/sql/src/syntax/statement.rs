@@ -164,6 +164,8 @@ pub struct Create {
     pub query: Option<Query>,
 }
 
+/// A column as declared in a SQL statement: its name, its type and an optional constraint, such as
+/// `PRIMARY KEY`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ColumnDefinition {
     pub name: Name,

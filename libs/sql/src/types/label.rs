@@ -47,7 +47,7 @@ impl Label {
         LABELS.iter().find(|(_, known, _)| *known == name).map(|(label, ..)| *label)
     }
 
-    /// Returns the name of the special SQL type, such as `JSON`, that this label marks.
+    /// Returns the SQL type name that the label stands for, such as `JSON`.
     pub(crate) fn name(self) -> &'static str {
         LABELS[self as usize].1
     }
@@ -58,7 +58,8 @@ impl Label {
         LABELS[self as usize].2 == Type::BigInt
     }
 
-    /// Returns the `Type` that represents this special type, such as `INTERVAL` or `JSON`.
+    /// Returns the SQL type that this label names, such as `INTERVAL` or `JSON`. `Type` has no
+    /// variant for such types, so the result is a specially marked struct type.
     pub fn ty(self) -> Type {
         let base = LABELS[self as usize].2.clone();
         Type::Struct([base, MARK].map(|ty| (self.name().to_owned(), ty)).into())
@@ -70,8 +71,8 @@ impl Type {
     #[doc(hidden)]
     pub const NUMERIC: Type = Type::Decimal { precision: 0, scale: 0 };
 
-    /// Returns which special type beyond ksqlDB's this is, such as `INTERVAL` or `JSON`, or `None`
-    /// for ksqlDB's own types.
+    /// Identifies an extension type that ksqlDB lacks, such as `INTERVAL` or `JSON`. Returns `None`
+    /// for any of ksqlDB's own types.
     #[doc(hidden)]
     pub fn label(&self) -> Option<Label> {
         match self {
@@ -99,16 +100,16 @@ impl Type {
         self.label() == Some(label)
     }
 
-    /// Returns the ksqlDB type that represents this type's values, such as `STRING` for `JSON`. An
-    /// interval and any ordinary type is its own base.
+    /// Returns the ksqlDB type in which this type's values are stored, such as `STRING` for `JSON`.
+    /// ksqlDB's own types and `INTERVAL` are returned unchanged.
     #[doc(hidden)]
     pub fn base(&self) -> &Type {
         self.label().filter(|label| *label != Label::Interval).map_or(self, |label| &LABELS[label as usize].2)
     }
 
-    /// Returns the type that ksqlDB's clients see, in which special types such as `JSON` are
-    /// replaced by ksqlDB's own at any depth. Interval values must be cast to match the returned
-    /// type.
+    /// Returns the equivalent type that ksqlDB's clients understand. Types that ksqlDB lacks, such
+    /// as `JSON`, are replaced at any depth. The caller must still cast interval values to the
+    /// returned type.
     pub(crate) fn to_ksql_type(&self) -> Type {
         self.with_leaves(&|ty| ty.label().map_or(ty, |label| &LABELS[label as usize].2).clone())
     }

@@ -100,8 +100,9 @@ impl Interval {
         })
     }
 
-    /// Applies `scale` to each field. Fractions of months carry into days, and those of days into
-    /// time.
+    /// Multiplies or divides the interval, by applying `scale` to its months, days and
+    /// microseconds. Fractions of months carry into days, and fractions of days into microseconds.
+    /// Returns `None` on overflow.
     pub(crate) fn scaled(self, scale: impl Fn(f64) -> f64) -> Option<Self> {
         let tidy = |number: f64| (number * 1e6).round() / 1e6;
         let (months, days) = (scale(self.months.into()), scale(self.days.into()));
@@ -116,8 +117,8 @@ impl Interval {
         })
     }
 
-    /// Adds the interval to a time in epoch milliseconds, or returns `None` on overflow. A day past
-    /// the end of its month is clamped to the last day.
+    /// Adds the interval to a time in epoch milliseconds, or returns `None` on overflow. Adding
+    /// months clamps the day: 31 March plus one month is 30 April.
     pub(crate) fn after(self, mut ms: i64) -> Option<i64> {
         if self.months != 0 {
             ms = epoch_ms(

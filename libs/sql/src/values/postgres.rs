@@ -66,7 +66,8 @@ pub fn table_id(name: &str) -> i64 {
     (FIRST + twox_hash::XxHash64::oneshot(0, name.as_bytes()) % (i32::MAX as u64 - FIRST)) as i64
 }
 
-/// Returns a name as PostgreSQL's clients see it: in lower case if it was declared without quotes.
+/// Returns a declared name as PostgreSQL's clients see it. An all upper-case name is assumed to
+/// have been unquoted, and becomes lower case.
 pub fn name(declared: &str) -> String {
     if declared.contains(char::is_lowercase) { declared.to_owned() } else { declared.to_lowercase() }
 }
@@ -163,8 +164,8 @@ fn format_element(value: &Value, ty: &Type, zone: &SessionZone) -> String {
     }
 }
 
-/// Returns the JSON text from which a struct was decoded, if the decoder has kept it.
-/// `format/objects.rs` stores that text as an extra value after the struct's fields.
+/// Returns the JSON text from which a struct value was decoded, if the decoder kept it as a hidden
+/// extra field.
 pub(crate) fn original_json<'a>(value: &'a Value, ty: &Type) -> Option<&'a str> {
     let Value::Struct(values) = value else { return None };
     values.get(ty.fields()?.len())?.as_str()

@@ -72,8 +72,8 @@ impl SessionZone {
         clock_ms.saturating_sub(if is_after { after } else { before })
     }
 
-    /// Adds an interval to an instant: months and days in wall-clock time, the rest in elapsed
-    /// time.
+    /// Adds an interval to an instant. Months and days follow the session's time zone, so a day may
+    /// last 23 or 25 hours. Smaller units are added as elapsed time.
     pub(crate) fn after(&self, instant_ms: i64, length: Interval) -> Option<i64> {
         let moved = match length {
             Interval { months: 0, days: 0, .. } => instant_ms,
@@ -106,8 +106,8 @@ impl ParsedDateTime {
         self.zone.is_some()
     }
 
-    /// Returns the written wall-clock time in milliseconds since 1970, ignoring any zone in the
-    /// text.
+    /// Returns the parsed date and time in epoch milliseconds as if it were UTC, ignoring any zone
+    /// in the text.
     pub(crate) fn clock_ms(&self) -> i64 {
         epoch_ms(self.clock)
     }
@@ -138,6 +138,7 @@ fn parse_number<T: std::str::FromStr>(digits: &str, count: std::ops::RangeInclus
     digits.parse().ok().filter(|_| is_number)
 }
 
+/// Parses a date written as `2024-01-31`, `2024/1/31` or `20240131`.
 fn parse_date(text: &str) -> Option<Date> {
     let mut parts = text.splitn(3, ['-', '/']);
     let [year, month, day] = match [parts.next(), parts.next(), parts.next()] {

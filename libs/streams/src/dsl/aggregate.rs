@@ -24,8 +24,8 @@ pub type Initial<A> = Arc<dyn Fn() -> Option<A> + Send + Sync>;
 pub type Merge<K, A> = Option<Arc<dyn Fn(&K, A, A) -> A + Send + Sync>>;
 pub type Add<K, V, A> = Arc<dyn Fn(&K, &V, Option<A>) -> Option<A> + Send + Sync>;
 
-/// The inputs for adding one record to an aggregation: the aggregation's definition, its adder
-/// function and the record.
+/// One step of an aggregation: a record, the aggregation that it goes into, and the user's function
+/// that adds it.
 pub struct Fold<'a, K, V, A> {
     pub(super) aggregate: &'a Aggregate<K, A>,
     pub(super) add: &'a Add<K, V, A>,
@@ -73,9 +73,9 @@ impl Fixed for Unwindowed {}
 impl Fixed for TimeWindows {}
 
 impl<K: Serde, V: Serde, A: Serde> Fold<'_, K, V, A> {
-    /// Adds the record to an aggregate, and stores the result under `key` as a table update.
-    /// `before` is the previous aggregate with its timestamp; without it, the initial value is
-    /// used.
+    /// Folds the current input record into the aggregate for `key`, and stores the result as a
+    /// table update. `before` is the previous aggregate with its timestamp, or `None` to start from
+    /// the initial value.
     pub fn onto<W: Serde>(
         &self,
         cx: &mut Context<'_, W, Change<A>>,

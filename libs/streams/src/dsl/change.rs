@@ -72,8 +72,9 @@ impl<K: Serde, V: Serde> Context<'_, K, Change<V>> {
     }
 }
 
-/// Deserialises a buffered table change, given as its key and its new and old values, and forwards
-/// it to the children of `node`.
+/// Deserialises a buffered update of a table, and forwards it to the processors downstream of
+/// `node`. The record's value is the pair `[new, old]`. `window_size_ms` is needed to rebuild a
+/// windowed key.
 pub(super) fn forward_stored<K: Serde, V: Serde>(
     task: &mut Task,
     node: NodeId,

@@ -37,7 +37,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         )
     }
 
-    /// Joins like [`Self::join_by_foreign_key`], but has a row for every row of this table.
+    /// Left-joins this table with `other` on a foreign key. Unlike [`Self::join_by_foreign_key`],
+    /// it keeps rows without a match, for which `joiner` gets `None`.
     pub fn left_join_by_foreign_key<F: Serde, V2: Serde, R: Serde>(
         &self,
         other: &KTable<F, V2>,
@@ -185,8 +186,9 @@ fn responder<F: Serde, V2: Serde>(right: View<F, V2>) -> NodeKind {
     })
 }
 
-/// Creates the node of a foreign key join that sends each change of a right row to all left rows
-/// that subscribe to its key.
+/// Creates the topology node that handles changes to the right table of a foreign key join. It
+/// forwards each change to all left rows that refer to the changed key, which are listed in
+/// `store`.
 fn notifier<F: Serde, V2: Serde>(store: StoreId) -> NodeKind {
     NodeKind::step(move |cx, record: Record<F, Change<V2>>| {
         let prefix = Bytes::from(prefix(&record.key)?);
@@ -202,8 +204,9 @@ fn notifier<F: Serde, V2: Serde>(store: StoreId) -> NodeKind {
     })
 }
 
-/// Creates the node of a foreign-key join that joins the right table's response with the left row
-/// that asked for it. It drops a response if that row has changed since it subscribed.
+/// Creates the last step of a foreign-key join, which combines a left row with the right row that
+/// was looked up for it. The result of a lookup is dropped as stale if the left row has changed in
+/// the meantime.
 fn resolver<K: Serde, V: Serde, V2: Serde, R: Serde>(left: View<K, V>, joiner: Joiner<V, V2, R>) -> NodeKind {
     NodeKind::step(move |cx, record: Record<K, Response<V2>>| {
         let (row, _) = left.get(cx.task, &record.key)?;

@@ -24,8 +24,8 @@ struct Graph {
     join_prefixes: BTreeMap<NodeId, String>,
 }
 
-/// The source from which a table without a state store gets a row's old value when it emits a
-/// change: a store created on demand, or its parent tables.
+/// The place where a `KTable` that is not materialised finds a row's previous value, to emit with a
+/// change. It is either a state store created on demand or the parent tables.
 #[derive(Clone)]
 pub(super) enum OldValues {
     /// A store that exists only on demand.
@@ -77,26 +77,29 @@ impl GraphPosition {
         Self { name: Some(name.to_owned()), ..self.clone() }
     }
 
-    /// Returns a copy whose next operation keeps its result in `store`.
+    /// Returns a copy of this point in the topology being built, at which the next DSL operation
+    /// will materialise its result in the state store `store`.
     pub fn materialized(&self, store: Materialized) -> Self {
         Self { materialized: Some(store), ..self.clone() }
     }
 
-    /// Generates a name from `prefix` and the topology's next running number.
+    /// Generates a name that is unique in the topology by appending a counter to `prefix`, as in
+    /// `KSTREAM-MAP-0000000003`.
     pub fn numbered(&self, prefix: &str) -> String {
         let mut graph = self.graph();
         graph.next_number += 1;
         format!("{prefix}-{:010}", graph.next_number - 1)
     }
 
-    /// Returns the user's name for the next operation, or else one generated from `prefix` and a
-    /// running number. That number advances in either case.
+    /// Returns the name for the next topology node: the user's choice, or else `prefix` with a
+    /// counter. The counter advances even for a named node, so that naming one node does not rename
+    /// later nodes.
     pub fn name(&self, prefix: &str) -> String {
         self.part("", prefix)
     }
 
-    /// Names one of the processor nodes that the next DSL operation adds. If the user has named the
-    /// operation, `suffix` is appended to that name. Otherwise the name is `prefix` with a number.
+    /// Returns a name for one of the processor nodes that the next DSL operation adds. That is the
+    /// user's name for the operation plus `suffix`, or else `prefix` plus a number.
     pub fn part(&self, suffix: &str, prefix: &str) -> String {
         self.suffixed(suffix).unwrap_or(self.numbered(prefix))
     }
@@ -126,8 +129,8 @@ impl GraphPosition {
         Self { node, name: None, materialized: None, ..self.clone() }
     }
 
-    /// Returns a copy of this position in the topology, moved to the source node `node` and marked
-    /// as needing no repartitioning.
+    /// Returns the position from which the DSL builds on the source node `node`. Its records come
+    /// straight from a topic, so they need no repartitioning.
     pub fn at_source(&self, node: NodeId) -> Self {
         Self { sources: vec![node], needs_repartition: false, ..self.at(node) }
     }
@@ -137,17 +140,17 @@ impl GraphPosition {
         self.at(self.add(name, kind, &[self.node]))
     }
 
-    /// Adds a stateless operation as a child of the current node. Its name is generated from
-    /// `prefix` unless the user gave one. If the user asked for a state store with `materialized`,
-    /// the topology becomes invalid.
+    /// Adds a stateless operation after the current topology node, and returns the new position.
+    /// The name is the user's, or is generated from `prefix`. A preceding `materialized` call is
+    /// recorded as a topology error, since this operation has no store.
     pub fn stateless(&self, prefix: &str, kind: NodeKind) -> Self {
         let name = self.name(prefix);
         self.refuse_store(&name);
         self.then(&name, kind)
     }
 
-    /// Makes the topology invalid if `materialized` was called before this operation, which has no
-    /// store.
+    /// Records a topology error if the user called `materialized` to name a state store for
+    /// `operation`, which is stateless.
     pub fn refuse_store(&self, operation: &str) {
         if let Some(Materialized { store, .. }) = &self.materialized {
             self.topology().record_error(format!(
@@ -157,8 +160,8 @@ impl GraphPosition {
         }
     }
 
-    /// Connects these state stores to the current node. If one belongs to a table that is
-    /// materialised only on demand, that table is now materialised.
+    /// Gives the current processor node access to `stores`. A table that fills its store only when
+    /// some node needs it will now do so.
     pub fn using(self, stores: &[StoreId]) -> Self {
         for &store in stores {
             let mut graph = self.graph();
@@ -172,9 +175,9 @@ impl GraphPosition {
         self
     }
 
-    /// Combines the positions of two streams in the topology being built, for a node that receives
-    /// the records of both. The result has the source nodes of both and the longer grace period,
-    /// and needs repartitioning if either does.
+    /// Combines what the topology builder knows about two streams that feed one node, as in a merge
+    /// or join. The result has both streams' source nodes and the longer grace period, and needs
+    /// repartitioning if either stream does.
     pub fn beside(&self, other: &Self) -> Self {
         assert!(Rc::ptr_eq(&self.graph.0, &other.graph.0), "both sides need the same StreamsBuilder");
         let mut both = self.clone();
@@ -184,15 +187,16 @@ impl GraphPosition {
         both
     }
 
-    /// Returns a copy that also has the source nodes of `other`, and requires all these sources to
-    /// be copartitioned.
+    /// Declares that the source topics of this stream and of `other` must be copartitioned, as for
+    /// a join. Returns this position in the topology, now with the sources of both.
     pub fn copartitioned(&self, other: &Self) -> Self {
         let both = self.beside(other);
         self.topology().copartitioned.push(both.sources.clone());
         both
     }
 
-    /// Records how the current node depends on event time, such as the grace period of its windows.
+    /// Records how the current topology node depends on event time, such as the grace period of its
+    /// windows.
     pub fn timed(self, timing: Timing) -> Self {
         self.topology().nodes[self.node].timing = timing;
         self
@@ -205,8 +209,9 @@ impl GraphPosition {
         self
     }
 
-    /// Makes a table's changes include each row's old value. That may require a new state store,
-    /// which `may_store` allows. Returns false if one is required but not allowed.
+    /// Makes this table's change records carry each row's previous value, and returns whether that
+    /// succeeded. It fails only if a new state store is needed to remember those values and
+    /// `may_store` is false.
     pub fn send_old_values(&self, may_store: bool) -> bool {
         let (from, node) = (self.graph().old_values.get(&self.node).cloned(), self.node);
         let parents = self.topology().nodes[node].parents.clone();
@@ -257,8 +262,9 @@ impl GraphPosition {
         })
     }
 
-    /// Returns the position after repartitioning through `topic`. It calls `repartition` to add the
-    /// nodes only the first time for this node and topic, and reuses them afterwards.
+    /// Repartitions this node's output through `topic`, and returns the graph position after that
+    /// step. `repartition` adds the nodes on the first call. Later calls for the same node and
+    /// topic share those nodes.
     pub fn once(&self, topic: &str, repartition: impl FnOnce() -> Self) -> Self {
         let key = (self.node, topic.to_owned());
         let known = self.graph().repartitions.get(&key).copied();
@@ -267,8 +273,9 @@ impl GraphPosition {
         self.at_source(source)
     }
 
-    /// Adds a sink that writes an internal topic, and a source that reads it back. Records are
-    /// partitioned by their whole key, including any window.
+    /// Repartitions the stream by writing it to an internal topic and reading it back. The array
+    /// names the sink node, the topic and the source node. Records are partitioned by their whole
+    /// key, including any window.
     pub fn through<K: Serde, V: Serde>(
         &self,
         [sink, topic, source]: [&str; 3],
@@ -279,8 +286,8 @@ impl GraphPosition {
         self.then(sink, produced.into_sink()).read_back::<K, V>(source, topic, partitions)
     }
 
-    /// Adds a source node `name` that reads the repartition topic which the current sink node
-    /// writes. Returns the position of that source.
+    /// Completes a repartition by adding the source node `name`, which reads the `topic` that the
+    /// sink at this position writes. Returns the new node's position in the topology.
     pub fn read_back<K: Serde, V: Serde>(&self, name: &str, topic: &str, partitions: Option<i32>) -> Self {
         let mut consumed = Consumed::<K, V>::from(topic);
         consumed.window_size_ms = self.window_size_ms;
@@ -296,9 +303,9 @@ impl GraphPosition {
         if self.needs_repartition { self.repartition::<K, V>(prefix, None) } else { self.at(self.node) }
     }
 
-    /// Repartitions the records by key for a join, if needed, through a topic named from `prefix`.
-    /// Without a prefix, it reuses the repartition topic of this stream's previous join, if there
-    /// is one.
+    /// Repartitions the stream by key ahead of a join, if needed. `prefix` begins the repartition
+    /// topic's name. With `None`, the topic of this stream's previous join is reused, if there is
+    /// one.
     pub fn for_join<K: Serde, V: Serde>(&self, prefix: Option<String>) -> Self {
         let prefix = prefix.or_else(|| self.graph().join_prefixes.get(&self.node).cloned());
         let prefix = prefix.unwrap_or_else(|| self.topology().nodes[self.node].name.clone());

@@ -28,27 +28,30 @@ pub struct KGroupedStream<K, V, W = Unwindowed> {
 }
 
 impl<K: Serde, V: Serde> KGroupedStream<K, V> {
-    /// Creates a grouped stream without windows, at the position `place` in the topology.
+    /// Creates a grouped stream without windows, at `place` in the topology. `topic` is the user's
+    /// name for the repartition topic.
     pub(super) fn new(place: GraphPosition, topic: Option<String>) -> Self {
         Self { place, topic, windows: Unwindowed, types: PhantomData }
     }
 
-    /// Groups the records by windows too. Takes [`TimeWindows`](super::TimeWindows) or
-    /// [`SlidingWindows`](super::SlidingWindows), for [`Windowed`](crate::Windowed) keys, or
-    /// [`SessionWindows`], for [`Session`] keys.
+    /// Makes the following aggregation run for each key and window. With
+    /// [`TimeWindows`](super::TimeWindows) or [`SlidingWindows`](super::SlidingWindows), its
+    /// results have [`Windowed`](crate::Windowed) keys. With [`SessionWindows`], they have
+    /// [`Session`] keys.
     pub fn windowed_by<W: Windows>(&self, windows: W) -> KGroupedStream<K, V, W> {
         KGroupedStream { place: self.place.clone(), topic: self.topic.clone(), windows, types: PhantomData }
     }
 }
 
 impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
-    /// Names the aggregation.
+    /// Sets the name that the following aggregation's processor gets in the topology.
     #[must_use]
     pub fn named(&self, name: &str) -> Self {
         Self { place: self.place.named(name), ..self.clone() }
     }
 
-    /// Chooses the aggregation's store.
+    /// Sets the state store in which the following aggregation keeps its results, like
+    /// `Materialized` in Kafka Streams.
     #[must_use]
     pub fn materialized(&self, store: impl Into<Materialized>) -> Self {
         Self { place: self.place.materialized(store.into()), ..self.clone() }
@@ -98,9 +101,9 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
         )
     }
 
-    /// Returns a function that makes this stream one input of a cogroup. Given the cogroup's
-    /// aggregate, the function returns the stream, repartitioned if necessary, and a node that
-    /// applies `add` to its records.
+    /// Prepares this stream as one input of a cogroup, with `add` as its aggregator. The result is
+    /// a function to call once the cogroup's shared aggregate is known. It yields the stream,
+    /// repartitioned if necessary, and the node that aggregates its records.
     fn cogroup_input<A: Serde>(&self, windows: impl Windows, add: Add<K, V, A>) -> CogroupInput<K, A> {
         let (place, topic) = (self.place.clone(), self.topic.clone());
         Rc::new(move |aggregate| {
@@ -201,7 +204,8 @@ impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
 }
 
 impl<K: Serde, A: Serde, W: Fixed> CogroupedKStream<K, A, W> {
-    /// Computes the aggregate of each key and window, which begins with `initial()`.
+    /// Aggregates the cogrouped streams into one table, with a row for each key and window.
+    /// `initial` supplies each aggregate's starting value.
     pub fn aggregate(&self, initial: impl Fn() -> A + Shared) -> KTable<W::Key<K>, A> {
         self.build_aggregation(Arc::new(move || Some(initial())), None)
     }
@@ -245,8 +249,8 @@ fn declare_store(place: &GraphPosition, prefix: &str, windows: impl Windows) -> 
     place.topology().declare_store(store)
 }
 
-/// Returns the `Timing` of an aggregation's node, with the grace period that its windows allow for
-/// late records.
+/// Describes how an aggregation depends on event time, by the grace period that its `windows` allow
+/// for late records.
 fn timing(windows: impl Windows) -> Timing {
     Timing { grace_ms: windows.times().map(|times| times.lateness), ..Timing::default() }
 }

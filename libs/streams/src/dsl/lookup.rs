@@ -21,7 +21,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.build_table_join(table, JoinKind::Inner, move |value, row| Some(joiner(value, row?)))
     }
 
-    /// Joins like [`Self::join_table`], but also emits a result for a record without a row.
+    /// Joins like [`Self::join_table`], but keeps stream records whose key is not in the table.
+    /// `joiner` gets `None` for those.
     pub fn left_join_table<T: Serde, R: Data>(
         &self,
         table: &KTable<K, T>,
@@ -41,7 +42,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.build_global_join(table, JoinKind::Inner, key, move |value, row| Some(joiner(value, row?)))
     }
 
-    /// Joins like [`Self::join_global`], but also emits a result for a record without a row.
+    /// Left-joins the stream with a global table. Unlike [`Self::join_global`], it keeps a record
+    /// that matches no row of the table, passing `None` to `joiner`.
     pub fn left_join_global<G: Serde, T: Serde, R: Data>(
         &self,
         table: &GlobalKTable<G, T>,
@@ -102,10 +104,10 @@ impl<K: Serde, V: Serde> KStream<K, V> {
     }
 }
 
-/// Looks up the table row to join with the current event: the key's row as of the event's time if
-/// that version is kept, and otherwise its current row. If the needed version may have been
-/// discarded, the event is reported as late. With an explicit `as_of_event`, that is an error
-/// instead. An event whose version may be missing from the table's topic is always joined and
+/// Looks up the table row for a stream-table join, as it was at the current event's timestamp.
+/// Falls back to the current row if that version is not kept. If the store may have discarded the
+/// version, the event is reported as late, or fails when the join explicitly uses `as_of_event`. If
+/// the version may be missing from the table's topic instead, the event is always joined and
 /// reported.
 fn row_for_event<K: Serde, T: Serde>(task: &mut Task, view: &View<K, T>, key: &K) -> Result<Option<T>> {
     let (row, since) = view.get(task, key)?;

@@ -59,7 +59,8 @@ impl StreamsBuilder {
         Self(self.0.named(name))
     }
 
-    /// Returns a builder whose next table is kept in the state store `store`.
+    /// Returns a copy of the builder that materialises the table created from it in the state store
+    /// `store`.
     #[must_use]
     pub fn materialized(&self, store: impl Into<Materialized>) -> Self {
         Self(self.0.materialized(store.into()))
@@ -148,7 +149,8 @@ impl Materialized {
         Self { store: self.store.in_memory(), ..self }
     }
 
-    /// Forwards every update, not only the last one of each key before a commit.
+    /// Turns off the store's record cache, so that every update is forwarded downstream, not only
+    /// each key's last before a commit.
     #[must_use]
     pub fn without_caching(mut self) -> Self {
         self.store.is_cached = false;

@@ -11,9 +11,9 @@ use crate::{Context, Result, Serde, Windowed};
 /// A window's start and its timestamp.
 type StoredWindow = (i64, i64);
 
-/// One window update that a new record causes in a sliding window aggregation. `Add` adds the
-/// record to a window's aggregate. `Copy` fills the window that starts just after the record with
-/// an existing aggregate.
+/// An update to one sliding window, caused by a new record. `Add` aggregates the record into a
+/// window that contains it. `Copy` creates the window that starts just after the record, by reusing
+/// another window's aggregate.
 enum Write {
     Add(i64, Option<usize>),
     /// The window after the record, which does not hold it.
@@ -76,8 +76,9 @@ impl Windows for SlidingWindows {
     }
 }
 
-/// Returns the sliding windows to create or update for a record at `time`, in Java's order. `known`
-/// has the key's stored windows, sorted by start.
+/// Returns the sliding windows to create or update for a record at `time`, in the order in which
+/// Java's Kafka Streams emits them. `known` holds the stored windows of the record's key, sorted by
+/// start.
 fn writes(known: &[StoredWindow], time: i64, size: i64) -> Vec<Write> {
     let own_start = time - size;
     let holding = known.partition_point(|window| window.0 < own_start)

@@ -196,7 +196,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         KGroupedStream::new(self.select_key(selector).place, self.place.name.clone())
     }
 
-    /// Adds a stateless node that calls `step` for each record.
+    /// Adds a stateless processor to the topology, which calls `step` for each record. `prefix`
+    /// begins the processor's generated name.
     fn add_stateless_node<K2: Data, V2: Data>(
         &self,
         prefix: &str,
@@ -231,8 +232,9 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         Self::at(self.place.repartition::<K, V>(&name, partitions))
     }
 
-    /// Sends all records, with or without a key, through a repartition topic of `partitions`
-    /// partitions. With watermarks, each partition is then processed in timestamp order.
+    /// Repartitions the stream into `partitions` partitions, keeping records without a key too. If
+    /// the application uses watermarks, the records from all upstream tasks are then processed in
+    /// timestamp order within each partition.
     #[doc(hidden)]
     pub fn merge_by_time(&self, name: &str, partitions: i32) -> Self {
         let [sink, topic, source] =
@@ -251,8 +253,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         KGroupedStream::new(self.place.at(self.place.node), self.place.name.clone())
     }
 
-    /// Takes each record as the new value of its key; a null value deletes the key. It repartitions
-    /// if the key may have changed.
+    /// Converts the stream to a table of each key's latest value, where a null value deletes the
+    /// key. Repartitions first if an upstream operation may have changed the key.
     pub fn to_table(&self) -> KTable<K, V> {
         let (name, store) = (self.place.name("KSTREAM-TOTABLE"), self.place.store("KSTREAM-TOTABLE"));
         let parent = self.place.by_key::<K, V>(&name);
@@ -286,9 +288,9 @@ impl<K: Data, V: Data> BranchedKStream<K, V> {
         self.add_branch(0)
     }
 
-    /// Adds the node of a new branch, and returns its stream. The parent node is rebuilt so that it
-    /// tests all the predicates added so far. `index` names the branch unless the user has named
-    /// it.
+    /// Adds a branch to the split stream, and returns the branch's stream. Each record goes to the
+    /// first branch whose predicate matches. `index` is the suffix of the branch's name unless the
+    /// user has given one.
     fn add_branch(&mut self, index: usize) -> KStream<K, V> {
         let (predicates, place) = (self.predicates.clone(), &mut self.place);
         place.topology().nodes[place.node].kind = NodeKind::step(move |cx, record: Record<K, V>| {

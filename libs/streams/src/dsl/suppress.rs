@@ -70,8 +70,8 @@ impl<K> Suppressed<K> {
         Self { wait_ms: self.wait_ms.saturating_add(millis(delay)), ..self }
     }
 
-    /// Limits the keys that a task holds back. Beyond the limit the oldest is emitted early; with
-    /// `until_window_closes` the task fails instead.
+    /// Limits how many records, one for each key, a task's suppression buffer may hold. Beyond the
+    /// limit the oldest is emitted early; with `until_window_closes` the task fails instead.
     #[must_use]
     pub fn max_records(self, records_max: usize) -> Self {
         Self { records_max, ..self }
@@ -192,8 +192,8 @@ impl<K: Serde> Buffer<K> {
         Ok(())
     }
 
-    /// Removes the earliest change from the suppression buffer and forwards it. The deletion of a
-    /// window is dropped instead, since that window was never forwarded.
+    /// Removes the oldest update from the suppression buffer and forwards it. A tombstone for a
+    /// window is dropped instead, since nothing downstream has seen that window.
     fn release_first<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
         let Some((_, key)) = self.by_time.pop_first() else { return Ok(()) };
         let Some((held, _)) = cx.task.reader(self.store).get::<Held>(&key)? else { return Ok(()) };

@@ -46,8 +46,8 @@ impl<K: Serde, V: Serde> View<K, V> {
         Ok((value, timestamp.unwrap_or(-1)))
     }
 
-    /// Looks up a key's value and timestamp as downstream processors last saw them. Updates that
-    /// are still in the store's cache are ignored.
+    /// Returns the value and timestamp that the table last forwarded downstream for `key`. Newer
+    /// updates that are still in the store's write cache are ignored.
     pub fn forwarded(&self, task: &mut Task, key: &K) -> Result<(Option<V>, i64)> {
         task.table_depth = ReadDepth::Pending;
         let found = self.get(task, key);
@@ -64,8 +64,9 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         Self { place, view: View::of(store) }
     }
 
-    /// Adds a node that turns the records of `parent` into a table. The table is materialised in
-    /// `store` if `is_queried`, or once a join needs it.
+    /// Creates a table that treats each record from `parent` as an update of its key. `value`
+    /// extracts the new row, or `None` for a deletion. `store` is used only if the table must be
+    /// queryable (`is_queried`), or a later join needs it.
     pub(super) fn from_updates<U: Data>(
         parent: &GraphPosition,
         name: &str,
@@ -132,8 +133,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         self.derive("KTABLE-MAPVALUES", false, Arc::new(move |key, value| Some(mapper(key, value))))
     }
 
-    /// Adds to the topology the state store that the user has chosen for materialising the result
-    /// of this table's next operation. Returns `None` if none was chosen.
+    /// Adds a state store to the topology, if the user asked to materialise the result of the next
+    /// operation on this table. Returns the store's id.
     pub(super) fn declare_materialized_store(&self) -> Option<StoreId> {
         let chosen = self.place.materialized.clone()?.store;
         Some(
@@ -143,18 +144,19 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         )
     }
 
-    /// Marks the topology as needing transactions if this table passes through an
-    /// `until_time_limit` suppression, which may hold a deletion back until after input has been
-    /// replayed. Call it when adding an operation that does not forward deletions of rows that are
-    /// already absent.
+    /// Marks the topology as needing transactions if this table comes from an `until_time_limit`
+    /// suppression. Call it when adding an operator that drops tombstones for absent rows. The
+    /// suppression may delay a tombstone until after a replay of the input, and that operator could
+    /// then lose it.
     pub(super) fn note_omitted_deletions(&self) {
         let mut topology = self.place.topology();
         let is_delayed = self.view.stores.iter().any(|store| topology.delaying_stores.contains(store));
         topology.needs_transactions |= is_delayed;
     }
 
-    /// Adds a table whose rows `compute` derives from this table's rows. With `is_quiet`, no
-    /// tombstone is forwarded for a row that is known to be absent already.
+    /// Creates the table that results from mapping or filtering this table's rows with `compute`.
+    /// `prefix` starts the new node's name. With `is_quiet`, no tombstone is forwarded for a row
+    /// that is known to be absent already.
     fn derive<V2: Serde>(
         &self,
         prefix: &str,

@@ -119,8 +119,8 @@ impl JoinWindows {
         Self { is_eager: true, ..self }
     }
 
-    /// Returns how far the join window extends past the timestamp of a left record, or of a right
-    /// one if not `is_left`.
+    /// Returns how much later than a record its join partner may be. `is_left` says whether the
+    /// record comes from the left stream.
     pub(super) fn extent_ms(self, is_left: bool) -> i64 {
         if is_left { self.after_ms } else { self.before_ms }
     }

@@ -26,8 +26,9 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Opens and locks the database in the application's state directory. Also returns the process
-    /// id stored there, first storing `new_id` if there is none.
+    /// Opens and locks the database that holds a Streams application's state stores. Also returns
+    /// the instance's Streams process id, a UUID that survives restarts. If none is saved yet,
+    /// `new_id` becomes that id.
     pub fn open(config: &StreamsConfig, settings: &Settings, new_id: Uuid) -> Result<(Self, Uuid)> {
         let root =
             config.0.get("state.dir").map_or_else(|| env::temp_dir().join("kafka-streams"), PathBuf::from);

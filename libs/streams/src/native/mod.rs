@@ -175,8 +175,9 @@ impl KafkaStreams {
         self.workers[0].lock().hosts()
     }
 
-    /// Tells this running instance which subtopologies of other applications now write its input
-    /// topics. Its watermarks follow their progress. See [`Topology::set_upstream`].
+    /// Replaces, at run time, the list of other applications' subtopologies that write this
+    /// application's input topics. This instance's event-time watermarks follow those
+    /// subtopologies' progress. See [`Topology::set_upstream`].
     #[doc(hidden)]
     pub fn set_upstream(&self, stages: &[crate::Stage]) {
         self.workers.iter().for_each(|worker| worker.lock().set_upstream(stages));

@@ -25,6 +25,8 @@ pub(super) struct CacheBudget {
 }
 
 impl CacheBudget {
+    /// Creates a memory budget of `bytes`, to be shared equally by the read caches of all open
+    /// state stores.
     pub fn new(bytes: usize) -> Arc<Self> {
         Arc::new(Self { bytes, stores: AtomicUsize::new(0) })
     }
@@ -57,13 +59,14 @@ impl RowCache {
         }
     }
 
-    /// Returns this store's equal share of the cache budget, in bytes.
+    /// Returns how many bytes this state store may cache. The cache budget is divided equally among
+    /// the stores.
     pub fn share(&self) -> usize {
         self.budget.bytes / self.budget.stores.load(Relaxed)
     }
 
-    /// Applies a state store write to the cache; a `value` of `None` is a deletion. Does nothing if
-    /// the store has never been read, or if the deleted key is not cached.
+    /// Keeps the read cache up to date with a state store write; a `value` of `None` is a deletion.
+    /// To save memory, it ignores stores that have never been read, and deletions of uncached keys.
     pub fn update(&mut self, key: &[u8], value: Option<&[u8]>) {
         if self.uses > 0 && (value.is_some() || self.values.find(key).is_some()) {
             self.insert(key, value);

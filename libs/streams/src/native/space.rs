@@ -75,8 +75,8 @@ impl KeyspaceBackend {
         contents.settle().map(|()| contents)
     }
 
-    /// Commits `writes` and the checkpoint to the keyspace as one atomic batch, through Fjall's
-    /// journal.
+    /// Commits a state store's `writes` and its checkpoint atomically, through the write-ahead log
+    /// of the Fjall storage engine.
     fn write_to_journal(&self, keyspace: &Keyspace, writes: &Batch, checkpoint: &[u8]) -> fjall::Result<()> {
         let mut batch = self.database.batch();
         for (key, value) in writes.order().into_iter().map(|index| writes.get(index)) {
@@ -170,8 +170,8 @@ impl Drop for KeyspaceBackend {
 }
 
 impl Contents {
-    /// Looks a key up, first in the batch that is still being written to disk and then in the
-    /// keyspace.
+    /// Returns the value of a state store's key. Writes that are still being flushed take
+    /// precedence over the data on disk.
     fn read(&mut self, key: &[u8]) -> Result<Option<Bytes>> {
         match self.table.as_ref().filter(|table| !table.is_finished()).map(|table| table.get(key)) {
             Some(Some(value)) => return Ok(value.map(Bytes::copy_from_slice)),
@@ -181,8 +181,8 @@ impl Contents {
         Ok(self.keyspace.get(key).map_err(Error::state)?.as_deref().map(Bytes::copy_from_slice))
     }
 
-    /// Waits for the batch that is being written to the keyspace in the background, if any. Fails
-    /// if a write has been lost.
+    /// Waits until the batch that is being written to the store's keyspace in the background, if
+    /// any, is done. Fails if that write or an earlier one was lost.
     fn settle(&mut self) -> Result {
         if let Some(table) = self.table.take() {
             self.health = table.wait();
@@ -191,6 +191,7 @@ impl Contents {
     }
 }
 
+/// Opens the `fjall` keyspace `name` for Streams state, creating it if necessary.
 fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
     let is_new = !database.keyspace_exists(name);
     let keyspace = database.keyspace(name, || {
@@ -210,7 +211,8 @@ fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
     Ok(keyspace)
 }
 
-/// Returns whether the key, with its prefix, is within the database's length limit.
+/// Tells whether a state store key is short enough for the on-disk database, whose limit is about
+/// 64 KiB including an internal prefix.
 fn key_fits(key: &[u8]) -> bool {
     ENTRY.len() + key.len() < u16::MAX.into()
 }

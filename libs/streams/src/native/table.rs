@@ -24,8 +24,8 @@ pub(super) struct PendingTable {
     writer: JoinHandle<std::result::Result<fjall::Result<()>, Panic>>,
 }
 
-/// A batch of writes and its checkpoint, shared with the background thread that ingests them into
-/// the database as one file.
+/// A state store's batch of pending writes, with the checkpoint to save alongside. A background
+/// thread adds them to the LSM database as one sorted file.
 struct Contents {
     batch: Batch,
     checkpoint: Bytes,
@@ -53,7 +53,8 @@ impl PendingTable {
         Some(batch.get(order[found]).1)
     }
 
-    /// Tells whether the thread that writes the table has finished.
+    /// Tells whether the background thread that writes this sorted table file of a state store has
+    /// ended.
     pub fn is_finished(&self) -> bool {
         self.writer.is_finished()
     }
@@ -74,8 +75,8 @@ impl Contents {
         self.order.get_or_init(|| self.batch.order())
     }
 
-    /// Writes the checkpoint and the batch, in key order, directly into the keyspace's files,
-    /// bypassing its journal and memtable.
+    /// Bulk-loads a state store's batch of writes and its checkpoint into `keyspace`. The entries
+    /// go straight into sorted files, bypassing the write-ahead log and the memtable.
     fn ingest(&self, keyspace: &Keyspace) -> fjall::Result<()> {
         let (mut ingestion, mut stored) = (keyspace.start_ingestion()?, ENTRY.to_vec());
         ingestion.write(CHECKPOINT, &self.checkpoint[..])?;

@@ -43,6 +43,8 @@ impl Worker {
         (Arc::new(Self { thread: Mutex::new(thread), turnstile: Mutex::new(()), messages }), inbox)
     }
 
+    /// Locks the worker's `StreamThread`. A caller that is already waiting gets its turn before the
+    /// current holder can lock again.
     pub fn lock(&self) -> MutexGuard<'_, StreamThread> {
         let _next = self.turnstile.lock();
         self.thread.lock().unwrap_or_else(PoisonError::into_inner)

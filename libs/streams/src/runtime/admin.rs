@@ -48,9 +48,9 @@ impl Admin {
         }
     }
 
-    /// Requests metadata for the plan's topics and for the input topics of the upstream
-    /// subtopologies in `stages`. Also tracks the group coordinators to which those subtopologies
-    /// commit their offsets.
+    /// Subscribes to metadata for the topics that the topology uses. `stages` are the upstream
+    /// subtopologies whose progress is followed, so their input topics and group coordinators are
+    /// tracked too.
     pub fn watch(&mut self, plan: &Plan, stages: &[Stage]) {
         let mut topics: BTreeSet<_> = plan.globals.iter().map(|global| &global.topic).collect();
         for it in plan.subtopologies.values() {
@@ -75,8 +75,8 @@ impl Admin {
         self.requests.session_mut()
     }
 
-    /// Advances the session and collects responses. A response is kept for one tick; a request
-    /// whose response is not taken is sent again.
+    /// Drives the admin client and collects new responses. Responses left over from the previous
+    /// tick are dropped, so a caller that missed its response causes the request to be sent again.
     pub fn tick(&mut self, Now { monotonic: now, wall }: Now, events: &mut Vec<Event>) {
         (self.now, self.wall) = (now, wall);
         self.requests.discard_replies();
@@ -113,6 +113,8 @@ impl Admin {
         }
     }
 
+    /// Returns the partition's leader as a destination for requests, or `None` if the cached
+    /// metadata has no leader.
     pub fn leader(&self, (topic, partition): &(Str, i32)) -> Option<Destination> {
         self.session().cluster().leader(topic, *partition).map(|(id, _)| Destination::Node(id))
     }
@@ -154,7 +156,9 @@ impl Admin {
         Ok(ends)
     }
 
-    /// Sends the request if it is due. Returns its response, or `None` while there is none.
+    /// Drives one request without blocking, and returns its response once that has arrived. `call`
+    /// keeps the request's state between polls. Whenever an attempt is due, `request` builds it and
+    /// it is sent to `to`.
     pub fn poll<R: Request + crate::Shared>(
         &mut self,
         call: &mut Call,
@@ -177,8 +181,8 @@ impl Admin {
     }
 
     /// Sends a request to the coordinator of `group` and polls for the response, which is `None`
-    /// until it arrives. Unlike [`Self::poll_group`], it also serves the group of an upstream
-    /// application.
+    /// until it arrives. Unlike with [`Self::poll_group`], the group may belong to another
+    /// application, which writes this one's input.
     pub fn poll_group_of<R: Request + crate::Shared>(
         &mut self,
         group: &Str,
@@ -198,8 +202,8 @@ impl Admin {
         self.is_accepted_by(&self.group_id.clone(), error)
     }
 
-    /// Checks an error code from the coordinator of `group`. Returns `false` if the request should
-    /// be retried, and fails on a permanent error.
+    /// Checks the error code in a response from the coordinator of `group`. Returns `true` on
+    /// success and `false` if the request should be retried, and fails on a permanent error.
     pub fn is_accepted_by(&mut self, group: &Str, error: ErrorCode) -> Result<bool> {
         let coordinator = self.others.get_mut(group).unwrap_or(&mut self.coordinator);
         coordinator.accepts(error).map_err(|error| coordinator_error(group, error))

@@ -73,7 +73,9 @@ impl AssignedTask {
         matches!(self.phase, Phase::Running)
     }
 
-    /// Copies the task with its stores, or returns `None` if a processor or store cannot be copied.
+    /// Makes an independent copy of the task and its stores. `forks` remembers the store backends
+    /// already copied, so that a shared one is copied only once. Returns `None` if a processor or
+    /// store cannot be copied.
     pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
         Some(Self {
             task: self.task.fork(forks)?,
@@ -178,10 +180,10 @@ impl AssignedTask {
         Ok(is_restored)
     }
 
-    /// Detects a restored task that has state but no committed offsets, and so would count its
-    /// input twice. Fails if the application is exactly-once and also keeps its offsets in a topic.
-    /// Otherwise returns a warning event, since without that topic a group's offsets can simply
-    /// expire.
+    /// Detects a restored task that has state but no committed offsets, and so would process its
+    /// input twice. This normally gives a warning event, since a group's offsets can expire. Under
+    /// exactly-once it is an error if the offsets are also kept in a topic (`has_offsets_topic`),
+    /// where they never expire.
     fn check_state(&self, has_offsets_topic: bool) -> Result<Option<Event>> {
         let Task { id, plan, stores, .. } = &self.task;
         let has_state =
@@ -210,8 +212,9 @@ impl AssignedTask {
 }
 
 impl StreamThread {
-    /// Checks whether compaction has removed tombstones from the running tasks' inputs before they
-    /// were read. Returns false while fetching must wait for such a check to finish.
+    /// Checks whether a running task may have missed deletions, because compaction removed
+    /// tombstones from its input before it read them. Returns whether fetching may go on: false
+    /// while it must wait for a check to finish.
     pub(super) fn check_deletions(&mut self) -> Result<bool> {
         let mut may_fetch = true;
         let running = self.tasks.values_mut().filter(|assigned| assigned.is_running());
@@ -275,7 +278,8 @@ impl StreamThread {
         }
     }
 
-    /// Creates a task with these stores and the global ones, and adds it to the thread in `role`.
+    /// Adds the task `id` to this stream thread in `role`, such as active or standby. The task gets
+    /// its own state `stores`, and access to the global stores.
     fn assign(&mut self, id: TaskId, role: Role, mut stores: BTreeMap<usize, Store>) {
         stores.extend(self.globals.stores.iter().map(|(id, store)| (*id, store.committed())));
         let mut task = Task::new(&self.plan, id, &self.plan.subtopologies[&id.subtopology], stores);
@@ -368,8 +372,9 @@ impl StreamThread {
     }
 }
 
-/// Returns the task's source topics, leaving out those that have no partition with the task's
-/// number. The list is empty while any source topic is unknown.
+/// Returns the source topics that the task reads. Task N reads partition N, so a topic with too few
+/// partitions is left out. Returns an empty list until every source topic's partition count is
+/// known.
 fn inputs(task: &Task, admin: &Admin) -> Result<Vec<Str>> {
     let mut topics = Vec::new();
     for topic in task.plan.subtopologies[&task.id.subtopology].sources.keys() {
@@ -395,8 +400,8 @@ pub(super) fn reset_offset(plan: &Plan, (topic, partition): &(Str, i32)) -> Resu
     }
 }
 
-/// Opens the state store `declared`, whose name in `storage` is prefixed with `owner`. Returns
-/// `None` while another thread still has the store open.
+/// Opens the state store that `declared` describes. A persistent store is kept in `storage` under
+/// the name `owner.store`. Returns `None` while another thread still has it open.
 pub(super) fn open(declared: &StoreBuilder, storage: &dyn Storage, owner: &str) -> Result<Option<Store>> {
     let backend = match declared.is_persistent {
         true => storage.open(&format!("{owner}.{}", declared.name))?,

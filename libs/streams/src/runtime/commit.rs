@@ -82,7 +82,9 @@ impl StreamThread {
         self.has_uncommitted_work() || self.running_tasks().any(|task| task.has_new_marks)
     }
 
-    /// Tells whether the thread has more to commit than the metadata of its offsets.
+    /// Tells whether the thread has output records, state store changes or consumed offsets that
+    /// are not committed yet. A change to only the metadata string of an offset commit does not
+    /// count.
     pub(super) fn has_uncommitted_work(&self) -> bool {
         let has_written = |task: &Task| {
             !task.output.records().is_empty()
@@ -139,9 +141,9 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Starts the next phase of a commit, now that `writes` have been acknowledged, and returns
-    /// that phase. The order is outputs, changelogs, tombstones, the offsets topic, and finally the
-    /// commit of the offsets or transaction.
+    /// Starts the next phase of a commit and returns it. `writes` is the phase whose records were
+    /// just acknowledged. A commit writes output records, changelog values, changelog tombstones
+    /// and a backup of the offsets, in that order. It then commits the offsets or the transaction.
     fn step_after(&mut self, writes: Writes) -> Commit {
         let deferred = self.tasks.values_mut().filter_map(|assigned| assigned.task.deferred.as_mut());
         match writes {
@@ -183,8 +185,9 @@ impl StreamThread {
         }
     }
 
-    /// Returns the offsets to commit for all running tasks, including unchanged ones. Those let the
-    /// coordinator fence a stale member whose transaction holds only the output of punctuations.
+    /// Returns the offsets to commit for all running tasks. Unchanged offsets are included so that
+    /// the group coordinator can fence a stale member even if it consumed nothing and only its
+    /// punctuators wrote output.
     fn offsets(&self) -> GroupOffsets {
         let (mut offsets, mut metadata, mut leader_epochs) = (Vec::new(), Vec::new(), Vec::new());
         for it in self.running_tasks().flat_map(|task| self.positions_of(task)) {
@@ -267,7 +270,9 @@ impl StreamThread {
     }
 }
 
-/// Commits offsets without a transaction. Returns true once the coordinator has accepted them.
+/// Drives a non-transactional commit of the offsets `all`, without blocking. Call it repeatedly
+/// with the same `ask`, which tracks the request. Returns true once the coordinator has accepted
+/// the commit.
 fn commit_offsets(
     all: &GroupOffsets,
     member: &Member,

@@ -21,8 +21,8 @@ const INTERVAL_MS_MIN: u64 = 1_000;
 const INTERVAL_MS_MAX: u64 = 600_000;
 const FETCH_BYTES: i32 = 4 << 20;
 
-/// A check of whether compaction may have removed tombstones that a task has yet to read from one
-/// input. All times are those of the wall clock.
+/// A check for deletions that a lagging task may have missed, because compaction removed their
+/// tombstones from an input partition before the task read them. It uses wall-clock time.
 #[derive(Clone, Default)]
 pub(super) struct DeletionCheck {
     /// The index of the input among the task's queues.
@@ -48,8 +48,9 @@ struct GapSearch {
 }
 
 impl DeletionCheck {
-    /// Creates a check for lost tombstones for each input of a task, except repartition topics.
-    /// Call it once the task's offsets are loaded.
+    /// Creates one check per input of the task, to detect whether compaction may have removed
+    /// tombstones before the task read them. Repartition topics are left out. Call it once the
+    /// task's offsets are loaded.
     pub fn all_of(task: &Task) -> Vec<Self> {
         let is_checked = |queue: &Queue| !task.plan.repartition_topics.contains_key(&queue.partition.0);
         let queues = task.inputs.queues.iter().enumerate().filter(|(_, queue)| is_checked(queue));
@@ -58,8 +59,9 @@ impl DeletionCheck {
             .collect()
     }
 
-    /// Advances the input's `read_at`, the wall-clock time up to which all its records have been
-    /// processed. `position` is the offset of its next record to process.
+    /// Updates the wall-clock time up to which the task has processed all of an input partition.
+    /// Unread tombstones are safe from compaction until `delete.retention.ms` after that time.
+    /// `position` is the next offset to process.
     pub fn follow(&mut self, admin: &mut Admin, task: &mut Task, position: Option<i64>) -> Result {
         let queue = &mut task.inputs.queues[self.input];
         let read_at = queue.read_at.get_or_insert(admin.wall);
@@ -84,10 +86,10 @@ impl DeletionCheck {
         Ok(())
     }
 
-    /// Tells whether an input partition may be fetched from `offset` now. Returns false while still
-    /// checking whether compaction may have removed unread tombstones. If it may have, this fails
-    /// for a table, which would keep the deleted rows for ever; for a stream it only adds a warning
-    /// to `events`.
+    /// Tells whether an input partition may be fetched from `offset`, guarding against tombstones
+    /// that were compacted away unread. Returns false while that check is pending. If tombstones
+    /// may be lost, a table input fails, since it would keep deleted rows for ever. A stream input
+    /// only adds a warning to `events`.
     pub fn allows(
         &mut self,
         admin: &mut Admin,
@@ -113,8 +115,9 @@ impl DeletionCheck {
         Ok(true)
     }
 
-    /// Decides whether compaction may have removed unread tombstones from `offset` onwards.
-    /// Searches the log for gaps only once the tombstone retention has passed.
+    /// Decides whether the task may have missed deletions, because compaction removed tombstones at
+    /// or after `offset` before they were read. That is only possible once `delete.retention.ms`
+    /// has passed, so only then is the log searched for offset gaps.
     fn evaluate(&mut self, admin: &mut Admin, queue: &Queue, offset: i64) -> Result<Verdict> {
         let Some(retention_ms) = self.retention.poll_ms(admin, &queue.partition)? else {
             return Ok(Verdict::Unknown);
@@ -135,9 +138,10 @@ impl DeletionCheck {
 }
 
 impl GapSearch {
-    /// Fetches the partition's next batches and checks them for missing offsets. Returns `Stale` at
-    /// a gap, `Fresh` on reaching the end without one, and `Unknown` until then. It sends raw Fetch
-    /// requests, since the markers and aborted records that a consumer skips would look like gaps.
+    /// Advances the search for offsets that compaction removed from a task's unread input, where
+    /// tombstones may have been lost. Returns `Stale` at a gap, `Fresh` at the end without a gap,
+    /// and `Unknown` until then. It uses raw Fetch requests, since the markers and aborted records
+    /// that a consumer skips would look like gaps.
     fn poll(&mut self, admin: &mut Admin, partition: &Partition) -> Result<Verdict> {
         let from = self.next;
         let leader = admin.leader(partition);
@@ -173,8 +177,9 @@ impl GapSearch {
     }
 }
 
-/// Returns the event that reports an input topic as deleted and recreated. Fails instead if a table
-/// has already read from the topic. No tombstones would remove that table's old rows.
+/// Builds the event that reports an input topic as deleted and recreated. Fails if a table was
+/// already loaded from the old topic, since the new topic has no tombstones to remove those stale
+/// rows.
 pub(super) fn report_recreated(plan: &Plan, queue: &Queue, was_read: bool) -> Result<Event> {
     let (topic, index) = &queue.partition;
     if was_read && is_table(plan, queue) {
@@ -187,8 +192,10 @@ pub(super) fn report_recreated(plan: &Plan, queue: &Queue, was_read: bool) -> Re
     ))))
 }
 
-/// Fails if a restored table has rows, but its input has no offset. Brokers delete a topic's
-/// offsets with it, so without an offsets topic nothing else shows that it was created again.
+/// Guards against stale table rows after an input topic was deleted and recreated. Fails if a
+/// restored table has rows although its input has no committed offset. Brokers delete committed
+/// offsets with their topic, so this is the only sign unless the application keeps its own offsets
+/// topic.
 pub(super) fn check_tables_have_offsets(task: &Task) -> Result {
     let plan = &task.plan;
     for (id, store) in task.stores.iter().filter(|(id, _)| plan.changelogs[**id].is_some()) {
@@ -217,9 +224,10 @@ pub(super) fn is_table(plan: &Plan, queue: &Queue) -> bool {
     plan.topology.nodes[queue.source].source().is_some_and(|source| source.is_table)
 }
 
-/// Creates the error reported when the application may have missed tombstones in the topic `input`.
-/// The message is `finding`, followed by instructions for recovery. They avoid
-/// `kafka-streams-groups`, which refuses partitions that have no committed offset.
+/// Builds the error for tombstones in the topic `input` that the application may have missed.
+/// `finding` says what was detected. The advice for resuming at `offset` uses
+/// `kafka-consumer-groups`, since `kafka-streams-groups` refuses partitions without a committed
+/// offset.
 fn missed_deletions_error(plan: &Plan, finding: &str, input: &str, offset: i64) -> Error {
     ErrorKind::State.because(format!(
         "{finding}. Build the result again, in a new topic. To go on with rows that may have been deleted, pause \

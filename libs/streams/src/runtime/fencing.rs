@@ -30,7 +30,9 @@ const PREDECESSOR: &str = "fence";
 const DELAY_MS_MAX: i64 = 600_000;
 const PREDECESSORS_MAX: usize = 16;
 
-/// The claims of one producer's tasks, and the earlier producers that it fences.
+/// The state with which a stream thread blocks late writes from its tasks' previous owners, without
+/// transactions. Each task commits its thread's producer id, so that the next owner knows which
+/// producer to fence.
 #[derive(Clone, Default)]
 pub(super) struct Fencing {
     /// The topics in which a key's last record counts. Empty with transactions.
@@ -43,7 +45,8 @@ pub(super) struct Fencing {
     predecessors: BTreeMap<i64, i64>,
 }
 
-/// The state of the producer id in a task's committed metadata.
+/// The progress of storing a thread's producer id in a task's offset commit metadata, or of
+/// removing it. The task's next owner uses the stored id to fence this thread's delayed writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Claim {
     Committing,
@@ -52,13 +55,17 @@ enum Claim {
 }
 
 impl Fencing {
+    /// Creates the state with which a stream thread fences the producers of threads that it
+    /// replaces, to keep their delayed writes out of table topics. Under exactly-once it covers no
+    /// topics, since transactions do the fencing.
     pub fn new(plan: &Plan) -> Self {
         let topics = if plan.settings.is_exactly_once { Vec::new() } else { table_topics(plan) };
         Self { topics, ..Self::default() }
     }
 
-    /// Notes the producer's id. Fails once the producer gives it up, as it does when it is fenced:
-    /// under a new id its retries would pass the fence.
+    /// Remembers the stream thread's producer id, and fails if it later changes or is lost, as
+    /// happens when the producer is fenced. Retrying under a new id would let stale writes bypass
+    /// the fencing.
     pub fn follow_producer(&mut self, producer: &Producer) -> Result<(), ThreadError> {
         if self.topics.is_empty() {
             return Ok(());
@@ -73,14 +80,18 @@ impl Fencing {
         Ok(())
     }
 
-    /// Tells whether a task may write, which it may once a successor would fence this producer.
+    /// Tells whether the task may produce output yet. Where fencing applies, it must first commit
+    /// its producer's id, so that the task's next owner can fence off this producer's delayed
+    /// writes.
     pub fn may_write(&self, task: TaskId) -> bool {
         self.topics.is_empty()
             || self.is_refused
             || matches!(self.claims.get(&task), Some(Claim::Committed | Claim::Removing))
     }
 
-    /// Takes over the ids in the last commit of a task that starts. Call it between commits.
+    /// Learns which earlier producers must be fenced before a starting task writes, so that their
+    /// delayed writes are refused. Their ids come from `marks`, the metadata of the task's last
+    /// offset commit. Call it only while no commit is in progress.
     pub fn inherit(&mut self, admin: &Admin, task: TaskId, marks: &MetadataValues) {
         if self.topics.is_empty() {
             return;
@@ -101,14 +112,18 @@ impl Fencing {
         self.predecessors = by_expiry.into_iter().rev().take(PREDECESSORS_MAX).collect();
     }
 
-    /// Returns the name under which a task commits its claim, if it has one.
+    /// Returns the entry for `task`'s offset commit metadata that names this thread's producer id
+    /// as the task's owner. The task's next owner uses it to fence that producer. Returns `None`
+    /// unless this thread has claimed the task.
     pub fn claim_mark(&self, admin: &Admin, task: TaskId) -> Option<String> {
         let is_claimed = matches!(self.claims.get(&task), Some(Claim::Committing | Claim::Committed));
         let id = self.producer_id.filter(|_| is_claimed)?;
         Some(format!("{}{id}", cluster_prefix(admin, OWNER)))
     }
 
-    /// Returns the named numbers with which each task passes on the ids to fence.
+    /// Returns the offset commit metadata that tells a task's next owner which earlier producers to
+    /// fence. Each entry's key holds a producer id, and its value is the time at which the entry
+    /// expires.
     pub fn predecessor_marks(&self, admin: &Admin) -> Vec<(String, &i64)> {
         let name = |id: i64| format!("{}{id}", cluster_prefix(admin, PREDECESSOR));
         self.predecessors.iter().map(|(id, expiry)| (name(*id), expiry)).collect()
@@ -116,8 +131,9 @@ impl Fencing {
 }
 
 impl StreamThread {
-    /// Requests the commits that add the claims of new tasks and remove those of revoked ones. Call
-    /// it before revoked tasks are closed.
+    /// Requests commits that add a claim for each new task and remove the claim of each revoked
+    /// task. A claim is this thread's producer id, committed with the task's offsets so that the
+    /// next owner can fence it. Call this before revoked tasks are closed.
     pub(super) fn follow_claims(&mut self) {
         let fencing = &mut self.writer.fencing;
         if !self.commit.is_idle() || fencing.producer_id.is_none() {
@@ -138,7 +154,9 @@ impl StreamThread {
         }
     }
 
-    /// Puts into effect the claims and the ids to fence that a commit has just stored.
+    /// Activates fencing after an offset commit has stored producer ids in its metadata. Marks each
+    /// task's pending addition or removal of this thread's id as done. Then has the producer fence
+    /// the ids of the tasks' previous owners.
     pub(super) fn complete_claims(&mut self) {
         let fencing = &mut self.writer.fencing;
         if fencing.topics.is_empty() {
@@ -158,16 +176,18 @@ impl StreamThread {
     }
 }
 
-/// Tells whether a task has the positions for its first commit. That commit must cover all tables,
-/// since rows without an offset would look like those of a deleted topic after a crash.
+/// Tells whether a task can make its first offset commit, which records the producer id that owns
+/// the task. The consumer must know its position in every input table. Otherwise, after a crash, a
+/// table's stored rows would have no offset, as if their topic had been deleted.
 fn can_commit_claim(task: &Task, consumer: &Consumer) -> bool {
     let mut tables = task.inputs.queues.iter().filter(|queue| is_table(&task.plan, queue));
     has_position(task, consumer) && tables.all(|queue| consumer.position(&queue.partition).is_some())
 }
 
-/// Returns the changelogs, the offsets topic, the output topics that are written from tables, and
-/// the repartition topics that carry a table's rows. In any other repartition topic, the record
-/// that a fence repeats would raise a count.
+/// Lists the topics in which a replaced thread's producer must be fenced: changelogs, the offsets
+/// topic, and output or repartition topics that carry a table's rows. Fencing writes a duplicate
+/// record, which does not change a table. Other repartition topics are left out, since there the
+/// duplicate would be counted twice.
 fn table_topics(plan: &Plan) -> Vec<Str> {
     let topology = &plan.topology;
     let mut topics: Vec<Str> = plan.changelogs.iter().flatten().chain(&plan.offsets_topic).cloned().collect();

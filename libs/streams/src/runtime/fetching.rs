@@ -76,8 +76,8 @@ impl StreamThread {
         self.reset_invalid_positions()
     }
 
-    /// Tells the tasks of records that compaction has removed from the fetched parts of their
-    /// inputs.
+    /// Informs each running task of gaps that log compaction has left in the input records fetched
+    /// for it.
     fn check_compaction(&mut self) {
         for AssignedTask { task, .. } in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
             for input in 0..task.inputs.queues.len() {
@@ -130,8 +130,9 @@ impl StreamThread {
 }
 
 impl AssignedTask {
-    /// Returns an error event if only some inputs of a join are partitioned by murmur2. Inputs that
-    /// all share another partitioner join correctly, so they are not reported.
+    /// Returns an error event if a join's inputs are not co-partitioned, because some use the
+    /// murmur2 partitioner and others do not. Nothing is reported if none uses murmur2, since
+    /// inputs that share another partitioner join correctly.
     fn check_partitioner(&mut self) -> Option<Event> {
         let (queues, internal) = (&self.task.inputs.queues, &self.task.plan.repartition_topics);
         let (topic, index) = &queues.iter().find(|queue| queue.hashed_keys.is_none())?.partition;
@@ -145,9 +146,9 @@ impl AssignedTask {
     }
 }
 
-/// Tells an input partition's queue the consumer's position, and seeks the consumer if the queue
-/// needs records from another offset. This applies only to a queue that buffers each upstream
-/// task's records separately.
+/// Keeps the consumer at the offset that an input queue needs next, seeking if necessary. Only a
+/// queue that merges several upstream tasks' records needs this, since it refetches records that
+/// did not fit in memory.
 pub(super) fn sync_consumer_position(consumer: &mut Consumer, queue: &mut Queue) {
     let wanted =
         queue.lanes.as_mut().and_then(|lanes| lanes.note_position(consumer.position(&queue.partition)?));

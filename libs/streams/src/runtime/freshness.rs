@@ -20,8 +20,9 @@ const DELETE_RETENTION_MS_DEFAULT: u64 = 86_400_000;
 /// No reader could keep up with a shorter retention.
 const DELETE_RETENTION_MS_MIN: u64 = 1_000;
 
-/// A check that the reader of a compacted topic cannot have missed any tombstone. The reader must
-/// have been at the topic's end within the last `delete.retention.ms`.
+/// A check that the reader of a compacted topic keeps up well enough to see every tombstone before
+/// compaction removes it. The reader must have reached the topic's end within the last
+/// `delete.retention.ms`.
 #[derive(Clone, Default)]
 pub(super) struct FreshnessCheck {
     retention: TombstoneRetention,
@@ -52,9 +53,9 @@ pub(super) enum Verdict {
 }
 
 impl FreshnessCheck {
-    /// Decides whether compaction may have removed tombstones that a reader at `offset` has not
-    /// read yet. Also updates `current_at`, the wall-clock time at which the reader was last at the
-    /// partition's end.
+    /// Decides whether a reader at `offset` may have missed deletions, because compaction removed
+    /// their tombstones before it read them. `current_at` is the wall-clock time at which the
+    /// reader was last caught up. It is advanced when the reader catches up again.
     pub fn judge(
         &mut self,
         admin: &mut Admin,

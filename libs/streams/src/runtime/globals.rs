@@ -34,7 +34,8 @@ impl Globals {
         })
     }
 
-    /// Copies the global stores, or returns `None` if one cannot be copied.
+    /// Copies the global stores for a clone of the Streams instance, or returns `None` if one
+    /// cannot be copied. `forks` remembers the copies, so that a shared store is copied only once.
     pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
         Some(Self { stores: forks.fork_stores(&self.stores)?, obstacle: self.obstacle.clone(), ..*self })
     }

@@ -10,9 +10,10 @@ use super::{Event, StreamThread, ThreadError};
 use crate::ErrorKind;
 
 impl StreamThread {
-    /// Falls back to running without transactions, if the configuration allows it and the thread's
-    /// first transactional producer is refused or not ready within `max.block.ms`. It then returns
-    /// a recoverable error, which makes the thread roll back and recreate its producer and tasks.
+    /// Switches the thread to running without transactions if they are unavailable and the
+    /// configuration allows that. They are unavailable if the first transactional producer is
+    /// refused, or not ready within `max.block.ms`. A switch returns a recoverable error, so that
+    /// the thread rolls back and recreates its producer and tasks.
     pub(super) fn maybe_give_up_transactions(&mut self) -> Result<(), ThreadError> {
         let Some(since) = self.transactions_awaited_since else { return Ok(()) };
         let Some(plan) = self.plan.without_transactions.clone() else { return Ok(()) };

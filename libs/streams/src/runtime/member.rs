@@ -32,7 +32,8 @@ const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 
 type Tasks = BTreeMap<TaskId, Role>;
 
-/// A task's restored offsets and end offsets, each summed over its changelogs.
+/// A task's progress in restoring its state stores: the offset reached and the end offset, each
+/// summed over its changelogs.
 pub(super) struct Progress {
     pub task: TaskId,
     pub offset: i64,
@@ -95,6 +96,7 @@ impl Member {
         }
     }
 
+    /// Tells whether this stream thread is still joining its group.
     pub fn is_joining(&self) -> bool {
         self.course == MembershipPhase::Join
     }
@@ -110,14 +112,15 @@ impl Member {
         now < self.lease_end
     }
 
-    /// Tells whether the streams group member is stable: it has joined, waits for nothing, and
-    /// `owned` is exactly its assignment.
+    /// Tells whether the streams group member is stable: it has joined, nothing blocks its
+    /// assignment, and the tasks in `owned` are exactly those assigned to it.
     pub fn is_content(&self, owned: &Tasks) -> bool {
         self.course == MembershipPhase::Stay && self.obstacle.0.is_none() && self.target == *owned
     }
 
-    /// Sends a heartbeat when one is due and handles its response. `held` names the tasks that the
-    /// thread owns.
+    /// Maintains the thread's membership of its streams group: sends a heartbeat when due, and
+    /// handles the response. The heartbeat reports `held`, the tasks that the thread owns.
+    /// `progress` is called only when a heartbeat is built.
     pub fn tick(
         &mut self,
         plan: &Plan,
@@ -181,8 +184,8 @@ impl Member {
         Ok(())
     }
 
-    /// Starts joining again. Tasks become standbys, so their stores stay until the new assignment
-    /// is known.
+    /// Starts rejoining the streams group. Meanwhile the member's tasks become standbys, which
+    /// keeps their state stores until the new assignment is known.
     pub fn rejoin(&mut self) {
         if self.course == MembershipPhase::Stay {
             // Drop the heartbeat in flight: its response is not the response to the join.
@@ -212,7 +215,8 @@ impl Member {
         Ok(())
     }
 
-    /// Builds the next heartbeat request.
+    /// Builds the member's next StreamsGroupHeartbeat request. `progress` supplies the tasks'
+    /// changelog offsets, and is called only if they are to be reported.
     fn heartbeat_request(
         &self,
         plan: &Plan,

@@ -21,8 +21,8 @@ const CLOSE_INTERVAL_MS: i64 = 1_000;
 /// The time for which a task may be stalled before the application gets an event.
 const PATIENCE_MS: i64 = 30_000;
 
-/// The progress of a task that processes its inputs in timestamp order, using watermarks. It
-/// records which input the task waits for, and the event times reached.
+/// The state of a stream task's merge of its input partitions into timestamp order. It tracks how
+/// far event time has advanced, and which lagging input the task is waiting for.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Merge {
     /// The index of the input that blocks the next record, and the time since which the task has
@@ -55,10 +55,9 @@ struct ProcessedTimeTracker {
 }
 
 impl ProcessedTimeTracker {
-    /// Returns the event time before which all records have been processed, advancing it if
-    /// possible. A newly observed time, `latest`, is first kept as a candidate. It is adopted once
-    /// `progress` shows that the task has processed all input written up to `idle_ms` after the
-    /// observation.
+    /// Updates and returns the event time before which all records have been processed. `latest` is
+    /// the newest event time observed. It takes effect only after a delay: `progress` must show
+    /// that all input written up to `idle_ms` after the observation has been processed.
     fn advance(&mut self, latest: ObservedTime, progress: Progress, idle_ms: i64) -> i64 {
         if let Some(settled) =
             self.candidate.take_if(|candidate| progress.has_waited(candidate.since, idle_ms))
@@ -73,8 +72,8 @@ impl ProcessedTimeTracker {
 }
 
 impl Merge {
-    /// Keeps the task's stream time from passing the oldest timestamp that its out-of-order inputs
-    /// may still deliver, so that windows do not close too early.
+    /// Caps the task's stream time at the oldest timestamp that its out-of-order inputs may still
+    /// deliver, so that windows do not close too early.
     pub fn follow_progress(&mut self, task: &mut Task, now: Instant) {
         let (disorder, idle_ms) = (disorder(task), task.plan.settings.watermark_idle_ms);
         self.input_time = i64::MAX;
@@ -91,9 +90,9 @@ impl Merge {
         task.bounds.held_time = self.oldest_lookup_time(task, now);
     }
 
-    /// Returns the timestamp of the oldest stream record that may still be joined with a table.
-    /// Returns `None` if the stream's records and the table's changes are processed in timestamp
-    /// order.
+    /// Returns how far back in event time a stream-table join may still look up rows: the timestamp
+    /// of the oldest stream record still to be joined. Returns `None` if stream and table are
+    /// processed in timestamp order, so that no old rows are needed.
     fn oldest_lookup_time(&mut self, task: &mut Task, now: Instant) -> Option<i64> {
         inputs(task).find(|(_, Lanes { timing, disorder, .. })| {
             timing.is_derived_table || timing.looks_up && (disorder.has_held_records || disorder.is_mixed)
@@ -154,8 +153,8 @@ impl Merge {
         Ok(is_processed)
     }
 
-    /// Returns a `Waiting` event if the task has waited `PATIENCE_MS` for an input that may still
-    /// deliver older records. Each such wait is reported only once.
+    /// Returns a `Waiting` event if the task has been held up for `PATIENCE_MS` by an input topic
+    /// that may still deliver older records. Each wait is reported only once.
     pub fn report(&mut self, task: &Task, now: Instant) -> Option<Event> {
         let (index, since) = self.awaited.filter(|(_, since)| now.ms_since(*since) >= PATIENCE_MS)?;
         let topic = &task.inputs.queues[index].partition.0;
@@ -163,8 +162,8 @@ impl Merge {
             .then(|| Event::Waiting(format!("task {} may still get older records from {topic}", task.id)))
     }
 
-    /// Closes the windows that the watermark has passed, in a task without queued records. The task
-    /// cannot wait for a later record to close them, since those may all go to other partitions.
+    /// Closes the windows that the watermark has passed, while the task has no records to process.
+    /// Normally a later record closes them, but this task's partitions may never receive another.
     fn close_windows(&mut self, task: &mut Task, now: Instant) -> Result {
         if now < self.next_close || !emits_on_close(task) {
             return Ok(());
@@ -212,26 +211,28 @@ fn emits_on_close(task: &Task) -> bool {
     inputs(task).any(|(_, lanes)| lanes.timing.emits_on_close)
 }
 
-/// Returns the reasons, if any, why records may arrive out of timestamp order on the task's inputs
-/// that feed windows.
+/// Returns the reasons, if any, why records may reach the task's windowed operations out of
+/// timestamp order.
 fn disorder(task: &Task) -> Disorder {
     windowed_inputs(task).map(|lanes| lanes.disorder).fold(Disorder::default(), Disorder::and)
 }
 
-/// Returns the record queues of those inputs that feed a node with a grace period.
+/// Returns the record queues of the task's input partitions that feed a windowed operator, meaning
+/// one with a grace period for late records.
 fn windowed_inputs(task: &Task) -> impl Iterator<Item = &Lanes> {
     inputs(task).map(|(_, lanes)| lanes).filter(|lanes| lanes.timing.grace_ms.is_some())
 }
 
-/// Enumerates the task's inputs that are merged by timestamp, each with its record queues.
+/// Enumerates the task's inputs whose records are merged in timestamp order. An input's `Lanes` are
+/// its record queues, one for each upstream task.
 fn inputs(task: &Task) -> impl Iterator<Item = (usize, &Lanes)> {
     task.inputs.queues.iter().filter_map(|queue| queue.lanes.as_ref()).enumerate()
 }
 
-/// Decides whether the next record of input `index`, whose time is `head`, has to wait. Returns the
-/// input that may still deliver older records, or `None` if the record may be processed now. If the
-/// record goes ahead while upstream tasks lag, stream time is capped at the slowest task's time. If
-/// no task lags, the idle ones are marked as skipped.
+/// Keeps a task's records in timestamp order across upstream tasks. Returns the input that may
+/// still deliver something older than `head`, the time of the next record of input `index`. `None`
+/// lets that record be processed. Stream time is then capped at the slowest lagging upstream
+/// task's; if none lags, idle upstream tasks are marked as skipped.
 fn await_or_pass(task: &mut Task, index: usize, head: ObservedTime) -> Option<usize> {
     let (queue, idle_ms) = (&task.inputs.queues[index], task.plan.settings.watermark_idle_ms);
     let timing = queue.lanes.as_ref()?.timing;
@@ -262,9 +263,9 @@ fn await_or_pass(task: &mut Task, index: usize, head: ObservedTime) -> Option<us
     None
 }
 
-/// Returns the input's record queues that may still get a record older than `head`, and so must be
-/// waited for. The input has one queue for each upstream task. Returns none if `max.task.idle.ms`
-/// is negative.
+/// Returns the lanes that the task must wait for before it processes the record at time `head`,
+/// since they may still receive an older record. A lane is an input's queue of records from one
+/// upstream task. Yields nothing if `max.task.idle.ms` is negative.
 fn lanes_behind<'a>(
     task: &Task,
     lanes: &'a Lanes,
@@ -277,18 +278,18 @@ fn lanes_behind<'a>(
         .filter(move |lane| waits && (needs_all || lane.reached.time - i64::from(is_table) < head.time))
 }
 
-/// Tells whether an input partition may have unfetched records that belong before `head`, the next
-/// record to merge. Only older records written before `head` arrived count. `lanes` holds the
-/// partition's records by upstream task.
+/// Tells whether the timestamp-ordered merge should wait before emitting `head`, because another
+/// partition may have older records that are not fetched yet. `lanes` buffers that partition by
+/// upstream task. Records written after `head` arrived do not count.
 fn has_unread(task: &Task, lanes: &Lanes, head: ObservedTime) -> bool {
     let idle_ms = task.plan.settings.task_idle_ms_max;
     idle_ms >= 0 && lanes.may_lack_writer(head)
         || lanes_behind(task, lanes, head).any(|lane| !lane.fetched.has_waited(head.since, idle_ms))
 }
 
-/// Returns the lanes that are not idle and are more than `lead_ms` of event time behind `head`. A
-/// lane holds the records that one upstream task wrote to the partition. Returns none unless the
-/// input feeds a windowed operation.
+/// Returns the non-idle lanes whose event time is more than `lead_ms` before the time `head`. A
+/// lane holds the records that one upstream task wrote to the partition. The result is empty unless
+/// the partition feeds a windowed operation.
 fn lagging_lanes<'a>(
     task: &Task,
     lanes: &'a Lanes,

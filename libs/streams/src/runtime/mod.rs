@@ -244,18 +244,18 @@ impl StreamThread {
         }
     }
 
-    /// Tells whether the thread may have been replaced unnoticed, and so must not write. Without
-    /// transactions it is fenced only in the tables' partitions that its successor has written to.
+    /// Tells whether this thread must stop writing, because the group may have reassigned its tasks
+    /// without its knowledge. This applies only without transactions, where the old owner is fenced
+    /// in a table's partition only once the new owner has written there.
     fn may_be_zombie(&self, now: Instant) -> bool {
         !self.plan.settings.is_exactly_once
             && !self.member.has_lease(now)
             && self.running_tasks().next().is_some()
     }
 
-    /// Rolls the thread back to its last commit, and replaces its producer. The new producer aborts
-    /// the old transaction unless that has committed, and tasks resume from the group's offsets and
-    /// the changelogs. The thread rejoins the group first, so that it does not ask a stale
-    /// coordinator.
+    /// Discards the thread's uncommitted work, so that its tasks resume from the committed offsets
+    /// and the changelogs. A new producer aborts any unfinished transaction. The thread first
+    /// rejoins its group, to avoid reading offsets from a stale coordinator.
     fn roll_back(&mut self) {
         self.member.rejoin();
         self.writer.producer.session().network().close();
@@ -334,7 +334,7 @@ impl StreamThread {
     }
 
     /// Takes the pending network operations of the thread's Kafka clients. The producer's requests
-    /// are left out while writes are held back.
+    /// are left out while the thread may have lost its tasks, until the group confirms them.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         let mut effects = self.take_effects_of(|_| true);
         // A producer that is closed while its requests are held back must not send them.
@@ -346,10 +346,10 @@ impl StreamThread {
         effects
     }
 
-    /// Takes the network effects that may be performed at `now`, which must be read after the tick.
-    /// After a slow processor or a pause, the thread's group membership may have expired, so writes
-    /// are held back until the group renews it. A driver calls either this or `take_effects`, never
-    /// both.
+    /// Takes the network operations that are safe to perform at `now`. Writes are held back while
+    /// the thread's group membership may have expired, as after a slow processor or a pause. Read
+    /// the clock after the tick, so that such delays count. Use either this or `take_effects`,
+    /// never both.
     #[doc(hidden)]
     pub fn take_effects_at(&mut self, now: Instant) -> Vec<LinkEffect> {
         if self.state == State::Closed {
@@ -360,9 +360,8 @@ impl StreamThread {
         self.take_effects_of(|client| client < PRODUCER || !holds)
     }
 
-    /// Takes the pending network effects of some of the thread's Kafka clients. Each client has a
-    /// number, by which `is_wanted` selects it. That number is embedded in the client's connection
-    /// ids, to keep them unique.
+    /// Takes the queued network operations of the thread's Kafka clients that `is_wanted` selects
+    /// by client number. Connection ids are rewritten to be unique across the clients.
     fn take_effects_of(&mut self, is_wanted: impl Fn(u64) -> bool) -> Vec<LinkEffect> {
         let mut effects = std::mem::take(&mut self.effects);
         for (client, session) in self.sessions().into_iter().filter(|(client, _)| is_wanted(*client)) {
@@ -377,8 +376,9 @@ impl StreamThread {
         effects
     }
 
-    /// Returns the sessions of the thread's admin client, consumer, restore consumer and producer.
-    /// Each comes with the number that prefixes the ids of its connections.
+    /// Returns the network sessions of the thread's admin client, consumer, restore consumer and
+    /// producer. Each is paired with the prefix that distinguishes its connection ids from the
+    /// other clients'.
     fn sessions(&mut self) -> [(u64, &mut Session); 4] {
         [
             (0, self.admin.session_mut()),
@@ -388,6 +388,8 @@ impl StreamThread {
         ]
     }
 
+    /// Takes the thread's pending notifications for the application, such as state changes and
+    /// skipped records.
     pub fn take_events(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.events)
     }

@@ -78,15 +78,16 @@ impl MetadataValues {
         self.0.get(name).copied()
     }
 
-    /// Returns the values whose names are `prefix` and a number, each after that number.
+    /// Returns `(n, value)` for each entry of the commit metadata whose name is `prefix` followed
+    /// by a number `n`.
     pub fn numbered(&self, prefix: &str) -> Vec<(i64, i64)> {
         let number = |name: &str| name.strip_prefix(prefix)?.parse::<i64>().ok();
         self.0.iter().filter_map(|(name, value)| Some((number(name)?, *value))).collect()
     }
 
-    /// Returns a processor node's committed stream time. If none is stored under its name, tries
-    /// generated names that differ only in their number. Adding or removing an upstream filter
-    /// renumbers the node, and that must not reopen its closed windows.
+    /// Returns a processor node's stream time from the offset commit metadata. Generated node names
+    /// end in a number, which changes when an upstream step is added or removed. So a name that
+    /// differs only in its number also matches, which keeps closed windows from reopening.
     fn time_of(&self, plan: &Plan, node: &NodeSpec) -> Option<i64> {
         self.get(&node.name).or_else(|| {
             node.timing.grace_ms.filter(|_| plan.settings.has_watermarks)?;
@@ -100,15 +101,15 @@ impl MetadataValues {
         })
     }
 
-    /// Returns the committed lower bound on the event time of the task's inputs. Unlike stream
-    /// time, it is not raised by a single producer whose clock runs ahead.
+    /// Returns the event time that the task's inputs had safely reached, as saved in an offset
+    /// commit's metadata. Unlike stream time, it is not raised by a single producer whose clock
+    /// runs ahead.
     pub fn steady_time(&self) -> Option<i64> {
         self.get(STEADY_TIME)
     }
 
-    /// Tells whether this offset commit is marked as coming from a task that needs transactions but
-    /// ran without them. The task may have written more output after the commit, so reprocessing
-    /// from here could corrupt tables.
+    /// Tells whether resuming from this committed offset could corrupt tables by repeating output.
+    /// That is so if the task that committed it needed transactions but ran without them.
     pub fn is_replay_harmful(&self) -> bool {
         self.get(UNPROTECTED).is_some()
     }
@@ -121,8 +122,9 @@ impl MetadataValues {
 }
 
 impl Committed {
-    /// Creates a committed offset, decoding the stream times and other values stored in its
-    /// `metadata`.
+    /// Creates the committed position of a stream task's input partition. `metadata` is the offset
+    /// commit's metadata string, from which the task's stream time and other saved values are
+    /// decoded.
     pub fn new(offset: i64, leader_epoch: i32, metadata: &str, admin: &Admin) -> Self {
         let mut committed = Self { offset, leader_epoch, stream_time: -1, ..Self::default() };
         committed.decode_metadata(metadata, admin);
@@ -133,16 +135,16 @@ impl Committed {
         committed
     }
 
-    /// Returns the oldest timestamp that the task which made this commit may still emit from its
-    /// state stores. Returns `None` if that task uses no watermarks. Commits by older releases lack
-    /// this timestamp, and give `i64::MAX` so that no downstream task waits for them.
+    /// Returns the committing task's output watermark: the oldest timestamp that it may still emit
+    /// from its state stores. Returns `None` if the task uses no watermarks. A commit by an older
+    /// release has none stored and gives `i64::MAX`, so that no downstream task waits for it.
     pub fn output_time(&self) -> Option<i64> {
         self.topic_id.map(|_| self.marks.get(OUTPUT_TIME).unwrap_or(i64::MAX))
     }
 
-    /// Returns the wall-clock time up to which the input partition had been processed at this
-    /// commit, or `None` if the offset was reset. Older releases did not store that time. For their
-    /// commits it returns the stream time, which is usually the last record's timestamp.
+    /// Returns the wall-clock time up to which this commit's input partition was fully processed,
+    /// or `None` if the offset was reset. Commits of older releases lack that time, so their stream
+    /// time stands in: usually the last record's timestamp.
     fn read_at(&self) -> Option<i64> {
         self.marks.get(READ_TIME).or(Some(self.stream_time).filter(|time| *time >= 0))
     }
@@ -173,14 +175,16 @@ fn cluster_hash(admin: &Admin) -> [u8; 4] {
     murmur2(admin.session().cluster().cluster_id.as_deref().unwrap_or_default().as_bytes()).to_be_bytes()
 }
 
-/// Returns the start of a name that counts only in this cluster. Offsets may be copied to another
-/// one with their metadata, and an id means something else there.
+/// Builds a prefix for keys in offset commit metadata, from `kind` and a hash of the cluster's id.
+/// If the offsets are copied to another cluster, where ids mean something else, such keys no longer
+/// match.
 pub(super) fn cluster_prefix(admin: &Admin, kind: &str) -> String {
     format!("{kind} {:x} ", u32::from_be_bytes(cluster_hash(admin)))
 }
 
-/// Returns the name and the number that identify a table's topic in metadata without the suffix.
-/// The name differs by topic, since Java merges the values of a task's inputs.
+/// Returns the key and value that record an input topic's id in offset commit metadata, so that a
+/// recreated topic is noticed. It is written for tables when watermarks are off. The key differs by
+/// topic, since Java merges the metadata of a task's inputs.
 fn topic_mark(admin: &Admin, queue: &Queue) -> (String, i64) {
     let name = format!("{}{:x}", cluster_prefix(admin, "topic"), murmur2(queue.partition.0.as_bytes()));
     (name, queue.topic_id.as_u128() as i64 & i64::MAX)
@@ -191,7 +195,8 @@ fn changelog_id(store: &Store) -> String {
     Uuid::from_u128(store.checkpoint.topic_id).to_string()
 }
 
-/// Encodes the metadata that is committed with an input's offset.
+/// Builds the metadata string of an input partition's offset commit. It carries what a restarted
+/// task needs, such as event-time progress and whether the task was still running.
 pub(super) fn encode_metadata(
     admin: &Admin,
     fencing: &Fencing,
@@ -253,9 +258,9 @@ pub(super) fn poll_task_offsets(
     poll_group_offsets(admin, &admin.group_id.clone(), ask, &partitions, require_stable)
 }
 
-/// Restores the stream times of a task, its nodes and its stores from the metadata of `all`, the
-/// committed offsets of its input partitions. Returns the named numbers in that metadata. If
-/// several partitions have the same name, the largest number is kept.
+/// Restores the stream times of a task, its nodes and its stores from the metadata committed with
+/// its input offsets, `all`. Returns that metadata merged across partitions, keeping each entry's
+/// largest value.
 pub(super) fn load_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) -> MetadataValues {
     let mut marks = MetadataValues::default();
     for it in all.values() {
@@ -273,8 +278,9 @@ pub(super) fn load_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) 
     marks
 }
 
-/// Restores a task's committed offsets and stream times from `all`. Returns the named values in the
-/// commit metadata, such as the changelogs' end offsets.
+/// Restores a stream task's input offsets and stream times from `all`, the committed offsets by
+/// partition. Returns the key-value pairs saved in those commits' metadata strings, such as the
+/// changelogs' end offsets.
 pub(super) fn load(admin: &Admin, task: &mut Task, all: &BTreeMap<Partition, Committed>) -> MetadataValues {
     let marks = load_times(task, all);
     for queue in &mut task.inputs.queues {

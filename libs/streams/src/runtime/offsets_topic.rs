@@ -47,8 +47,9 @@ pub(super) struct OffsetsTopic {
 }
 
 impl OffsetsTopic {
-    /// Returns an independent copy of this handle on the offsets topic, including the state store
-    /// that holds the contents read so far. Returns `None` if that store cannot be copied.
+    /// Deep-copies this handle, including its store of the offsets read so far, when a Streams
+    /// instance is cloned. `forks` ensures that a shared store is copied only once. Returns `None`
+    /// if the store cannot be copied.
     pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
         let contents = match &self.contents {
             Some(store) => Some(store.fork(forks)?),
@@ -84,8 +85,9 @@ impl OffsetsTopic {
         Ok(self.is_refused)
     }
 
-    /// Polls the CreateTopics request for the offsets topic. Returns the error code if the cluster
-    /// refuses it.
+    /// Asks the cluster to create the topic that backs up the group's offsets, or checks on a
+    /// request already sent. Returns an error code only for a permanent refusal. `None` covers
+    /// success, waiting and retriable errors.
     fn create(&mut self, plan: &Plan, admin: &mut Admin, name: &Str) -> Result<Option<ErrorCode>> {
         let request = || {
             let configs = CONFIGS
@@ -110,14 +112,15 @@ impl OffsetsTopic {
         Ok((!may_pass).then_some(error))
     }
 
-    /// Starts a new read of the offsets topic to its current end. The cached end offset is
-    /// discarded, so that [`Self::complete`] waits for everything written so far.
+    /// Prepares to read the topic that backs up the group's committed offsets. Discards the topic's
+    /// cached end offset, so that [`Self::complete`] waits for everything written so far.
     pub fn begin_reading(&self, restorer: &mut Restorer) {
         self.name.iter().for_each(|name| restorer.forget_end(&(name.clone(), 0)));
     }
 
-    /// Fills the gaps in a task's committed `offsets` from the copies saved in the offsets topic.
-    /// Returns false until that topic has been read to its end.
+    /// Adds an entry to `offsets` for each of the task's input partitions that lacks a committed
+    /// offset, if this topic holds a backup of it. Returns false, and adds nothing, until the topic
+    /// has been read to its end.
     pub fn complete(
         &mut self,
         (admin, restorer): (&mut Admin, &mut Restorer),
@@ -150,15 +153,16 @@ impl OffsetsTopic {
         Ok(true)
     }
 
-    /// Stops any read of the topic with the saved offsets, and discards the contents read so far.
+    /// Stops reading the topic that backs up the group's committed offsets (`ottla.offsets.topic`),
+    /// and discards what was read.
     pub fn end_reading(&mut self, restorer: &mut Restorer) {
         if let Some((name, _)) = self.name.clone().zip(self.contents.take()) {
             restorer.stop(&(name, 0));
         }
     }
 
-    /// Builds the records that store these input offsets in the offsets topic. There are none if no
-    /// such topic is used.
+    /// Builds the records that back up the given input offsets in `ottla.offsets.topic`, where they
+    /// outlive the group's offset retention. The output is empty if that topic is not configured.
     pub fn records(&self, positions: impl Iterator<Item = Position>) -> Output {
         let mut output = Output::default();
         let Some(name) = &self.name else { return output };
@@ -184,7 +188,8 @@ pub fn name(application_id: &str) -> String {
     format!("{application_id}-offsets")
 }
 
-/// Encodes the value of the record that saves an offset.
+/// Encodes a committed input offset as a record value for the topic that keeps a non-expiring copy
+/// of the group's offsets.
 pub fn value(topic_id: Uuid, offset: i64, leader_epoch: i32, metadata: &str) -> Vec<u8> {
     let topic_id = topic_id.as_u128().to_be_bytes();
     [&[VERSION][..], &topic_id, &offset.to_be_bytes(), &leader_epoch.to_be_bytes(), metadata.as_bytes()]

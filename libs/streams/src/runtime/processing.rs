@@ -113,8 +113,8 @@ impl StreamThread {
         self.tasks.values().filter(|assigned| assigned.is_running()).map(|assigned| &assigned.task)
     }
 
-    /// Hands the running tasks' output to the writer, after flushing their caches if `flushes` is
-    /// set.
+    /// Passes the running tasks' output records on to be produced to Kafka. If `flushes` is set,
+    /// the tasks' state store caches are flushed first.
     pub(super) fn take_output(&mut self, flushes: bool) -> Result<(), ThreadError> {
         for AssignedTask { task, .. } in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
             // A record takes less memory in a batch, and a flush gives many.
@@ -131,10 +131,10 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Returns the event time at which faster tasks wait for the slowest one, so that their output
-    /// is not fetched twice downstream. It is the time that the slowest task can reach with the
-    /// records it has fetched. A task counts only if it has a backlog and its output is merged by
-    /// timestamp downstream.
+    /// Returns the event time that the slowest task can reach with the records it has fetched.
+    /// Faster tasks wait there, since a downstream task that merges by timestamp would otherwise
+    /// fetch their output twice. Only tasks that feed such a merge and have a backlog count; with
+    /// none, returns `i64::MAX`.
     fn slowest_time(&self) -> i64 {
         let times = self.running_tasks().filter_map(|task| {
             let queue = aligned_input(task)?;
@@ -163,10 +163,9 @@ impl AssignedTask {
     }
 }
 
-/// Returns the task's only input queue if the task must keep pace with other tasks in event time,
-/// because their output is merged by timestamp downstream. Returns `None` otherwise. Also returns
-/// `None` if the task has several inputs, or if its input itself merges the output of upstream
-/// tasks.
+/// Returns the input to pace so that this task does not run ahead of other tasks in event time.
+/// Pacing applies when their output is merged by timestamp downstream. Returns `None` otherwise, or
+/// if the task has several inputs, or its input is itself such a merge.
 fn aligned_input(task: &Task) -> Option<&Queue> {
     let [queue] = &task.inputs.queues[..] else { return None };
     (task.plan.order.is_feeding[queue.source] && queue.lanes.is_none()).then_some(queue)

@@ -57,8 +57,8 @@ impl StreamThread {
         })
     }
 
-    /// Returns the store's partitions that are running on this thread, and its total partition
-    /// count.
+    /// Returns which partitions of the state store `store` are running on this thread, and how many
+    /// it has in total.
     #[doc(hidden)]
     pub fn share_of(&self, store: &str) -> Result<Share> {
         let (owner, count) = self.owner_of(store)?;

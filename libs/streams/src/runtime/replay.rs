@@ -21,9 +21,9 @@ pub(super) struct ReplayCheck {
 }
 
 impl ReplayCheck {
-    /// Creates the check of whether a restarted task will process some input twice. `all` holds the
-    /// committed offsets. There is nothing to check unless a commit's metadata says that
-    /// reprocessing would be harmful.
+    /// Prepares to check whether a restarted task will process some input twice. `all` holds the
+    /// committed offsets. The check is skipped unless the previous run flagged reprocessing as
+    /// harmful in its commit metadata.
     pub fn new(task: &Task, all: &BTreeMap<Partition, Committed>) -> Self {
         let queues = &task.inputs.queues;
         let resumed = queues.iter().filter(|queue| queue.committed.is_some());
@@ -35,10 +35,10 @@ impl ReplayCheck {
         Self { inputs, ask: Call::default() }
     }
 
-    /// Checks that a task which last ran without transactions has no input beyond its committed
-    /// offsets, since that input might be processed twice. Returns false while the check is
-    /// pending, and true once the task may start. Such input is an error, but is only reported in
-    /// `events` if `at_least_once` was set explicitly.
+    /// Guards against processing input twice after a task ran without transactions. Returns false
+    /// while it waits for the inputs' high watermarks, and true once the task may start. Records
+    /// beyond the committed offsets may already have been processed, so they cause an error. With
+    /// an explicit `at_least_once`, they are only reported in `events`.
     pub fn allows(&mut self, admin: &mut Admin, task: &Task, events: &mut Vec<Event>) -> Result<bool> {
         while let Some((partition, from)) = self.inputs.last().cloned() {
             let Some(((topic, index), end)) = admin.high_watermarks(&mut self.ask, &[partition])?.pop()
@@ -69,9 +69,9 @@ impl ReplayCheck {
 }
 
 impl StreamThread {
-    /// Updates each running task's phase: starting, replaying input after a crash, running normally
-    /// or stopped. A change of phase requests a commit, which records it. Call this before revoked
-    /// tasks are closed.
+    /// Advances each task through its phases: starting, replaying input after a crash, running and
+    /// stopped. Each change is saved by a commit, so that the task's next owner can tell whether it
+    /// stopped cleanly. Call this before revoked tasks are closed.
     pub(super) fn follow_runs(&mut self) {
         if !self.commit.is_idle() {
             return;
@@ -97,15 +97,14 @@ impl StreamThread {
     }
 }
 
-/// Tells whether the consumer has a position in any of the task's inputs. Only then can the task
-/// commit an offset, whose metadata records that it is running.
+/// Tells whether the consumer knows its offset in at least one of the task's input partitions. The
+/// task needs this to record that it is running, which it does in an offset commit's metadata.
 pub(super) fn has_position(task: &Task, consumer: &Consumer) -> bool {
     task.inputs.queues.iter().any(|queue| consumer.position(&queue.partition).is_some())
 }
 
-/// Returns whether a task that is replaying its input has caught up in every partition. A
-/// partition's target is the end offset that this function first saw for it, so later records do
-/// not extend the replay.
+/// Tells whether a task has finished reprocessing its input after a crash. Each partition's end
+/// offset is remembered as the target when first seen, so newer records do not extend the replay.
 fn follow_replay(task: &mut Task, consumer: &Consumer) -> bool {
     let mut is_replayed = true;
     for queue in &mut task.inputs.queues {

@@ -58,7 +58,8 @@ impl StreamThread {
         )
     }
 
-    /// Tells whether the thread has written records and is committing their transaction.
+    /// Tells whether the stream thread is waiting for a transaction that contains records to
+    /// commit.
     pub fn awaits_commit(&self) -> bool {
         matches!(self.commit, Commit::Transaction) && !self.writer.ends.is_empty()
     }

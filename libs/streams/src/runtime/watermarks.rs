@@ -107,8 +107,8 @@ impl StreamThread {
             .filter_map(|assigned| Some(self.now.monotonic.ms_since(assigned.merge?.awaited?.1)))
     }
 
-    /// Returns when the next poll of the upstream tasks' progress is due, or `None` while one is
-    /// under way or none is needed.
+    /// Returns when to next ask how far the upstream tasks have processed their input. Returns
+    /// `None` while such a poll is under way, or if no task needs it.
     pub(super) fn next_round(&self) -> Option<Instant> {
         let pause_ms = self.stalls_ms().min().map(|ms| (ms / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX));
         let pause_ms =
@@ -116,9 +116,9 @@ impl StreamThread {
         self.watermarks.round.is_none().then(|| self.watermarks.ended_at.plus_ms(pause_ms))
     }
 
-    /// Tells whether this thread's own uncommitted work may be holding back a watermark. That is so
-    /// if a task has stalled, an upstream task on this thread has uncommitted offsets, and the last
-    /// commit is at least `STALL_MS` old.
+    /// Tells whether a stalled event-time watermark may be waiting for this thread to commit. That
+    /// is assumed if an upstream task on this thread has uncommitted offsets, and both the stall
+    /// and the last commit are at least `STALL_MS` old.
     pub(super) fn blocks_watermark(&self) -> bool {
         let mut upstream =
             self.running_tasks().filter(|task| self.plan.order.upstream.contains(&task.id.subtopology));
@@ -179,9 +179,9 @@ impl StreamThread {
 }
 
 impl Watermarks {
-    /// Creates the tracker of how far the subtopologies upstream of the plan's tasks have got in
-    /// stream time. `foreign` lists the subtopologies of other applications that write the plan's
-    /// input topics.
+    /// Creates the tracker of watermarks, which tell each task how far its upstream subtopologies
+    /// have advanced in stream time. `foreign` lists the upstream subtopologies that belong to
+    /// other applications.
     pub fn new(plan: &Plan, foreign: &[Stage], admin: &mut Admin) -> Self {
         let order = &plan.order;
         let foreign = foreign.iter().filter(|_| !order.sources.is_empty()).cloned();
@@ -217,8 +217,8 @@ impl Watermarks {
         self.disorder = disorder;
     }
 
-    /// Recomputes the progress of each upstream task and topic from `round`, a completed poll of
-    /// committed offsets and end offsets.
+    /// Recomputes the watermarks: how far in time each upstream task, and each topic that it
+    /// writes, has progressed. `round` holds freshly polled committed offsets and end offsets.
     fn update(&mut self, plan: &Plan, admin: &mut Admin, round: &Round) {
         self.ended_at = admin.now;
         // A writer is missing here only in a cycle, and is not waited for.
@@ -267,9 +267,10 @@ impl Watermarks {
         }
     }
 
-    /// Recomputes, for each topic, the time up to which caches upstream may have combined changes.
-    /// A writer that has ended, or is of an older release, commits no such time. The time of the
-    /// first round is taken for it.
+    /// Recomputes, for each topic, the timestamp up to which versions of a row may be missing
+    /// because an upstream cache merged successive updates. Writers report this time in their
+    /// commits. For a writer that has ended or is too old to report it, the wall-clock time of the
+    /// first call is assumed.
     fn find_combined_times(&mut self, plan: &Plan, admin: &Admin, round: &Round) {
         let unknown = *self.first_wall.get_or_insert(admin.wall);
         let mut times = BTreeMap::<Str, i64>::new();
@@ -352,8 +353,9 @@ impl Watermarks {
         }
     }
 
-    /// Returns the topics and group of one of this application's subtopologies, with the progress
-    /// of its tasks. Returns `None` if its progress is not tracked.
+    /// Looks up the watermark tracking for a subtopology of this application, as opposed to an
+    /// upstream application. Returns its topics and consumer group, and each task's progress, or
+    /// `None` if it is not tracked.
     fn own_stage(&self, plan: &Plan, subtopology: u32) -> Option<(&Stage, &[Upstream])> {
         let is_it =
             |stage: &Stage| stage.subtopology == subtopology && stage.group == plan.settings.application_id;
@@ -362,17 +364,18 @@ impl Watermarks {
     }
 }
 
-/// Returns the event time that a subtopology's tasks share: that of the slowest task that is not
-/// idle or, if all are idle, of the most advanced.
+/// Combines the event times that a subtopology's tasks have reached into one watermark. It is the
+/// minimum over the tasks that have not been idle for `idle_ms`. If all are idle, it is the
+/// maximum.
 fn shared_time(tasks: &[Upstream], idle_ms: i64) -> Option<i64> {
     let all = || tasks.iter().filter_map(|task| Some((task.reached?, task.inputs)));
     let busy = all().filter(|(reached, inputs)| !inputs.has_waited(reached.since, idle_ms));
     busy.map(|(reached, _)| reached.time).min().or_else(|| all().map(|(reached, _)| reached.time).max())
 }
 
-/// Returns the source nodes of the subtopology `stage` that publish their stream times when they
-/// commit. Downstream tasks use those times as watermarks. Returns `None` if the subtopology has no
-/// such nodes, or belongs to another application.
+/// Returns the source nodes of the subtopology `stage` whose committed stream times serve
+/// downstream tasks as watermarks. Returns `None` if there are none, or if `stage` belongs to
+/// another application.
 fn shared_sources<'a>(plan: &'a Plan, stage: &Stage) -> Option<&'a [NodeId]> {
     let sources = plan.order.sharing.get(&stage.subtopology)?;
     (stage.group == plan.settings.application_id).then_some(sources)
@@ -393,9 +396,9 @@ impl Round {
         Ok(())
     }
 
-    /// Advances the requests for the partitions' high watermarks, and returns true once every
-    /// leader has responded or failed. A failure does not hold up the rest: only the tasks
-    /// downstream of that partition wait for the next round of requests.
+    /// Polls the pending requests for the partitions' high watermarks. Returns true once every
+    /// leader has responded or failed. A failed lookup is repeated in the next round, and delays
+    /// only the tasks downstream of its partition.
     fn poll_ends(&mut self, admin: &mut Admin) -> Result<bool> {
         let Some(asks) = &mut self.asks else { return Ok(false) };
         for (mut ask, partitions) in std::mem::take(asks) {
@@ -411,9 +414,9 @@ impl Round {
         self.committed.get(&stage.group)?.get(partition)
     }
 
-    /// Returns the highest stream time that the offset commits of the partitions `inputs` record
-    /// for the source nodes `sources`, or −1 if there is none. Ignores times too far ahead of the
-    /// wall-clock time `wall`, which older releases may have committed.
+    /// Returns the highest stream time that an upstream subtopology has committed for its nodes
+    /// `sources` on the partitions `inputs`, or −1 if none. Times far ahead of the wall clock
+    /// `wall` are ignored, since older releases may have committed such times.
     fn committed_stream_time(
         &self,
         plan: &Plan,
@@ -428,9 +431,9 @@ impl Round {
         times.filter(|time| !crate::task::is_ahead(*time, wall)).fold(-1, i64::max)
     }
 
-    /// Returns the oldest timestamp that an upstream task may still emit, as of its last commit.
-    /// The task reads `inputs` and runs the part of the pipeline given by `stage`. Returns
-    /// `i64::MAX` if that part never holds records back.
+    /// Returns the oldest timestamp that an upstream task may still emit from its buffered records,
+    /// as of its last commit. `stage` and the partitions `inputs` identify the task. Returns
+    /// `i64::MAX` if the stage never buffers records.
     fn output_time(&self, stage: &Stage, inputs: &[Partition]) -> i64 {
         let times = inputs.iter().filter_map(|partition| self.committed(stage, partition)?.output_time());
         if stage.holds_records { times.fold(-1, i64::max) } else { i64::MAX }
@@ -438,10 +441,10 @@ impl Round {
 }
 
 impl Upstream {
-    /// Advances an upstream task's watermark to `of_inputs`, the watermark of its inputs, once the
-    /// task has committed up to their end offsets. `spans` holds each input's committed offset and
-    /// end offset. A busy task never reaches the latest end offsets, so a pending update is kept
-    /// until the task reaches that update's own end offsets.
+    /// Advances an upstream task's watermark. Its inputs' watermark, `of_inputs`, takes effect once
+    /// the task has committed up to their present end offsets. That target stays fixed until
+    /// reached, since a busy task never catches up with a moving end. `spans` holds each input's
+    /// committed and end offset. `output_time` caps the resulting watermark.
     fn update(&mut self, of_inputs: Progress, spans: &[(i64, i64)], output_time: i64) {
         let newest = (of_inputs, spans.iter().map(|(_, end)| *end).collect());
         for goal in self.goal.take().into_iter().chain([newest]) {

@@ -64,6 +64,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
+    /// Creates the writer of a stream thread's output records. Its producer is transactional if the
+    /// plan uses exactly-once processing.
     pub fn new(plan: &Arc<Plan>, transactional_id: Str, mut rng: Rng) -> Self {
         let (config, timeout_ms) = (plan.settings.producer.clone(), plan.settings.transaction_timeout_ms);
         let transactions =
@@ -192,8 +194,8 @@ impl Writer {
         self.fencing.follow_producer(&self.producer)
     }
 
-    /// Passes the queued output records to the producer, if it is ready. Stops at a record that
-    /// needs a partition count which is not known yet.
+    /// Passes the queued output records to the producer, if it is ready. If a record's topic has no
+    /// known partition count yet and one is needed, that record and the rest stay queued.
     pub fn hand_over(&mut self, now: Now) -> Result<(), ThreadError> {
         if self.outbox.is_empty() || !self.is_ready() {
             return Ok(());
@@ -215,9 +217,9 @@ impl Writer {
         Ok(())
     }
 
-    /// Passes a record to the producer. For an internal topic, a dead letter topic or a table's
-    /// topic, a timestamp that the broker would refuse is replaced by the current time, so that the
-    /// record is not lost. In an internal topic, a header then carries the original timestamp.
+    /// Passes a record to the producer. If the broker would refuse its timestamp, the current time
+    /// is used instead, so that the record is not lost. This applies only to internal, dead letter
+    /// and table topics. Internal topics keep the original timestamp in a header.
     fn hand_over_one(&mut self, now: Now, record: BorrowedRecord<'_>) {
         let timestamp = record.timestamp.unwrap_or(now.wall);
         let is_refused = match self.strict_topics.get(record.topic).copied().unwrap_or_default() {
@@ -242,9 +244,8 @@ impl Writer {
             || self.plan.changelogs.iter().flatten().any(|changelog| changelog == topic)
     }
 
-    /// Tells whether a record's timestamp may be replaced by the current time if `topic` would
-    /// reject it. That is allowed for internal, dead letter and table topics. For other topics the
-    /// record fails.
+    /// Tells whether a timestamp that `topic` would reject may be replaced by the current time,
+    /// instead of failing the record. That is allowed for internal, dead letter and table topics.
     fn takes_any_time(&self, topic: &Str) -> bool {
         self.is_internal(topic)
             || self.plan.settings.dead_letter_topic.as_ref() == Some(topic)

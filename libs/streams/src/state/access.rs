@@ -27,13 +27,14 @@ pub struct Stores<'a> {
 }
 
 impl<'a> Stores<'a> {
-    /// Creates a handle for querying the state stores of `tasks`. By default it does not read stale
-    /// stores.
+    /// Creates a handle for interactive queries on the state stores of `tasks`. By default it
+    /// leaves out stores that may be stale, such as standbys.
     pub(crate) fn new(plan: &'a Plan, tasks: &'a dyn VisitStores) -> Self {
         Self { plan, tasks, takes_stale: false }
     }
 
-    /// Lets queries also read standbys and stores that are being restored, which may be behind.
+    /// Lets interactive queries return stale data, by also reading standby replicas and state
+    /// stores that are still being restored.
     #[must_use]
     pub fn stale(self) -> Self {
         Self { takes_stale: true, ..self }
@@ -56,6 +57,7 @@ impl<'a> Stores<'a> {
 }
 
 impl Plan {
+    /// Returns the id of the topology's state store called `name`. Fails if there is none.
     pub fn store_named(&self, name: &str) -> Result<StoreId> {
         let unknown = || ErrorKind::Topology.because(format!("the topology has no store {name}"));
         self.topology.store_named(name).ok_or_else(unknown)
@@ -150,8 +152,9 @@ impl<'a> ReadOnly<'a> {
         self.deserialize_sorted(entries)
     }
 
-    /// Returns up to `count` windows or sessions, of any key, in the time range `times`. Starts
-    /// after the store key in `after`, and sets `after` to the last key returned.
+    /// Returns the next page of a window or session store: up to `count` entries, of any key, in
+    /// the time range `times`. `after` is the paging cursor. The scan starts after that store key
+    /// and updates it to the last key returned.
     pub(crate) fn scan<W: Serde, V: Serde>(
         self,
         times: (i64, i64),
@@ -186,7 +189,9 @@ impl<'a> ReadOnly<'a> {
         typed.collect()
     }
 
-    /// Returns the windows of a key that start, or its sessions that end, in `from..=to`.
+    /// Reads the entries for `key` from a window or session store, as windowed key, value and
+    /// timestamp. The time range `from..=to` selects windows by their start, and sessions by their
+    /// end.
     pub(crate) fn windows<W: Serde, V: Serde>(
         self,
         key: &impl Serde,

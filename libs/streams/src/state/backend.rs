@@ -28,16 +28,18 @@ pub trait Storage: Send + Sync {
 
 /// The committed contents of one store of one task.
 pub trait Backend: Send + Sync {
+    /// Returns the value that the state store holds for `key`, or `None` if the key is absent.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
 
+    /// Iterates over the state store's committed entries whose keys lie in `range`.
     fn range(&self, range: KeyRange) -> Entries<'_>;
 
     /// Atomically applies a batch of writes and stores `checkpoint` with it. A crash may lose the
     /// most recent batches.
     fn write(&self, batch: Batch, checkpoint: Bytes) -> Result;
 
-    /// Returns the size in bytes that the store's read cache of committed entries may reach. The
-    /// default is 0.
+    /// Returns how many bytes of committed entries a state store on this backend may cache for
+    /// reading. The default is 0.
     fn room(&self) -> usize {
         0
     }
@@ -52,7 +54,7 @@ pub trait Backend: Send + Sync {
     /// `None` if nothing has been written.
     fn checkpoint(&self) -> Result<Option<Bytes>>;
 
-    /// Forgets all entries and the checkpoint.
+    /// Deletes all entries of the state store, and its checkpoint.
     fn clear(&self) -> Result;
 
     /// Returns an independent copy, or `None` for a backend on disk.

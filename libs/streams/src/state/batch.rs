@@ -24,6 +24,8 @@ struct WritePosition {
 }
 
 impl Batch {
+    /// Reserves capacity in this batch of state store writes for `writes` more entries, whose keys
+    /// and values total `bytes` bytes.
     pub fn reserve(&mut self, writes: usize, bytes: usize) {
         self.places.reserve(writes);
         self.bytes.reserve(bytes);
@@ -42,6 +44,7 @@ impl Batch {
         self.bytes.len()
     }
 
+    /// Appends a copy of one state store write to the batch. A value of `None` is a deletion.
     pub fn push(&mut self, (key, value): Write<'_>) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
@@ -56,6 +59,7 @@ impl Batch {
         (&self.bytes[place.key()], place.has_value.then(|| &self.bytes[place.value_start..place.end]))
     }
 
+    /// Iterates over the state store writes, in the order in which they were made.
     pub fn iter(&self) -> impl Iterator<Item = Write<'_>> {
         (0..self.len()).map(|index| self.get(index))
     }

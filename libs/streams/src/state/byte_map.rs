@@ -53,8 +53,8 @@ struct Bucket {
 #[derive(Clone, Copy, PartialEq)]
 struct Hash(u32);
 
-/// The location of one key and its value in the map's byte buffer, with the caller's attached data,
-/// `Note`.
+/// The location of one key and its value in the map's byte buffer. `Note` is the type of any extra
+/// data that the map's owner stores with each entry.
 #[derive(Clone)]
 struct Entry<Note> {
     /// The key's position in the buffer. The value follows the key.
@@ -120,8 +120,8 @@ impl<Note> ByteMap<Note> {
         self.entry(slot).note.as_ref()
     }
 
-    /// Iterates over each entry's handle and the `Note` attached to it, in the order in which the
-    /// keys were first inserted.
+    /// Iterates over the entries in the order in which their keys were first inserted. Yields each
+    /// entry's handle and its caller-defined metadata (`Note`).
     pub fn slots(&self) -> impl Iterator<Item = (Slot, &Note)> {
         self.entries.iter().zip(0..).filter_map(|(entry, index)| Some((Slot(index), entry.note.as_ref()?)))
     }
@@ -175,8 +175,8 @@ impl<Note> ByteMap<Note> {
         old
     }
 
-    /// Removes an entry and returns the `Note` attached to it. Its key and value can still be read
-    /// through `slot` until the map next changes.
+    /// Removes the entry at `slot`, and returns the caller-defined metadata (`Note`) stored with
+    /// it. Its key and value can still be read through `slot` until the map next changes.
     pub fn remove(&mut self, slot: Slot) -> Option<Note> {
         let entry = &mut self.entries[slot.0 as usize];
         let note = entry.note.take()?;
@@ -188,8 +188,9 @@ impl<Note> ByteMap<Note> {
         Some(note)
     }
 
-    /// Hides a key from range scans until it is inserted again. Lookups by key still find it. Does
-    /// nothing if the ordered index that range scans use has not been built yet.
+    /// Lets range scans skip `key` until it is inserted again, while lookups still find it. This is
+    /// an optimisation for tombstones. It has no effect before the sorted index for range scans has
+    /// been built.
     pub fn hide_from_ranges(&mut self, key: &[u8]) {
         if let Some(slot) = self.order.get_mut().and_then(|order| order.remove(key)) {
             self.entries[slot.0 as usize].is_hidden = true;
@@ -233,7 +234,8 @@ impl<Note> ByteMap<Note> {
         order.range(range).map(|(key, slot)| (key, self.value(*slot)))
     }
 
-    /// Tells whether a range query has built the index of ordered keys.
+    /// Tells whether this hash map has a sorted index of its keys. The index is built lazily, by
+    /// the first range query.
     pub fn is_ordered(&self) -> bool {
         self.order.get().is_some()
     }
@@ -242,8 +244,8 @@ impl<Note> ByteMap<Note> {
         &self.entries[slot.0 as usize]
     }
 
-    /// Rebuilds the buffer without the bytes of replaced values. Does nothing if any entry was
-    /// removed: its bytes must stay readable, and a `clear` will follow anyway.
+    /// Frees the space taken by overwritten values. Does nothing once an entry has been removed,
+    /// because removed entries must stay readable until the map is next cleared.
     fn maybe_compact(&mut self) {
         if self.len < self.entries.len() {
             return;

@@ -36,6 +36,7 @@ pub(crate) struct WriteContext<H = Headers, M = RecordMetadata> {
 }
 
 impl Cache {
+    /// Creates an empty record cache for a state store.
     pub fn new() -> Self {
         Self { entries: ByteMap::new(), next_number: NonZeroU32::MIN, inputs: Vec::new(), buffer: Vec::new() }
     }
@@ -82,13 +83,15 @@ impl Cache {
         self.next_number = self.next_number.saturating_add(1);
     }
 
-    /// Makes range scans skip the cached tombstone of `key`. Use it only if the key is in neither
-    /// the pending writes nor the backend, since scans would otherwise return that older value.
+    /// Lets range scans skip the cache's tombstone for the deleted `key`. Call it only if neither
+    /// the pending writes nor the backing store hold the key. Otherwise scans need the tombstone to
+    /// mask the old value.
     pub fn hide_from_ranges(&mut self, key: &[u8]) {
         self.entries.hide_from_ranges(key);
     }
 
-    /// Returns the index of a record's partition in `inputs`, adding the partition if it is new.
+    /// Returns a small number that stands for a record's input topic and partition in this cache. A
+    /// partition not seen before gets a new number.
     fn input_index(&mut self, RecordMetadata { topic, partition, .. }: &RecordMetadata) -> u32 {
         let known = self.inputs.iter().position(|input| input.1 == *partition && input.0 == *topic);
         known.unwrap_or_else(|| {

@@ -13,8 +13,8 @@ use crate::topology::StoreId;
 pub struct Forks(Vec<[Arc<dyn Backend>; 2]>);
 
 impl Forks {
-    /// Copies a state store's backend, or returns `None` if it cannot be copied. Later calls for
-    /// the same backend return the same copy.
+    /// Returns an independent copy of a state store's backend, or `None` if it cannot be copied.
+    /// Each backend is copied only once, so stores that shared the original share the copy.
     pub fn of(&mut self, backend: &Arc<dyn Backend>) -> Option<Arc<dyn Backend>> {
         if let Some([_, copy]) = self.0.iter().find(|[original, _]| Arc::ptr_eq(original, backend)) {
             return Some(copy.clone());

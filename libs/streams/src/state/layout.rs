@@ -74,9 +74,9 @@ impl Layout {
         self.complete_key(local)
     }
 
-    /// Encodes a plain, [`Windowed`](crate::Windowed) or session key into `local`, in the form that
-    /// the storage backend keeps. In a window store, `sequence` distinguishes duplicates. Returns
-    /// false if the key is null.
+    /// Encodes a plain, windowed or session key into `local`, as the local state store keeps it. In
+    /// a window store, `sequence` tells apart entries with the same key and window. Returns false
+    /// if the key is null.
     pub fn local_of(self, key: &impl Serde, sequence: u32, local: &mut Vec<u8>) -> Result<bool> {
         self.begin_key(local);
         if !key.serialize_into(local)? {
@@ -88,23 +88,23 @@ impl Layout {
         self.complete_key(local).map(|()| true)
     }
 
-    /// Returns the size in bytes of the prefix that a state store adds to its keys in the storage
-    /// backend. The prefix holds the time segment that the entry falls in and the key's length. The
-    /// size is 0 for a store whose keys hold no timestamp.
+    /// Returns the size of the prefix that window and session stores put before each stored key, or
+    /// 0 for a store whose keys hold no timestamp. The prefix holds the entry's segment number (its
+    /// time bucket) and the key's length.
     fn prefix_bytes(self) -> usize {
         if self.suffix_bytes() == 0 { 0 } else { PREFIX_BYTES }
     }
 
-    /// Starts a store key in `local`: clears it, and reserves space for the time segment and key
-    /// length that precede a window or session key. `complete_key` fills these in.
+    /// Resets the buffer `local` for building a state store key. For a window or session store, it
+    /// reserves a prefix for the time segment and key length, which `complete_key` fills in.
     fn begin_key(self, local: &mut Vec<u8>) {
         local.clear();
         local.resize(self.prefix_bytes(), 0);
     }
 
-    /// Fills in the prefix reserved at the start of `local`, a window or session key encoded for
-    /// the storage backend. The prefix holds the number of the time segment that the window falls
-    /// in, and the length of the record's key.
+    /// Writes the prefix of `local`, an encoded window or session key that begins with room for it.
+    /// The prefix holds the window's segment number (its time bucket) and the length of the
+    /// record's key.
     fn complete_key(self, local: &mut [u8]) -> Result {
         if self.prefix_bytes() > 0 {
             let (prefix, logged) = local.split_at_mut(PREFIX_BYTES);
@@ -115,14 +115,14 @@ impl Layout {
         Ok(())
     }
 
-    /// Converts a key as the store's backend holds it to its changelog key, by stripping the
-    /// backend's prefix.
+    /// Returns the changelog topic's key for a key of the local store, by stripping the prefix that
+    /// only the local store uses.
     pub fn logged(self, local: &[u8]) -> &[u8] {
         &local[self.prefix_bytes()..]
     }
 
-    /// Strips the store's own prefix and suffix from the backend key `local`, leaving the key as
-    /// its `Serde` wrote it.
+    /// Extracts the serialised record key from `local`, a key in the store's backend. Window and
+    /// session stores add bytes around it, which are stripped.
     pub fn serialized(self, local: &[u8]) -> &[u8] {
         match self {
             Self::KeyValue | Self::Buffer => local,

@@ -61,12 +61,14 @@ impl StoreBuilder {
         Self { window_size_ms: millis(size), ..Self::new(name, layout) }
     }
 
-    /// Declares a session store. A session expires once the store holds another session whose end
-    /// time is `retention` later.
+    /// Declares a store for session windows. A session expires once it ended `retention` before the
+    /// newest session in the store.
     pub fn session(name: &str, retention: Duration) -> Self {
         Self::new(name, Layout::Session { retention_ms: millis(retention) })
     }
 
+    /// Describes a state store of the kind `layout`, which by default is persistent, has a
+    /// changelog and has no cache.
     pub(crate) fn new(name: &str, layout: Layout) -> Self {
         Self {
             name: name.to_owned(),

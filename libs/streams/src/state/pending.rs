@@ -8,8 +8,8 @@ use super::{Batch, ByteMap, KeyRange};
 /// The memory that an entry takes besides its bytes.
 pub(super) const ENTRY_BYTES: usize = 48;
 
-/// A state store's in-memory buffer of uncommitted writes. Entries of recent windows also stay in
-/// it after they are committed.
+/// A state store's in-memory buffer of uncommitted writes. For a windowed store, it also caches the
+/// committed entries of recent time windows.
 #[derive(Clone)]
 pub(super) struct PendingWrites {
     entries: ByteMap<CommitState>,
@@ -29,6 +29,7 @@ enum CommitState {
 }
 
 impl PendingWrites {
+    /// Creates an empty buffer for a state store's uncommitted writes.
     pub fn new() -> Self {
         Self { entries: ByteMap::new(), new_len: 0, new_bytes: 0, sweep_at: 0 }
     }
@@ -92,6 +93,7 @@ impl PendingWrites {
         }
     }
 
+    /// Empties the state store's buffer of uncommitted writes.
     pub fn clear(&mut self) {
         self.entries.clear();
         (self.new_len, self.new_bytes, self.sweep_at) = (0, 0, 0);

@@ -60,8 +60,8 @@ pub(crate) struct Store {
 #[derive(Clone, Copy)]
 pub(crate) struct TimestampedValue<B = Bytes>(pub B);
 
-/// The writes that a read of a store sees: only committed ones, also pending ones, or also those in
-/// the cache.
+/// The layers of a state store that a read sees: committed data only, uncommitted writes too, or
+/// the write cache as well.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ReadDepth {
     Committed,
@@ -115,7 +115,8 @@ impl Store {
         Self { stream_time: self.stream_time, ..store }
     }
 
-    /// Copies the store with its backend, or returns `None` if the backend cannot be copied.
+    /// Returns an independent copy of the state store, or `None` if its backend cannot be copied.
+    /// `forks` remembers the backends already copied, so that a shared backend is copied only once.
     pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
         Some(Self {
             backend: forks.of(&self.backend)?,
@@ -253,9 +254,9 @@ impl Store {
         }
     }
 
-    /// Returns the unexpired windows or sessions of all keys whose time is between `from` and `to`
-    /// inclusive, in the storage backend's key order. If `after` is given, the scan resumes after
-    /// that stored key.
+    /// Scans the store for unexpired windows or sessions with a time in `from..=to`, across all
+    /// keys and in storage order. To resume a scan, pass the last stored key as `after`. `depth`
+    /// selects whether uncommitted and cached writes are visible.
     pub fn windows_after(
         &self,
         after: Option<&Bytes>,
@@ -277,8 +278,9 @@ impl Store {
         self.layout.retention_ms().map_or(0, |ms| time.saturating_sub(ms).saturating_add(1).max(0))
     }
 
-    /// Encodes `key` into `local` as the storage backend's key for a write. In a window store that
-    /// keeps duplicates, this includes the next sequence number. Returns false if the key is null.
+    /// Encodes `key` as the backend stores it, into the buffer `local`. A window store that keeps
+    /// duplicates adds the next sequence number, so that each write has a distinct key. Returns
+    /// false if the key is null.
     pub fn key_for(&self, key: &impl Serde, local: &mut Vec<u8>) -> Result<bool> {
         // Each duplicate gets a key of its own.
         let has_duplicates = matches!(self.layout, Layout::Window { has_duplicates: true, .. });
@@ -286,7 +288,7 @@ impl Store {
         self.layout.local_of(key, if has_duplicates { next } else { 0 }, local)
     }
 
-    /// Puts a write into the cache.
+    /// Buffers a write in the state store's record cache. A `value` of `None` deletes the key.
     pub fn cache(
         &mut self,
         key: &[u8],
@@ -330,9 +332,9 @@ impl Store {
         }
     }
 
-    /// Updates the store's checkpoint with the window time and any sequence number encoded in
-    /// `key`, which is being written. Returns false if the write must be dropped. That applies to
-    /// an expired window, and to a deletion in a store that retains duplicates.
+    /// Tells whether a write of `key` should be applied. Writes to expired windows are dropped, as
+    /// are deletions in a store that retains duplicates. Either way, the store's checkpoint is
+    /// updated with the window time and any sequence number that `key` encodes.
     fn observe(&mut self, key: &[u8], has_value: bool) -> bool {
         if let (Layout::Window { has_duplicates: true, .. }, Some(sequence)) = (self.layout, key.last_chunk())
         {
@@ -364,8 +366,8 @@ impl Store {
         Ok(())
     }
 
-    /// Writes the pending writes and the checkpoint to the backend. Call it only once they are
-    /// committed in the changelog.
+    /// Saves the state store's pending writes to its storage backend, with the changelog offsets
+    /// that they reach. Call it only once the writes are committed in the changelog.
     pub fn commit(&mut self) -> Result {
         if self.pending_bytes() == 0 && self.checkpoint == self.committed {
             // An idle store frees its buffers.
@@ -451,6 +453,7 @@ impl<B: AsRef<[u8]>> TimestampedValue<B> {
         self.0.as_ref().get_i64()
     }
 
+    /// Returns the serialised value without its 8-byte timestamp prefix.
     pub fn value(&self) -> &[u8] {
         &self.0.as_ref()[8..]
     }
@@ -464,6 +467,8 @@ impl TimestampedValue {
 }
 
 impl Checkpoint {
+    /// Serialises a state store's checkpoint, which records how far into its changelog the store's
+    /// contents reach.
     fn encode(&self) -> Bytes {
         let mut bytes = self.topic_id.to_be_bytes().to_vec();
         bytes.extend(self.observed_time.to_be_bytes());

@@ -92,7 +92,7 @@ impl<K: Serde, V: Serde, A: Access> WindowStore<K, V, A> {
         self.fetch_timestamped(key, starts).map(without_timestamps)
     }
 
-    /// Returns the windows of all keys that start within these times, oldest first.
+    /// Returns the windows whose start time is in `starts`, for all keys, oldest first.
     pub fn fetch_all(&self, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
         let (from, to) = inclusive_bounds(&starts);
         self.0.reader().entries(|store, depth| store.windows(None, from, to, depth)).map(without_timestamps)
@@ -109,8 +109,9 @@ impl<K: Serde, V: Serde, A: Access> WindowStore<K, V, A> {
         self.0.reader().windows(key, from, to)
     }
 
-    /// Returns the next `count` windows of all keys that start within these times, with their
-    /// records' timestamps. `after` is the cursor: `None` at first, and advanced by each call.
+    /// Reads a page of up to `count` windows, across all keys, whose start times lie in `starts`.
+    /// Each entry is a windowed key, its value and its record's timestamp. `after` is the paging
+    /// cursor: `None` at first, and advanced by each call.
     #[doc(hidden)]
     pub fn scan(
         &self,
@@ -169,8 +170,9 @@ impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
         self.0.reader().windows(key, from, to)
     }
 
-    /// Returns the next `count` sessions of all keys that end within these times, with their
-    /// records' timestamps. `after` is the cursor: `None` at first, and advanced by each call.
+    /// Returns the next page of up to `count` sessions, of any key, whose end time is in `ends`.
+    /// Each comes with its value and record timestamp. `after` is the paging cursor: `None` at
+    /// first, and advanced by each call.
     #[doc(hidden)]
     pub fn scan(
         &self,
@@ -192,8 +194,9 @@ impl<K: Serde, V: Serde> SessionStore<K, V, Writable<'_>> {
     }
 }
 
-/// Returns `access` if the store's layout satisfies `fits`, and otherwise an error that names
-/// `kind`.
+/// Checks that a state store is of the expected kind, such as a window store, and passes its handle
+/// `access` through. `fits` tests the store's layout, and `kind` names the expected kind in the
+/// error.
 fn require_kind<A: Access>(access: A, kind: &str, fits: fn(Layout) -> bool) -> Result<A> {
     let declared = access.reader().declaration();
     match fits(declared.layout) {

@@ -15,8 +15,8 @@ pub(crate) fn header(timestamp: i64) -> Header {
     (NAME.into(), Some([&[VERSION][..], &timestamp.to_be_bytes()].concat().into()))
 }
 
-/// Returns the original timestamp stored in a record's last header, if that is `__time`. The header
-/// is used when an internal topic would reject that timestamp as the record's own.
+/// Reads a record's true timestamp from its last header, if that is `__time`. Writers put the
+/// timestamp there when the broker would reject it as a record timestamp on an internal topic.
 pub(crate) fn read(headers: &[Header]) -> Option<i64> {
     let (_, value) = headers.last().filter(|(name, _)| name == NAME)?;
     value.as_deref()?.strip_prefix(&[VERSION])?.try_into().ok().map(i64::from_be_bytes)

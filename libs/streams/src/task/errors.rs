@@ -8,8 +8,9 @@ use crate::config::Settings;
 use crate::{Error, ErrorKind, Headers, RecordMetadata, Result};
 
 impl Task {
-    /// Applies the configured exception handler to `outcome`. If it says to continue, the error is
-    /// skipped and the input goes to any dead letter topic. Otherwise the error is returned.
+    /// Applies the configured exception handler to an error in `outcome`. If the handler says to
+    /// continue, returns `Ok` and sends the input record to the dead letter topic, if there is one.
+    /// Otherwise returns the error.
     pub(super) fn apply_error_handler(&mut self, outcome: Result) -> Result {
         match outcome {
             Err(error) if self.plan.settings.skipped.contains(&error.kind()) => {
@@ -23,16 +24,16 @@ impl Task {
         }
     }
 
-    /// Reports the current record as late. Adds `windows`, the number of its windows that have
-    /// already closed, to the count of late records.
+    /// Reports that the current record came too late for `windows` of its windows, which have
+    /// already closed. The late record metric counts it once per window.
     pub fn report_late(&mut self, windows: u64) {
         self.counts.late_records += windows;
         self.has_new_marks = true;
         self.skipped.push(self.with_record_position(Error::late(self.timestamp)));
     }
 
-    /// Reports that the current record came late to a stream-table join, and so may have met
-    /// another row than that of its timestamp. Counts it as a late record.
+    /// Reports and counts the current record as late for a stream-table join. It may have been
+    /// joined with a different version of the table's row than was valid at its timestamp.
     pub fn report_late_for_table(&mut self, error: Error) {
         self.counts.late_records += 1;
         self.has_new_marks = true;

@@ -5,9 +5,10 @@ use std::any::Any;
 use super::Task;
 use crate::state::Forks;
 
-/// In-memory state of any cloneable type, which the processors of one store share.
+/// Type-erased in-memory state that is shared by the processors using one state store. It is
+/// cloneable so that their stream task can be copied.
 pub(super) trait SharedStoreState: Any + Send {
-    /// Clones this state into a new box, for a copy of its task.
+    /// Clones this state into a new box, as part of deep-copying the stream task that owns it.
     fn fork(&self) -> Box<dyn SharedStoreState>;
 }
 

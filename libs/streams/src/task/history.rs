@@ -41,9 +41,9 @@ struct Sweep {
 }
 
 impl Task {
-    /// Looks up the row that a key had at `time` in a table's history of replaced rows. Returns
-    /// `None` if the row has not been replaced since, or is no longer kept. `Some(None)` means that
-    /// the key had no row then.
+    /// Returns the value that a table's `key` had at `time`, if it has since been overwritten. `id`
+    /// is the store that keeps overwritten values. `Some(None)` means that the key did not exist
+    /// then. `None` means that the value is still current, or its history has expired.
     pub fn replaced_row<V: Serde>(
         &self,
         id: StoreId,
@@ -95,10 +95,10 @@ impl Task {
         self.sweep_history(id, from)
     }
 
-    /// Tells whether `key` is known to have had no row in the table store `id` just before a row
-    /// was inserted at `time`. This is not known for a key's first row in a table that another
-    /// query computes, since that row may combine earlier updates. Older stream records are then
-    /// joined with that first row, and the join is reported.
+    /// Tells whether `key` certainly had no row in the table store `id` just before its insertion
+    /// at `time`. A key's first row in a table computed by another query gives `false`, since
+    /// caching may have swallowed earlier versions. Older stream records then join that first row,
+    /// and the join is reported.
     fn was_absent(&self, id: StoreId, key: &[u8], time: i64) -> bool {
         let topology = &self.plan.topology;
         let is_derived =
@@ -117,9 +117,9 @@ impl Task {
         from.filter(|_| !self.plan.settings.joins_current_rows)
     }
 
-    /// Returns the oldest event time for which old versions of table rows are kept, for joins with
-    /// out-of-order events. They are kept only if watermarks are on and joins must use the row as
-    /// of the event's time. Otherwise returns `None`.
+    /// Returns the event time back to which tables keep old row versions, so that a late event can
+    /// join the row that was current at its time. Returns `None` unless both such as-of joins and
+    /// watermarks are enabled.
     fn out_of_order_cutoff(&self) -> Option<i64> {
         let settings = &self.plan.settings;
         (settings.is_strictly_as_of_event && settings.has_watermarks)
@@ -133,9 +133,9 @@ impl Task {
             && self.history_cutoff(id).is_some_and(|from| self.timestamp < from)
     }
 
-    /// Records the time of a row's deletion from the joined table in store `id`, since the store
-    /// keeps no trace of deletions. It does so by advancing the join node's stream time, which is
-    /// saved with each commit.
+    /// Advances a join's stream time when a row is deleted from its table, which is in the store
+    /// `id`. Stream time is saved with each commit, so this preserves the deletion's time, of which
+    /// the store keeps no trace.
     pub(super) fn note_deletion(&mut self, id: StoreId) {
         if let Some(join) = self.plan.topology.stores[id].history_reader {
             let time = if self.is_future(self.timestamp) { self.wall_clock } else { self.timestamp };
@@ -143,9 +143,9 @@ impl Task {
         }
     }
 
-    /// Tells whether the table store `id` may no longer hold the old row version that a
-    /// stream-table join needs, namely the one valid at the current record's timestamp. `since` is
-    /// the timestamp of the key's current row, if it has one.
+    /// Tells whether table store `id` may have discarded the row version that a stream-table join
+    /// needs. The join needs the version that was valid at the current record's timestamp. `since`
+    /// is the timestamp of the key's latest version, if any.
     pub fn may_lack_row(&self, id: StoreId, since: Option<i64>) -> bool {
         let Some(join) = self.plan.topology.stores[id].history_reader else { return false };
         let settings = &self.plan.settings;
@@ -155,9 +155,9 @@ impl Task {
             && self.history_cutoff(id).is_none_or(|from| self.timestamp < from)
     }
 
-    /// Gradually deletes the old row versions that a table's store keeps for late joins. Only one
-    /// call in `SWEEP_INTERVAL` does any work. That call scans the next few versions, and deletes
-    /// those with timestamps up to `from`.
+    /// Gradually deletes expired row versions, which the store `id` kept for late joins. A version
+    /// has expired if its timestamp is at most `from`. To spread the cost, only one call in
+    /// `SWEEP_INTERVAL` scans, and only the next few versions.
     fn sweep_history(&mut self, id: StoreId, from: i64) -> Result {
         let sweep: &mut Sweep = self.notes(id);
         sweep.added += 1;

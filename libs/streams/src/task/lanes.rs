@@ -36,7 +36,8 @@ const KEPT_RECORDS_MAX: usize = 8_192;
 /// A lane with this many records from the future in a row has no punctual one to wait for.
 const FUTURE_RECORDS_MAX: usize = 1_000;
 
-/// The fetched records of one partition, in one queue (a lane) for each task that wrote them.
+/// A buffer of one partition's fetched records, with a queue (a lane) for each upstream task that
+/// wrote them. Merging the queues restores the timestamp order that repartitioning loses.
 #[derive(Clone)]
 pub(crate) struct Lanes {
     pub timing: Timing,
@@ -67,8 +68,8 @@ pub(crate) struct Lanes {
     stretch: (Range<i64>, Instant),
 }
 
-/// An event timestamp, paired with the monotonic clock time at which a record with that timestamp
-/// was first known to exist.
+/// A record's event time, together with when this task first learnt of such a record, by the
+/// monotonic clock.
 #[derive(Clone, Copy)]
 pub(crate) struct ObservedTime {
     pub time: i64,
@@ -86,8 +87,9 @@ pub(crate) struct Watermark {
     pub progress: Progress,
 }
 
-/// An upstream task's progress: the instant up to which it has forwarded all input, and the oldest
-/// timestamp that it may still hold back. The default means that nothing is known.
+/// An upstream task's progress, as its downstream task knows it. It holds the time up to which all
+/// input has been processed and forwarded, and the oldest record timestamp that may still be
+/// buffered upstream. The default means that nothing is known.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Progress {
     /// The latest moment such that the writer has passed on all that the first inputs held then.
@@ -96,8 +98,9 @@ pub(crate) struct Progress {
     pub time: i64,
 }
 
-/// The reasons why an upstream task's records may arrive out of timestamp order even if the source
-/// topics are ordered.
+/// The reasons why an upstream task's records may arrive out of timestamp order, even from ordered
+/// source topics. Either records were held until their windows closed, or several writers' output
+/// is interleaved.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Disorder {
     /// A task upstream emits records when their windows close.
@@ -113,13 +116,14 @@ impl Progress {
         Self { complete_at: at, time: i64::MAX }
     }
 
-    /// Combines the progress of two upstream tasks, by taking the earlier value of each field.
+    /// Returns the progress that both upstream tasks are sure to have made, which is the earlier of
+    /// their times.
     pub fn min(self, other: Self) -> Self {
         Self { complete_at: self.complete_at.min(other.complete_at), time: self.time.min(other.time) }
     }
 
-    /// Tells whether the upstream task has caught up to at least `ms` milliseconds after `since`.
-    /// That means that it has forwarded all input written up to that time.
+    /// Tells whether the upstream task has forwarded all input that was written up to the time `ms`
+    /// milliseconds after `since`.
     pub fn has_waited(self, since: Instant, ms: i64) -> bool {
         self.complete_at > since && self.complete_at.ms_since(since) >= ms
     }
@@ -166,8 +170,8 @@ pub(crate) struct Lane {
     watermark: Option<Watermark>,
 }
 
-/// A fetched record that waits to be processed. It has the event time that orders it among the
-/// task's inputs, and a flag for a time in the future.
+/// A fetched record that waits to be processed, with the event time that orders it among the task's
+/// inputs. It is flagged if its timestamp is implausibly far in the future.
 #[derive(Clone)]
 struct Arrival {
     moment: ObservedTime,
@@ -176,23 +180,25 @@ struct Arrival {
 }
 
 impl Arrival {
-    /// Returns the record's timestamp, or −1 if it lies in the future. A future timestamp must not
-    /// advance the event time tracked for the upstream task that wrote the record.
+    /// Returns the timestamp by which this record may advance its upstream writer's event time. A
+    /// record stamped in the future must not advance it, and gives −1.
     fn usable_time(&self) -> i64 {
         if self.is_future { -1 } else { self.moment.time }
     }
 }
 
-/// Returns the header that identifies a record's writing task by its partition number. Returns
-/// `None` for partition 0, so that repartitioning a single-partition topic adds no overhead.
+/// Builds the record header that tells which upstream task wrote a repartitioned record.
+/// `partition` is that task's input partition. Partition 0 gets no header, so that a
+/// single-partition input adds no overhead.
 pub(crate) fn writer_header(partition: i32) -> Option<(Bytes, Option<Bytes>)> {
     let [high, low] = u16::try_from(partition).ok().filter(|number| *number > 0)?.to_be_bytes();
     Some((TAG.into(), Some(vec![TAG_VERSION, high, low].into())))
 }
 
 impl Lanes {
-    /// Creates a partition's record queues, one for each upstream task that writes to it. Each
-    /// starts at its committed offset in `offsets`. Without offsets there is a single queue.
+    /// Creates an input partition's record queues, one for each upstream task that writes to it.
+    /// `offsets` has each queue's committed offset; if it is empty, there is one queue. `is_shared`
+    /// means that several tasks write the partition, as in a repartition topic.
     pub fn new(timing: Timing, is_shared: bool, offsets: &[i64]) -> Self {
         let offsets = if offsets.is_empty() { &[0] } else { offsets };
         Self {
@@ -218,8 +224,8 @@ impl Lanes {
         self.lanes.len()
     }
 
-    /// Ensures that there is a record queue for each of `count` upstream tasks, up to
-    /// `WRITERS_MAX`. New queues start empty.
+    /// Gives this input one record queue for each of the `count` upstream tasks that write to it,
+    /// up to `WRITERS_MAX`. Existing queues are kept.
     pub fn add_writers(&mut self, count: usize) {
         while self.lanes.len() < count.min(WRITERS_MAX) {
             self.empty.push(self.lanes.len());
@@ -241,9 +247,10 @@ impl Lanes {
         self.ends.push_back((end, now));
     }
 
-    /// Adds a record to the queue of the upstream task that wrote it; the queues are merged in
-    /// event time order. A record without a `time` does not wait for the other queues. The queue's
-    /// event time advances only if `time` is given and `is_future` is false.
+    /// Queues a record to be merged by event `time` with other upstream tasks' records; each
+    /// upstream task has its own queue. A record without a `time` does not wait for the other
+    /// queues. `is_future` marks a future-dated record, which does not advance its queue's event
+    /// time.
     pub fn push(&mut self, mut record: ConsumerRecord, time: Option<i64>, is_future: bool) {
         let tag = record.headers.pop_if(|(name, _)| self.is_shared && *name == TAG);
         let index = match tag.and_then(|(_, value)| value).as_deref() {
@@ -288,8 +295,8 @@ impl Lanes {
         }
     }
 
-    /// Appends a record to the queue of the upstream task at `index`. These queues are merged in
-    /// timestamp order.
+    /// Appends a record to lane `index`. A lane queues the records that one upstream task wrote to
+    /// the partition, so that all lanes can be merged in timestamp order.
     fn append_to_lane(&mut self, index: usize, Arrival { moment, is_future, record }: Arrival) {
         if !is_future && moment.time >= 0 {
             self.place_future_records(index, moment.time);
@@ -308,9 +315,10 @@ impl Lanes {
         lane.records.push_back((moment, record));
     }
 
-    /// Makes one upstream task's future-dated records merge with other tasks' records as if their
-    /// timestamp were `time`. Each upstream task that writes to this partition has its own queue,
-    /// and `index` selects one. Only the future-dated records at that queue's end are affected.
+    /// Orders records with timestamps in the future as if they were dated `time`, so that they do
+    /// not block the records behind them. Applies only to the trailing future-dated records of
+    /// queue `index`. There is one queue for each upstream task, and the queues are merged by
+    /// timestamp.
     fn place_future_records(&mut self, index: usize, time: i64) {
         let lane = &mut self.lanes[index];
         if lane.future_count == 0 {
@@ -325,9 +333,10 @@ impl Lanes {
         }
     }
 
-    /// Applies the pending watermark of the upstream task at `index`, if it is due. Then queues
-    /// that task's held-back records to be merged with those of other tasks. Stops at the first
-    /// record whose place in event time cannot be decided yet.
+    /// Releases the held-back records of upstream task `index` into the timestamp-ordered merge,
+    /// after applying that task's watermark if it is due. A record whose timestamp jumps ahead may
+    /// come from a fast clock. Releasing stops at such a record until later ones show where it
+    /// belongs.
     fn release_waiting(&mut self, index: usize) {
         self.lanes[index].apply_watermark(self.read, self.trusted_from);
         while let Some(time) = self.next_merge_time(index)
@@ -345,10 +354,10 @@ impl Lanes {
         }
     }
 
-    /// Returns the timestamp by which the next record in queue `index` is merged with the other
-    /// queues, each of which holds one upstream task's records. Returns `None` if no record waits.
-    /// Also returns `None` while later records are needed to tell whether this one's timestamp is
-    /// wrongly far in the future.
+    /// Returns the timestamp that orders the next record of queue `index` when the queues are
+    /// merged by time. Each queue holds one upstream task's records. Returns `None` if no record
+    /// waits, or if its timestamp jumps ahead and later records must first show whether it is an
+    /// outlier.
     fn next_merge_time(&self, index: usize) -> Option<i64> {
         let lane = &self.lanes[index];
         let first = lane.unplaced.front()?;
@@ -363,8 +372,8 @@ impl Lanes {
         })
     }
 
-    /// Tells whether a record from an upstream task is held back until later records arrive. Their
-    /// timestamps will show whether the held record was stamped by a clock that runs fast.
+    /// Tells whether a record is held back because its timestamp may come from a clock that runs
+    /// fast. Later records from the same upstream task will show whether it does.
     pub fn awaits_followers(&self) -> bool {
         self.empty.iter().any(|index| !self.lanes[*index].unplaced.is_empty())
     }
@@ -390,8 +399,8 @@ impl Lanes {
         Some(to)
     }
 
-    /// Resets the read offset and the watermark that are tracked for each upstream task writing to
-    /// this partition. Call it when the tracked offsets are no longer valid in the partition's log.
+    /// Forgets how far each upstream task's records have been read in this partition, along with
+    /// their watermarks. Call it when those offsets are no longer valid in the partition's log.
     pub fn restart(&mut self) {
         (self.read, self.ends, self.stretch) = Default::default();
         self.lanes.iter_mut().for_each(|lane| {
@@ -399,16 +408,17 @@ impl Lanes {
         });
     }
 
-    /// Resets the event-time progress and watermark of each upstream task that writes to this
-    /// partition, because those tasks have changed.
+    /// Resets the event-time progress and watermark that are tracked for each upstream task writing
+    /// to this partition. Call it when the upstream tasks have changed.
     pub fn forget_progress(&mut self) {
         for lane in &mut self.lanes {
             (lane.fetched, lane.processed, lane.queued, lane.watermark) = Default::default();
         }
     }
 
-    /// Returns the progress of the slowest upstream task that writes to this partition. Reported
-    /// progress counts only once this task has processed the records written before the report.
+    /// Returns how far this task has processed the output of the slowest upstream task that writes
+    /// to the partition. An upstream progress report counts only once the records written before it
+    /// are processed.
     pub fn processed(&mut self) -> Option<Progress> {
         self.lanes.iter_mut().for_each(Lane::update_processed);
         self.lanes.iter().map(|lane| lane.processed).reduce(Progress::min)
@@ -420,9 +430,9 @@ impl Lanes {
         self.lanes.iter().map(|lane| lane.reached.time).fold(-1, i64::max)
     }
 
-    /// Sets the pending watermark of the upstream task `writer`. It takes effect once the partition
-    /// is read up to the watermark's end offset. An earlier watermark that is still pending is kept
-    /// instead, or a lagging reader would never reach one.
+    /// Records a watermark: a report of how far the upstream task `writer` has advanced in event
+    /// time. It takes effect once the partition is read up to `watermark.end`. It is dropped if an
+    /// earlier watermark is still pending, since a lagging reader would otherwise never reach any.
     pub fn offer(&mut self, writer: usize, watermark: Watermark) {
         if let Some(lane) = self.lanes.get_mut(writer) {
             lane.watermark = lane.watermark.filter(|current| current.end < watermark.end).or(Some(watermark));
@@ -436,24 +446,25 @@ impl Lanes {
         self.lanes.iter().map(|lane| lane.first_offset().unwrap_or(lane.next(self.read)))
     }
 
-    /// Returns the input queues, one per upstream task, that have no record ready. Their tasks may
-    /// still send records older than those in the other queues. Queues that are held up by records
-    /// with future timestamps are left out.
+    /// Returns the lanes that the merge by timestamp may have to wait for. A lane queues one
+    /// upstream task's records, and an empty lane may still receive older ones. Lanes blocked by a
+    /// record with a future timestamp are left out.
     pub fn silent(&self) -> impl Iterator<Item = &Lane> {
         self.empty.iter().map(|index| &self.lanes[*index]).filter(|lane| !lane.is_blocked())
     }
 
-    /// Unblocks one upstream task's queue that is held up by future-dated records, by ordering
-    /// those records as if their timestamp were `time`. The on-time records behind them are then
-    /// fetched before the other queues continue. Returns false if no queue is blocked.
+    /// Keeps future-dated records from stalling the merge of upstream tasks' records by timestamp.
+    /// In one stalled task's queue, they are ordered as if stamped `time`, so that the on-time
+    /// records behind them are fetched before other queues continue. Returns false if no queue is
+    /// stalled.
     pub fn unblock(&mut self, time: i64) -> bool {
         let blocked = self.empty.iter().copied().find(|index| self.lanes[*index].is_blocked());
         blocked.inspect(|index| self.place_future_records(*index, time)).is_some()
     }
 
-    /// Records that processing has moved on to event time `time` without waiting for the idle
-    /// upstream tasks. An upstream task is idle if none of its records is queued and its own event
-    /// time is below `limit`.
+    /// Stops idle upstream tasks from holding up the time-ordered merge of their records, by
+    /// treating them as having reached event time `time`. A task is idle if it has no queued
+    /// records and has not reached event time `limit`.
     pub fn pass(&mut self, time: i64, limit: i64) {
         for &index in &self.empty {
             let lane = &mut self.lanes[index];
@@ -463,16 +474,15 @@ impl Lanes {
         }
     }
 
-    /// Returns whether some upstream task that writes to this partition has no record ready to be
-    /// merged.
+    /// Returns whether any lane has no record ready to be merged. A lane holds the records that one
+    /// upstream task wrote to this partition.
     pub fn has_silent(&self) -> bool {
         !self.empty.is_empty()
     }
 
-    /// Tells whether an upstream task that is not known yet may have written records older than
-    /// `head`, the time of a waiting record. Such a task appears when an upstream topic gains a
-    /// partition. It is ruled out once the upstream partitions have been counted again since `head`
-    /// was observed.
+    /// Tells whether an undiscovered upstream task may have written records older than `head`, the
+    /// time of a waiting record. A new upstream partition adds such a task, so only a partition
+    /// count taken since `head` was observed rules it out.
     pub fn may_lack_writer(&self, head: ObservedTime) -> bool {
         self.is_shared && self.counted_at < head.since
     }
@@ -525,8 +535,8 @@ impl Lanes {
 }
 
 impl Lane {
-    /// Creates an empty queue for one upstream task's records in a partition, to be read from
-    /// offset `next`.
+    /// Creates an empty queue for the records that one upstream task has written to an input
+    /// partition. Reading starts at offset `next`.
     fn starting_at(next: i64) -> Self {
         Self {
             reached: ObservedTime { time: -1, since: Instant(0) },
@@ -546,8 +556,9 @@ impl Lane {
         }
     }
 
-    /// Returns the offset from which the partition must be read to get more of this upstream task's
-    /// records. `read` is the offset up to which the whole partition has been read.
+    /// Returns the offset at which to resume reading one upstream task's records from a shared
+    /// partition. It may lie before `read`, the partition's read position, if that task's records
+    /// were skipped to save memory.
     fn next(&self, read: i64) -> i64 {
         if self.is_following { self.next.max(read) } else { self.next }
     }
@@ -560,16 +571,17 @@ impl Lane {
         }
     }
 
-    /// Tells whether this queue, which buffers one upstream task's records, is held up by records
-    /// with future timestamps. The queue can receive no on-time record until those are processed.
+    /// Tells whether this queue of one upstream task's records is stalled by records whose
+    /// timestamps lie in the future. They must be processed before the queue can receive a record
+    /// with a normal timestamp.
     fn is_blocked(&self) -> bool {
         self.future_count >= FUTURE_RECORDS_MAX || self.future_count > 0 && !self.is_following
     }
 
-    /// Tells whether the record timestamp `time` is current enough to be trusted, which means at or
-    /// after `trusted_from`. Returns false until reading has caught up with the upstream task,
-    /// since in a backlog an old record stamped by a fast clock can look current. Always returns
-    /// true if `trusted_from` is `i64::MIN`.
+    /// Tells whether a record's timestamp `time` can be trusted as current. It must be at least
+    /// `trusted_from`, and reading must have caught up with the upstream task. In a backlog, an old
+    /// record from a fast clock could look current. A `trusted_from` of `i64::MIN` trusts every
+    /// timestamp.
     fn trusts(&self, time: i64, trusted_from: i64) -> bool {
         let has_caught_up = self.fetched.complete_at > Instant(0) && self.doubted.is_none();
         trusted_from == i64::MIN || has_caught_up && time >= trusted_from
@@ -581,9 +593,9 @@ impl Lane {
         placed.or_else(|| Some(self.unplaced.front()?.record.offset))
     }
 
-    /// Advances the event time tracked for one upstream task to that task's watermark. If the
-    /// watermark may come from a clock that runs ahead, it is deferred. It then takes effect once
-    /// the upstream task has forwarded all input that existed when the watermark was first seen.
+    /// Advances the event time of one upstream task's queue to that task's watermark. A watermark
+    /// that a fast clock may have inflated is deferred, until the upstream task has forwarded all
+    /// the input that existed when the watermark was first seen.
     fn advance_to_watermark(
         &mut self,
         Watermark { reached, steady_time, progress, .. }: Watermark,
@@ -603,9 +615,8 @@ impl Lane {
         }
     }
 
-    /// Advances the event time tracked for one upstream task to the watermark that the task has
-    /// announced. Does nothing until the task's records have been fetched up to the watermark's end
-    /// offset.
+    /// Advances one upstream task's event time to the watermark that it has announced. Does nothing
+    /// until all records written before that watermark have been fetched.
     fn apply_watermark(&mut self, read: i64, trusted_from: i64) {
         let next = self.next(read);
         if let Some(watermark) = self.watermark.take_if(|watermark| watermark.end <= next) {
@@ -616,8 +627,8 @@ impl Lane {
         }
     }
 
-    /// Marks the watermark that is waiting in this queue of one upstream task's records as
-    /// processed. Does nothing while any record from before that watermark is still queued.
+    /// Applies an upstream task's pending watermark (its report of event-time progress), once all
+    /// earlier records have left this queue.
     fn update_processed(&mut self) {
         let next = self.first_offset().unwrap_or(i64::MAX);
         if let Some((_, progress)) = self.queued.take_if(|(end, _)| *end <= next) {

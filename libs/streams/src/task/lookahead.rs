@@ -45,10 +45,10 @@ impl Lookahead {
         time.saturating_sub(reached) > least_ms.max(self.grace_ms)
     }
 
-    /// Returns the time by which to order a record: its timestamp `time`, or an earlier time if the
-    /// next records suggest that its producer's clock was fast. `reached` is the event time that
-    /// the input has reached, and `followers` are the next records' timestamps. A negative time
-    /// means unknown. Returns `None` if more records are needed to decide.
+    /// Chooses the time by which to order a record, correcting for a producer's fast clock. This is
+    /// its timestamp `time`, lowered if it jumps ahead of both `reached` (the event time so far)
+    /// and `followers` (the next records' timestamps). Negative times are unknown. Returns `None`
+    /// if more followers are needed.
     pub fn place(self, reached: i64, time: i64, followers: impl Iterator<Item = i64>) -> Option<i64> {
         if !self.is_jump(reached, time) {
             return Some(time);
@@ -93,15 +93,16 @@ pub(super) struct SteadyTime {
 }
 
 impl SteadyTime {
-    /// Creates a tracker that counts input records in blocks of `FOLLOWERS_MAX`, and reports the
-    /// lowest timestamp of the latest full block. Until the first block is full, it reports `time`.
+    /// Creates an estimate of an input's event time that one producer's fast clock cannot raise. It
+    /// starts at `time`. After each block of `FOLLOWERS_MAX` records, it becomes that block's
+    /// lowest timestamp.
     pub fn at(time: i64) -> Self {
         Self { time, lowest: i64::MAX, count: 0 }
     }
 
-    /// Notes the timestamp of an input's record. After every `FOLLOWERS_MAX` records, sets
-    /// `self.time` to the lowest of their timestamps. Using the lowest keeps one producer with a
-    /// fast clock from advancing that time.
+    /// Feeds a record's timestamp into the estimate of an input's event time. After each group of
+    /// `FOLLOWERS_MAX` records, the estimate becomes that group's lowest timestamp. One producer
+    /// with a fast clock therefore cannot advance it.
     pub fn observe(&mut self, timestamp: i64) {
         self.lowest = self.lowest.min(timestamp);
         self.count += 1;

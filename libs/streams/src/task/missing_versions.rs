@@ -14,7 +14,8 @@ use super::Task;
 use crate::ErrorKind;
 use crate::topology::StoreId;
 
-/// The knowledge about versions of rows that are missing from one input partition.
+/// The state that tracks how much row history a joined table's partition may lack. Compaction or
+/// upstream caching drops a row's older values, so an old event may be joined with the wrong value.
 #[derive(Clone, Default)]
 pub(crate) struct MissingVersions {
     /// The highest combined time of the tasks upstream.
@@ -27,16 +28,18 @@ pub(crate) struct MissingVersions {
 }
 
 impl Task {
-    /// Gives the task a combined time if its commit had none. An older release may have combined
-    /// any of the changes so far.
+    /// Initialises the time before which caching may have merged row updates in the task's output
+    /// table, if its last commit recorded none. It uses the current stream time, since an older
+    /// release may have merged any update so far.
     pub(super) fn start_combined_time(&mut self) {
         if let Some(sink) = self.plan.combining_sink(self.id.subtopology) {
             self.node_times.entry(sink).or_insert(self.inputs.stream_time());
         }
     }
 
-    /// Advances the combined time if the caches may hold the changes of several records. Call it
-    /// before they are flushed.
+    /// Records the current stream time if the store caches may have merged several updates of a
+    /// row. Downstream joins then know that the table's topic may lack row versions before that
+    /// time. Call it before flushing the caches.
     pub(super) fn note_flush(&mut self) {
         let before = std::mem::replace(&mut self.flushed_records, self.counts.processed_records);
         if self.flushed_records > before + 1
@@ -73,9 +76,10 @@ impl Task {
         }
     }
 
-    /// Tells whether the current event's version of a row may be missing from the topic of the
-    /// table in store `id`. `has_changed` says that the row is known to have changed after the
-    /// event. Otherwise such a change can only be among the table's queued records.
+    /// Tells whether a join may be unable to see a table row as it was at the current event's time.
+    /// Caching or compaction may have replaced that version with a later one. `id` is the table's
+    /// store. Pass `has_changed` if the row is known to have changed after the event; otherwise
+    /// only the table's queued records can hold such a change.
     pub fn may_miss_version(&self, id: StoreId, has_changed: bool) -> bool {
         let topology = &self.plan.topology;
         let Some(table) = self.plan.joined_table(id) else { return false };

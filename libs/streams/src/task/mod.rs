@@ -192,8 +192,8 @@ impl Task {
         true
     }
 
-    /// Processes the queued record with the lowest timestamp; false if there is none, or if it
-    /// cannot be read yet.
+    /// Processes the queued record with the lowest timestamp. Returns false if there is none, or if
+    /// its deserialisation has to be retried later.
     pub fn process_next(&mut self) -> Result<bool> {
         let Some((node, record)) = self.inputs.pop() else { return Ok(false) };
         self.process(node, record)
@@ -267,7 +267,8 @@ impl Task {
         outcome
     }
 
-    /// Returns the in-memory state that a store's processors share, creating it on first use.
+    /// Returns the auxiliary in-memory state that the processors using `store` share, creating it
+    /// on first use. Panics if they ask for different types `T`.
     pub fn notes<T: Clone + Default + Send + 'static>(&mut self, store: StoreId) -> &mut T {
         let notes: &mut dyn Any = &mut **self.notes.entry(store).or_insert_with(|| Box::new(T::default()));
         notes.downcast_mut().expect("the users of a store agree on its notes")

@@ -50,11 +50,12 @@ pub(crate) enum Route {
 pub(crate) struct Part(Option<Range<usize>>);
 
 impl Output {
+    /// Returns the task's buffered output records.
     pub fn records(&self) -> &[OutgoingRecord] {
         &self.records
     }
 
-    /// Returns the size of all keys and values, in bytes.
+    /// Returns the total bytes of the keys and values in the task's buffered output records.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -83,8 +84,9 @@ impl Output {
         part.0.clone().map(|range| &self.bytes[range])
     }
 
-    /// Buffers an outgoing record. If `record.is_tagged` is set and the record already has headers,
-    /// one more header is added. It tells downstream tasks which task wrote the record.
+    /// Buffers an outgoing record. A record with `is_tagged` carries a last header that tells
+    /// downstream tasks which task wrote it. To save a copy, that header is stored in the record
+    /// only if there are other headers.
     pub fn push(&mut self, mut record: OutgoingRecord) {
         if record.is_tagged && !record.headers.is_empty() {
             record.headers.extend(self.tag.clone());
@@ -110,8 +112,8 @@ impl Output {
         }
     }
 
-    /// Removes and returns the outgoing records that are not tombstones. A tombstone stays behind
-    /// if it is the last record of its key, and is dropped otherwise.
+    /// Takes the queued records that have a value, so that a commit can write them before the
+    /// tombstones. Tombstones stay queued, unless a later record with the same key supersedes them.
     pub fn take_values(&mut self) -> Self {
         let mut values = self.take();
         let mut last = BTreeMap::new();
@@ -129,8 +131,8 @@ impl Output {
         values
     }
 
-    /// Takes all buffered records. The emptied output reserves the same amount of space again,
-    /// unless they exceeded `BURST_BYTES`.
+    /// Takes all buffered records, leaving an empty buffer preallocated to the same size. After a
+    /// burst larger than `BURST_BYTES` nothing is preallocated, so that the memory is released.
     pub fn take(&mut self) -> Self {
         let (records, bytes) =
             if self.size() > BURST_BYTES { (0, 0) } else { (self.records.len(), self.size()) };

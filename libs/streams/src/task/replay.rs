@@ -7,8 +7,8 @@
 
 use super::Task;
 
-/// A task's state with regard to replay after a crash. While replaying, the task processes input
-/// whose output it may already have written.
+/// The state that tracks whether a task is reprocessing input after a crash, and so may repeat
+/// output that it has already written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Run {
     /// The task has no tables, or the application has asked for exactly-once.
@@ -23,9 +23,9 @@ pub(crate) enum Run {
 }
 
 impl Run {
-    /// Returns a starting task's state with regard to replay after a crash. `is_marked` means that
-    /// its last commit says that it was still running, so it did not stop cleanly. The task may
-    /// then process input again whose output was already written.
+    /// Decides whether a starting task must assume that it repeats input whose output was already
+    /// written. `is_marked` means that the task's last offset commit flags it as still running,
+    /// which indicates a crash.
     pub fn first(task: &Task, is_marked: bool) -> Self {
         let plan = &task.plan;
         // Unless the application has asked for transactions, its readers may see aborted output.
@@ -39,21 +39,21 @@ impl Run {
         }
     }
 
-    /// Tells whether the task's offset commits must carry a flag saying that the task is still
-    /// running. Finding that flag after a restart means that output may have been written beyond
-    /// the last commit.
+    /// Tells whether the task's offset commits must be flagged as "still running". After a restart,
+    /// that flag reveals an unclean stop, so output may have been written beyond the last commit.
     pub fn is_marked(self) -> bool {
         !matches!(self, Self::Untracked | Self::Stopped)
     }
 
-    /// Tells whether a stream task in this state may process records. Returns false while the task
-    /// is stopped, or is still committing the marker that records its start.
+    /// Tells whether a stream task in this state may process records. A stopped task may not. A
+    /// starting task must first commit a "running" flag, by which its next start can detect a
+    /// crash.
     pub fn may_process(self) -> bool {
         !matches!(self, Self::Stopped | Self::Starting)
     }
 
-    /// Tells whether the task is replaying input after a crash. Its output may then already hold
-    /// rows that its state stores have no record of.
+    /// Tells whether the task is reprocessing input after a crash. Its output topics may then
+    /// already contain results that its restored state stores do not reflect.
     pub fn is_replay(self) -> bool {
         matches!(self, Self::Replaying | Self::Replayed)
     }

@@ -55,6 +55,7 @@ impl Schedule {
         id
     }
 
+    /// Cancels the scheduled punctuation `id`.
     pub fn cancel(&mut self, id: Punctuation) {
         self.entries.retain(|entry| entry.id != id);
     }

@@ -44,8 +44,8 @@ struct FutureTimestamps {
     latest: i64,
 }
 
-/// Tells whether a timestamp is more than `SKEW_MS` ahead of the wall clock. Always returns `false`
-/// if `wall_clock` is 0.
+/// Tells whether a record's timestamp lies in the future by more than the tolerated clock skew,
+/// `SKEW_MS`. A `wall_clock` of 0 turns the check off.
 #[doc(hidden)]
 pub fn is_ahead(timestamp: i64, wall_clock: i64) -> bool {
     timestamp > wall_clock.saturating_add(SKEW_MS) && wall_clock > 0
@@ -73,10 +73,10 @@ impl StreamTimeBounds {
 }
 
 impl Task {
-    /// Caps stream time at `place` while the next record is processed, until `Self::leave_place` is
-    /// called. `place` is the event time by which that record was ordered among the inputs. It may
-    /// be before the record's own `timestamp`, as when the producer's clock is fast. The cap also
-    /// applies to any earlier record that is joined with this one.
+    /// Caps stream time at `place` while one record is processed, until `Self::leave_place` is
+    /// called. `place` is the time used to order that record among the inputs, which is before its
+    /// `timestamp` if the producer's clock is fast. Earlier records that are joined with it cannot
+    /// exceed the cap either.
     pub fn enter_place(&mut self, place: i64, timestamp: i64) {
         if (0..timestamp).contains(&place) && !self.is_future(timestamp) {
             self.bounds.early_time = self.bounds.early_time.max(timestamp);
@@ -84,33 +84,32 @@ impl Task {
         self.bounds.place = (0..self.bounds.early_time).contains(&place).then_some(place);
     }
 
-    /// Removes the temporary cap on the task's stream time after a record has been processed.
-    /// During processing, stream time may not pass the time by which that record was sorted among
-    /// the task's inputs.
+    /// Lifts the cap that `enter_place` put on stream time while one record was processed. The cap
+    /// keeps a record from a producer with a fast clock from advancing stream time too far.
     pub fn leave_place(&mut self) {
         self.bounds.place = None;
     }
 
-    /// Returns the highest timestamp among the records that were processed earlier than timestamp
-    /// order would require, such as those from a producer whose clock runs fast. Returns −1 if
-    /// there were none.
+    /// Returns the highest timestamp of any record that was processed ahead of its turn in
+    /// timestamp order, or −1 if none was. This happens, for example, to records from a producer
+    /// whose clock runs fast.
     pub fn early_time(&self) -> i64 {
         self.bounds.early_time
     }
 
-    /// Returns a cautious estimate of the event time that the task's inputs have reached, for the
-    /// watermarks of downstream tasks. One producer whose clock runs ahead cannot inflate the
-    /// estimate. Returns `None` if no input affects such a watermark, or if those that do are
-    /// already checked for clocks that run ahead.
+    /// Returns the lowest timestamp among the task's recent input records, as a basis for
+    /// downstream watermarks. Taking the lowest stops one producer's fast clock from advancing
+    /// them. Returns `None` if every input either affects no downstream watermark or is already
+    /// checked for fast clocks.
     pub fn steady_time(&self) -> Option<i64> {
         let mut queues = self.inputs.queues.iter();
         let is_needed = queues.any(|queue| queue.lanes.is_none() && self.plan.order.is_feeding[queue.source]);
         is_needed.then_some(self.bounds.steady.time)
     }
 
-    /// Advances a node's stream time towards a record's timestamp, and returns the result. With
-    /// watermarks, the time does not pass records that the inputs or upstream nodes may still
-    /// deliver.
+    /// Advances a processor node's stream time to a record's `timestamp`, and returns the new time.
+    /// If watermarks are enabled, it stops short of any older record that the inputs or upstream
+    /// nodes may still deliver.
     pub fn observe(&mut self, node: NodeId, timestamp: i64) -> i64 {
         if !self.plan.settings.has_watermarks {
             return self.advance_node(node, timestamp);
@@ -151,24 +150,25 @@ impl Task {
         is_ahead(timestamp, self.wall_clock) && self.plan.settings.has_watermarks
     }
 
-    /// Returns the time up to which a record with this timestamp may advance stream time. A
-    /// timestamp in the future is not trusted. If the record is being processed at an earlier time
-    /// than its timestamp says, the result is capped at that time.
+    /// Returns how far a record with this timestamp may advance stream time, guarding against
+    /// producers with fast clocks. A future timestamp never advances it beyond the wall clock. If
+    /// the task has placed the record earlier in processing order than its timestamp, that earlier
+    /// time is the limit.
     pub(super) fn trusted_time(&self, timestamp: i64) -> i64 {
         let time = if self.is_future(timestamp) { self.overtaken_time().unwrap_or(-1) } else { timestamp };
         time.min(self.bounds.place.unwrap_or(i64::MAX))
     }
 
-    /// Returns how far the wall clock has caught up with the task's latest series of future-dated
-    /// records. That is their highest timestamp or the wall-clock time, whichever is earlier.
-    /// Returns `None` if there are no such records, or all are still in the future.
+    /// Returns how far future-dated records may advance stream time by now: to their highest
+    /// timestamp, but not past the wall clock. Only the latest run of such records counts. Returns
+    /// `None` if there is none, or all of it is still in the future.
     pub fn overtaken_time(&self) -> Option<i64> {
         let ahead = self.bounds.ahead.filter(|ahead| ahead.earliest <= self.wall_clock)?;
         Some(ahead.latest.min(self.wall_clock))
     }
 
-    /// Advances a source node's stream time along with the wall clock. This applies only after the
-    /// node has read records whose timestamps were in the future.
+    /// Advances stream time as the wall clock catches up with future-dated records that the task
+    /// has already read. Their timestamps do not count towards stream time before then.
     pub fn follow_clock(&mut self) {
         if let Some((ahead, time)) = self.bounds.ahead.zip(self.overtaken_time()) {
             self.has_new_marks |= self.node_time(ahead.source) < time;
@@ -196,15 +196,16 @@ impl Task {
         self.node_time(holder.clock).saturating_sub(holder.delay_ms).max(-1)
     }
 
-    /// Returns the oldest timestamp that the task may still emit from its stores, or `None` if it
-    /// holds no records back.
+    /// Returns the oldest timestamp that the task may still emit from records buffered in its state
+    /// stores. Returns `None` if none of its operators delays records.
     pub fn output_time(&self) -> Option<i64> {
         let holders = self.plan.holders(&self.plan.subtopologies[&self.id.subtopology]);
         holders.map(|holder| self.output_time_of(&holder)).min()
     }
 
-    /// Returns the oldest timestamp that buffering operators upstream may still send to the table
-    /// join `join`. Returns `None` if nothing upstream holds records back.
+    /// Returns the oldest timestamp that may still reach the stream-table join `join` from upstream
+    /// operators that delay records, such as `suppress`. Returns `None` if there are no such
+    /// operators.
     pub(super) fn held_time(&self, join: NodeId) -> Option<i64> {
         let holders = self.bounds.holders.get(&join).into_iter().flatten();
         holders.map(|holder| self.output_time_of(holder)).chain(self.bounds.held_time).min()
@@ -262,8 +263,9 @@ impl Task {
         self.bounds.postponed = self.plan.settings.has_watermarks.then(BTreeMap::new);
     }
 
-    /// Tells whether `node` must wait with closing its windows, because a record cache is being
-    /// flushed. If so, remembers `timestamp`, so that the windows can be closed after the flush.
+    /// Defers closing the windows of `node` up to `timestamp` until the record cache flush in
+    /// progress ends. Returns false if there is no such flush, so that the caller can close them
+    /// now.
     pub fn postpones(&mut self, node: NodeId, timestamp: i64) -> bool {
         let time = self.trusted_time(timestamp);
         let Some(postponed) = &mut self.bounds.postponed else { return false };
@@ -271,7 +273,8 @@ impl Task {
         true
     }
 
-    /// Runs the postponed callbacks that tell the topology's nodes that the watermark has advanced.
+    /// Closes the windows that were kept open during a cache flush, by running the processor nodes'
+    /// postponed watermark callbacks.
     pub(super) fn close_postponed(&mut self) -> Result {
         let mut postponed = self.bounds.postponed.take().into_iter().flatten();
         postponed.try_for_each(|(node, time)| self.punctuate_watermark(node, time))

@@ -14,6 +14,7 @@ const FLUSHED_RECORDS_MAX: usize = 1_024;
 const HAS_STORE: &str = "a task has the stores of its nodes";
 
 impl Task {
+    /// Returns the task's state store with this id. Panics if the task has no such store.
     pub fn store(&mut self, id: StoreId) -> &mut Store {
         self.stores.get_mut(&id).expect(HAS_STORE)
     }
@@ -71,10 +72,10 @@ impl Task {
         Ok(())
     }
 
-    /// Fails early if a write is too large for the store's changelog, so that only this write is
-    /// skipped. It checks only if the application is configured to skip production errors. Session
-    /// stores and suppression buffers are exempt, since skipping a write there would lose the
-    /// entries that it replaces.
+    /// Rejects a store write that is too large for the changelog, early enough to skip just that
+    /// write. Applies only if the application skips production errors. Session stores and
+    /// suppression buffers are exempt: their writes replace other entries, which skipping would
+    /// lose.
     pub(super) fn check_logged_size(
         &self,
         id: StoreId,
@@ -93,8 +94,9 @@ impl Task {
         Ok(())
     }
 
-    /// Fails if a session window's key and aggregate are too large for a record of the store's
-    /// changelog. Call it before removing the sessions that this one replaces.
+    /// Fails if a session window's `key` and aggregate `value` would not fit in a changelog record
+    /// of store `id`. When merging sessions, call it before deleting the old sessions, so that a
+    /// failure does not lose them.
     pub fn check_session_size(&self, id: StoreId, key: &impl Serde, value: &[u8]) -> Result {
         let may_exceed = value.len() + 2 * KEY_BYTES_MAX > self.plan.settings.producer.max_request_size;
         let Some(topic) = self.plan.changelogs[id].as_ref().filter(|_| may_exceed) else { return Ok(()) };
@@ -131,8 +133,8 @@ impl Task {
         Ok(())
     }
 
-    /// Sends a write that leaves a state store's cache to the changelog. If the store holds a
-    /// table, also forwards the change downstream.
+    /// Writes an entry flushed from a state store's cache to the store's changelog. If the store
+    /// backs a table, also forwards the change downstream.
     fn flush_cached_write(
         &mut self,
         id: StoreId,
@@ -171,8 +173,8 @@ impl Task {
         )
     }
 
-    /// Adds a write to the store's pending writes, and queues its changelog record if the store is
-    /// logged.
+    /// Buffers a write to the state store `id`, where a `value` of `None` deletes the key. Also
+    /// queues the changelog record, if the store has a changelog.
     pub(super) fn log(
         &mut self,
         id: StoreId,

@@ -41,9 +41,9 @@ impl Topology {
 }
 
 impl Description<'_> {
-    /// Adds the edges between `nodes` and their parents to the topology's description. Also counts
-    /// the paths downstream of each node, by which nodes are sorted. The nodes are visited in the
-    /// order of Java's `HashSet`.
+    /// Adds the edges between `nodes` and their parents to the topology's description. So that the
+    /// output is ordered like Java's, it visits nodes in `HashSet` order, and updates their sort
+    /// key: the count of downstream paths.
     fn link(&mut self, nodes: &[NodeId]) {
         let topology = self.topology;
         for node in hashed(nodes.iter().copied(), |node| hash(&topology.nodes[*node].name)) {
@@ -56,8 +56,9 @@ impl Description<'_> {
         }
     }
 
-    /// Adds `paths` to the number of downstream paths of a node and of its ancestors. The
-    /// description sorts nodes by that number.
+    /// Increases the sort weight of `node` and its ancestors by `paths`. The printed topology
+    /// description orders nodes by this weight, which counts the paths that lead downstream from a
+    /// node.
     fn add_paths(&mut self, node: NodeId, paths: u64) {
         self.sizes[node] += paths;
         self.parents[node].elements().into_iter().for_each(|parent| self.add_paths(parent, paths));
@@ -92,7 +93,8 @@ impl Description<'_> {
     }
 }
 
-/// Joins names with commas, in the order of Java's hash set.
+/// Joins names with commas, in the iteration order of Java's `HashSet`, so that a topology's
+/// description matches Kafka Streams'.
 fn format_set<'a>(names: impl Iterator<Item = &'a String>) -> String {
     hashed(names.map(String::as_str), |name| hash(name)).join(", ")
 }

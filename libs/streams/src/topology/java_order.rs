@@ -7,7 +7,8 @@ pub fn hash(text: &str) -> u32 {
     text.encode_utf16().fold(0, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }
 
-/// Returns the elements in the order of a Java `HashSet` to which they were added one by one.
+/// Sorts the elements into the iteration order of a Java `HashSet` to which they were added one by
+/// one. `hash` must give Java's `hashCode`.
 pub fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32) -> Vec<T> {
     let mut elements: Vec<T> = elements.into_iter().collect();
     let buckets = (elements.len() * 4).div_ceil(3).next_power_of_two().max(16);
@@ -15,13 +16,14 @@ pub fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32
     elements
 }
 
-/// A red-black tree that imitates Java's `TreeSet`, so that a topology's description lists nodes in
-/// the same order as in Java. There, the sizes by which a node's neighbours are sorted change
-/// between insertions, so the order depends on the shape of the tree.
+/// A red-black tree that imitates Java's `TreeSet`, so that a topology's description lists its
+/// nodes in Kafka Streams' order. A plain sort would not do: Java's sort keys change between
+/// insertions, so its order depends on the tree's shape.
 #[derive(Clone, Default)]
 pub struct TreeSet(Option<Box<Branch>>);
 
-/// A node of the red-black tree that reproduces the order of Java's `TreeSet`.
+/// A node of a red-black tree that imitates Java's `TreeSet`, so that a topology is described in
+/// the same order as in Kafka Streams.
 #[derive(Clone)]
 struct Branch {
     element: usize,
@@ -65,7 +67,8 @@ impl TreeSet {
         self.paint(false);
     }
 
-    /// Rotates this subtree so that the root's child on `side` becomes the root.
+    /// Rotates this subtree of a red-black tree, so that the root's child on `side` (0 or 1)
+    /// becomes the root.
     fn lift(&mut self, side: usize) {
         let Some(mut top) = self.0.take() else { return };
         let mut child = top.sides[side].0.take().expect("only a red child is lifted");
@@ -74,13 +77,12 @@ impl TreeSet {
         self.0 = Some(child);
     }
 
-    /// Returns the root of this red-black subtree, or `None` if the root is black or the subtree is
-    /// empty.
+    /// Returns the root of this red-black subtree if it has one and it is red.
     fn red(&self) -> Option<&Branch> {
         self.0.as_deref().filter(|branch| branch.is_red)
     }
 
-    /// Sets the colour of the subtree's root, if it has one.
+    /// Colours the root of this red-black tree red or black. Does nothing if the tree is empty.
     fn paint(&mut self, is_red: bool) {
         if let Some(branch) = &mut self.0 {
             branch.is_red = is_red;

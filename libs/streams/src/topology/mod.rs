@@ -111,6 +111,7 @@ impl Topology {
         Node(node, PhantomData)
     }
 
+    /// Adds a sink node that writes the records of `parents` to the topic that `to` specifies.
     pub fn add_sink<K: Serde, V: Serde>(
         &mut self,
         name: &str,
@@ -120,9 +121,9 @@ impl Topology {
         self.add(name, to.into().into_sink(), &ids(parents));
     }
 
-    /// Gives repartition topics a fixed partition count, so that the input topics can gain
-    /// partitions later. It affects only subtopologies that read nothing but repartition topics. A
-    /// count that is already set is kept.
+    /// Pins repartition topics to `count` partitions, so that the input topics can gain partitions
+    /// later. Skips a repartition topic that already has a count, or whose subtopology also reads
+    /// an ordinary topic.
     #[doc(hidden)]
     pub fn fix_partitions(&mut self, count: i32) {
         for nodes in self.node_groups() {
@@ -135,9 +136,9 @@ impl Topology {
         }
     }
 
-    /// Declares that a sink's topic holds a table. A row whose timestamp the topic would refuse is
-    /// then written with the wall-clock time instead. Skipping the row would leave an outdated
-    /// value for its key.
+    /// Declares that an output topic holds a table, so that no update is skipped because the broker
+    /// would refuse its timestamp. Such an update is written with the wall-clock time instead.
+    /// Skipping it would leave an outdated value for its key.
     #[doc(hidden)]
     pub fn declare_table_topic(&mut self, topic: &str) {
         self.table_topics.push(topic.to_owned());

@@ -42,16 +42,17 @@ pub(crate) struct Timing {
     pub clock: Option<NodeId>,
 }
 
-/// A processor node that holds records back until their windows close. Its output may be `delay_ms`
-/// behind the stream time of the node in the field `clock`.
+/// A processor node that holds records back until their windows close. It records the node whose
+/// stream time closes those windows, and how far the output may lag behind that time.
 #[derive(Clone, Copy)]
 pub(crate) struct DelayingNode {
     pub clock: NodeId,
     pub delay_ms: i64,
 }
 
-/// The plan for processing a topology's records in event-time order: which sources are merged by
-/// timestamp, and which nodes feed or delay them. Empty without `ottla.watermarks`.
+/// The plan for processing a topology's records in event-time order. It lists the source nodes
+/// whose input is merged by timestamp, and the upstream nodes that they depend on. Empty unless the
+/// setting `ottla.watermarks` is on.
 #[derive(Default)]
 pub(crate) struct TimeOrdering {
     /// The sources that are merged by time, each with the needs of the nodes downstream.
@@ -82,38 +83,38 @@ pub(crate) struct Writer {
 }
 
 impl Timing {
-    /// Tells whether a source's records must be processed in timestamp order. This is true if they
-    /// are joined with tables, are windowed, or are set to keep their order. It is false for a
-    /// table that is only looked up by joins.
+    /// Tells whether an input's records must be processed in timestamp order. They must if they
+    /// look up rows in a joined table, are windowed, or are set to keep their order. A table that
+    /// is only the target of lookups needs no ordering.
     pub fn is_of_events(self) -> bool {
         self.looks_up || self.keeps_order || self.grace_ms.is_some()
     }
 
-    /// Tells whether an input with this timing is a table that is read ahead of streams. Such a
-    /// table is read to its end before each stream record is processed.
+    /// Tells whether this input is a table that must be read to its current end before each stream
+    /// record is processed, instead of being interleaved by timestamp.
     pub fn is_read_ahead(self, settings: &Settings) -> bool {
         !self.is_of_events() && (self.is_derived_table || settings.joins_current_rows)
     }
 
-    /// Builds the detector of input records whose timestamps lie too far in the future, as when a
-    /// producer's clock is fast. Its behaviour depends on the grace period and on how the input's
-    /// records are used.
+    /// Builds a detector of timestamps that jump too far ahead, as when a producer's clock is fast.
+    /// The detector judges an input record by looking ahead at the records that follow it.
     pub fn lookahead(self) -> Lookahead {
         // The readers of an ordered output may have any grace.
         let grace_ms = self.grace_ms.filter(|_| !self.keeps_order).unwrap_or(0);
         Lookahead::new(grace_ms, self.looks_up || !self.is_of_events())
     }
 
-    /// Describes `node` as a processor that holds records back by this timing's delay. The delay is
-    /// measured in the stream time of the node `self.clock`, or of `node` itself if that is unset.
+    /// Describes how the processor `node` delays records: for how long, and by which node's stream
+    /// time. Both come from this `Timing`; by default, the stream time is that of `node` itself.
     pub fn holder(self, node: NodeId) -> DelayingNode {
         DelayingNode { clock: self.clock.unwrap_or(node), delay_ms: self.delay_ms }
     }
 }
 
 impl TimeOrdering {
-    /// Works out which source nodes must have their records merged in timestamp order, and which
-    /// upstream subtopologies they wait for. The result is empty if watermarks are disabled.
+    /// Works out which of the topology's sources must be processed in timestamp order, and which
+    /// upstream subtopologies' progress they must wait for. The result is empty if event-time
+    /// watermarks are disabled.
     pub fn of(plan: &Plan) -> Self {
         let none = vec![false; plan.topology.nodes.len()];
         let mut order = Self { is_feeding: none.clone(), publishes_time: none, ..Self::default() };
@@ -163,9 +164,9 @@ impl TimeOrdering {
     }
 }
 
-/// Tells whether a subtopology needs event time watermarks even if it reads no repartition topic.
-/// That is so if it has a windowed operation, a derived table, or a stream-table join that must
-/// wait for the table to catch up.
+/// Tells whether a subtopology's own operations need event time watermarks, whether or not it reads
+/// a repartition topic. They are needed for windows, for tables that another application writes,
+/// and for stream-table joins that wait for the table to catch up.
 fn needs_own_watermarks(plan: &Plan, subtopology: &Subtopology) -> bool {
     let mut written = plan.topology.upstream.iter().flat_map(|stage| &stage.outputs);
     let waits_for_rows =
@@ -177,8 +178,8 @@ fn needs_own_watermarks(plan: &Plan, subtopology: &Subtopology) -> bool {
 }
 
 impl Writer {
-    /// Finds the subtopology and source nodes that feed `topic`, or returns `None` if no sink
-    /// writes it.
+    /// Finds the part of the topology that writes `topic`: the subtopology, and the source nodes
+    /// upstream of the topic's sink. Returns `None` if no sink writes the topic.
     fn for_topic(plan: &Plan, topic: &Str) -> Option<Self> {
         let sink = plan.sink_topics.iter().position(|name| name == topic)?;
         let (&subtopology, it) =
@@ -192,8 +193,9 @@ impl Writer {
 }
 
 impl Plan {
-    /// Returns the node of the table in store `id`, if events are joined with its rows as of their
-    /// times.
+    /// Returns the topology node of the table kept in store `id`, if that table takes part in a
+    /// temporal join. Such a join matches each stream record with the row as it was at the record's
+    /// timestamp.
     pub fn joined_table(&self, id: StoreId) -> Option<NodeId> {
         let store = &self.topology.stores[id];
         let (node, _) = store.table?;
@@ -201,8 +203,9 @@ impl Plan {
         (is_by_time && store.history_reader.is_some()).then_some(node)
     }
 
-    /// Lists the store and the node of each table that `source` fills, and that events are joined
-    /// with as of their times.
+    /// Lists the tables downstream of `source` that are used in temporal joins, where an event sees
+    /// the row as it was at the event's time. Each table is given as its state store and topology
+    /// node.
     pub fn joined_tables(&self, source: NodeId) -> Vec<(StoreId, NodeId)> {
         let tables = (0..self.topology.stores.len()).filter_map(|id| Some((id, self.joined_table(id)?)));
         tables.filter(|(_, node)| downstream_nodes(self, source).contains(node)).collect()
@@ -220,8 +223,9 @@ fn downstream_nodes(plan: &Plan, source: NodeId) -> BTreeSet<NodeId> {
     })
 }
 
-/// Combines the ordering needs of all nodes downstream of `source`, such as their shortest grace
-/// period. It also follows repartition topics.
+/// Works out how strictly the records of `source` must be ordered by time. It combines the needs of
+/// all downstream nodes, even beyond repartition topics, taking for example their shortest grace
+/// period.
 fn downstream_timing(plan: &Plan, source: NodeId) -> Timing {
     let nodes = downstream_nodes(plan, source);
     let all = || nodes.iter().map(|node| plan.topology.nodes[*node].timing);
@@ -235,9 +239,9 @@ fn downstream_timing(plan: &Plan, source: NodeId) -> Timing {
     }
 }
 
-/// Maps each node that uses windows or table lookups to the upstream nodes that hold records back
-/// until a window closes. The search crosses repartition topics. For a `suppress` node, every
-/// windowed node upstream is listed, so that the `suppress` node's stream time stays behind theirs.
+/// Finds the upstream nodes that each windowed or table-lookup node must wait for before its stream
+/// time advances. They are the nodes that hold records back until a window closes, even across
+/// repartition topics. A `suppress` node waits for every windowed node upstream.
 fn delaying_nodes(plan: &Plan) -> BTreeMap<NodeId, Vec<DelayingNode>> {
     let (nodes, mut all) = (&plan.topology.nodes, BTreeMap::<_, Vec<_>>::new());
     let parents = |node: NodeId| {

@@ -68,9 +68,9 @@ impl Plan {
         Self::build(topology, Settings::with_transactions(&config.0).map_err(invalid)?, Some(configured))
     }
 
-    /// Validates a topology and builds its plan, with the subtopologies and the names of the
-    /// internal topics. `without_transactions` is a fallback plan with the user's original
-    /// settings. It is given if transactions were turned on only because the topology needs them.
+    /// Validates a topology, splits it into subtopologies and names its internal topics. If
+    /// transactions were enabled automatically for this topology, `without_transactions` is the
+    /// plan to fall back to, with the user's original settings.
     fn build(
         mut topology: Topology,
         settings: Settings,
@@ -229,8 +229,8 @@ impl Plan {
         hashed(groups, |group| group.iter().map(|topic| hash(topic)).fold(0, u32::wrapping_add))
     }
 
-    /// Describes a repartition topic for the group coordinator. Its partition count is 0 unless the
-    /// topology fixes one.
+    /// Describes a repartition topic for the group coordinator. Unless the topology fixes the
+    /// partition count, it is sent as 0, which lets the coordinator choose.
     fn repartition_topic(&self, name: &Str) -> wire::TopicInfo {
         let defaults = [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("segment.bytes", "52428800")];
         let partitions = self.repartition_topics[name].unwrap_or(0);

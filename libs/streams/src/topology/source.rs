@@ -73,21 +73,22 @@ impl<K: Serde, V: Serde> Consumed<K, V> {
         Self { is_joined_in_place: true, ..self }
     }
 
-    /// Declares that the records are the changes of a table, so that none of its tombstones may be
-    /// missed.
+    /// Declares that the input topic is a table's changelog. Its tombstones must not be missed, or
+    /// deleted rows would remain.
     #[doc(hidden)]
     #[must_use]
     pub fn of_table(self) -> Self {
         Self { is_table: true, ..self }
     }
 
-    /// Takes each record's time from its contents. A record with a negative time is skipped.
+    /// Sets the timestamp extractor, which computes each record's event time. A record with a
+    /// negative time is skipped.
     #[must_use]
     pub fn timestamps(self, extractor: impl Fn(&Record<K, V>) -> i64 + Shared) -> Self {
         Self { timestamps: Some(Box::new(extractor)), ..self }
     }
 
-    /// Sets the size of the windows in [`Windowed`](crate::Windowed) keys.
+    /// Sets the window length used to decode the topic's [`Windowed`](crate::Windowed) keys.
     #[must_use]
     pub fn window_size(self, size: Duration) -> Self {
         Self { window_size_ms: millis(size), ..self }

@@ -7,7 +7,8 @@ use ottla_protocol::Str;
 use super::{NodeId, Plan, Topology};
 use crate::{Result, StreamsConfig};
 
-/// The topics of a subtopology, and the group in which it commits its progress.
+/// A summary of one subtopology for tracking its progress: its input and output topics, and the
+/// consumer group under which it commits offsets.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stage {
@@ -25,8 +26,9 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Creates a placeholder upstream subtopology for a `topic` whose producing applications have
-    /// all ended. The topic's records are not assumed to be in timestamp order.
+    /// Creates a stand-in for the upstream subtopology that wrote `topic`, for use once every
+    /// application that wrote to it has ended. The topic's records are not assumed to be in
+    /// timestamp order.
     pub fn ended(topic: &str) -> Self {
         Self {
             group: Str::default(),
@@ -41,10 +43,10 @@ impl Stage {
 }
 
 impl Topology {
-    /// Describes the subtopologies, upstream ones first, so that downstream applications can follow
-    /// this one's progress. If records pass through a cycle, as in a foreign key join, the list is
-    /// repeated for their second pass. The output topics are in time order only with at most
-    /// `ordered_tasks_max` tasks; `None` means never.
+    /// Lists the subtopologies, upstream first, so that downstream applications can track this
+    /// application's progress. The list is repeated if records pass through it twice, as in a
+    /// foreign-key join. `ordered_tasks_max` is the most tasks with which the output topics stay in
+    /// time order, or `None` if they never do.
     #[doc(hidden)]
     pub fn stages(self, config: &StreamsConfig, ordered_tasks_max: Option<usize>) -> Result<Vec<Stage>> {
         let plan = Plan::new(self, config)?;
@@ -61,9 +63,10 @@ impl Topology {
         Ok(vec![stages; passes].concat())
     }
 
-    /// Declares the subtopologies of other applications that feed this topology's inputs, directly
-    /// or indirectly. `stages` must be ordered from upstream to downstream. With watermarks, an
-    /// input does not count as idle while those subtopologies have unread records.
+    /// Declares which subtopologies of other applications feed this topology's input topics,
+    /// directly or indirectly. With watermarks, an input then does not count as idle while those
+    /// subtopologies have unread records, since more data is coming. `stages` must be ordered from
+    /// upstream to downstream.
     #[doc(hidden)]
     pub fn set_upstream(&mut self, stages: Vec<Stage>) {
         self.upstream = stages;
@@ -71,8 +74,9 @@ impl Topology {
 }
 
 impl Plan {
-    /// Returns the sink whose node time says up to when the caches of subtopology `id` may have
-    /// combined changes. Returns `None` without watermarks, or if it passes on no table's changes.
+    /// Returns the sink node under which subtopology `id` records a time for downstream tasks. Up
+    /// to that time, its caches may have merged several updates of a table's row into one. Returns
+    /// `None` if watermarks are off, or if the subtopology emits no table updates.
     pub fn combining_sink(&self, id: u32) -> Option<NodeId> {
         let subtopology = self.subtopologies.get(&id).filter(|_| self.settings.has_watermarks)?;
         let mut stores = subtopology.stores.iter().map(|store| &self.topology.stores[*store]);
@@ -80,8 +84,8 @@ impl Plan {
         subtopology.nodes.iter().copied().find(|node| !self.sink_topics[*node].is_empty())
     }
 
-    /// Describes subtopology `id` for the tasks that consume its output. The description has the
-    /// application's group id, and the subtopology's input and output topics.
+    /// Returns what downstream tasks need in order to follow the progress of subtopology `id`: the
+    /// group in which it commits, and its input and output topics.
     pub fn stage(&self, id: u32) -> Stage {
         let subtopology = &self.subtopologies[&id];
         let sinks = subtopology.nodes.iter().map(|node| self.sink_topics[*node].clone());

@@ -37,8 +37,8 @@ pub(super) enum Target<S: Durable> {
     Help(Option<MachineId>),
 }
 
-/// A job that the dispatcher runs for the driver, such as ticking a state machine whose deadline
-/// has passed.
+/// The job that runs when one of the broker's timers fires, such as ticking a state machine whose
+/// deadline has passed.
 #[derive(Debug)]
 struct Alarm<S: Durable> {
     driver: Weak<Driver<S>>,
@@ -96,8 +96,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Handles the timer of the node's state machine `storage`, such as a shard, by ticking it if
-    /// its deadline has passed.
+    /// Handles a timer wake-up for one of the node's state machines, such as a shard, whose id is
+    /// `storage`. Sends that machine a tick if its deadline has passed.
     fn machine_alarm(&self, storage: MachineId) {
         if self.timer(storage).is_some_and(|timer| self.is_due(timer, || Target::Storage(storage))) {
             let mut ready = ReadyQueue::default();
@@ -107,9 +107,9 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Sets the timer for the next tick of the state machine `storage`, after that machine has
-    /// handled its events. If the tick is already due and the deadline `ready.ticks_until` has not
-    /// passed, ticks the machine at once instead.
+    /// Schedules the next tick of the state machine identified by `storage`, after it has handled
+    /// its events. A tick that is already due runs at once on this thread, if the thread's time
+    /// allowance `ready.ticks_until` has not run out.
     pub(super) fn schedule_tick(&self, storage: MachineId, ready: &mut ReadyQueue<S>) {
         let Some(timer) = self.timer(storage) else { return };
         let is_due_again = ready.ticks_until.is_some_and(|until| {
@@ -123,8 +123,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Tells whether the timer's deadline has passed, after its alarm has fired. If the deadline
-    /// was moved, sets a new alarm for `target`.
+    /// Handles the wake-up that was scheduled for `timer`, and returns whether its deadline has
+    /// passed. If the deadline has moved meanwhile, it schedules another wake-up for `target`.
     fn is_due(&self, timer: &Timer, target: impl FnOnce() -> Target<S>) -> bool {
         let is_due = timer.on_alarm(self.clock.monotonic());
         if let Some(at) = timer.to_arm() {
@@ -133,8 +133,8 @@ impl<S: Durable> Driver<S> {
         is_due
     }
 
-    /// Returns a state machine's timer, or `None` if the machine has no deadlines or does not exist
-    /// on this node.
+    /// Returns the timer of the state machine whose id is `storage`, or `None` if that machine has
+    /// no deadlines or does not exist on this node.
     pub(super) fn timer(&self, storage: MachineId) -> Option<&Timer> {
         Some(match storage {
             MachineId::Shard(shard) => &self.shards.get(shard)?.timer,
@@ -147,8 +147,8 @@ impl<S: Durable> Driver<S> {
         })
     }
 
-    /// Posts a tick event to the state machine `storage`. If no thread is running that machine, it
-    /// is queued in `ready`.
+    /// Sends a timer tick to the state machine whose id is `storage`, such as a shard or the
+    /// controller. If no thread is running that machine, adds it to `ready` to be run.
     pub(super) fn tick(&self, storage: MachineId, ready: &mut ReadyQueue<S>) {
         let is_free = match storage {
             MachineId::Shard(shard) => return self.post_to_shard(shard, ShardEvent::Tick, ready),
@@ -165,8 +165,9 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Runs the state machines in `ready` on behalf of a long-running request. Afterwards it
-    /// decrements the driver's `busy` counter, which the caller must have incremented.
+    /// Runs the state machines in `ready` as long-running work, such as handling a large request.
+    /// The caller must first increment `busy`, the driver's count of threads doing such work. This
+    /// function decrements it at the end.
     pub(super) fn run_long(&self, mut ready: ReadyQueue<S>) {
         ready.is_long = true;
         self.run(ready);
@@ -190,8 +191,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Wakes a helper thread to run the state machine whose id is `storage`, in place of the
-    /// current thread.
+    /// Passes the job of running a state machine to a helper thread, so that the current thread can
+    /// return to its own work. `storage` is the id of that state machine, such as a shard.
     pub(super) fn hand_over(&self, storage: MachineId) {
         self.busy.fetch_add(1, Ordering::Relaxed);
         self.wake_helper(Some(storage));
@@ -203,17 +204,16 @@ impl<S: Durable> Driver<S> {
         self.dispatcher.run(Arc::new(Alarm { driver: Weak::clone(&self.this), target: Target::Help(first) }));
     }
 
-    /// Sets an alarm that makes another thread run the state machines with queued events, in case
-    /// the current thread gets stuck.
+    /// Guards queued work against the current thread getting stuck. If any state machines are
+    /// waiting to run, sets an alarm at which another thread runs them.
     pub(super) fn set_backlog_alarm(&self) {
         if self.leftovers.len() > 0 && !self.leftovers.are_watched.swap(true, Ordering::SeqCst) {
             self.set_alarm_at(Instant::now() + PATIENCE, Target::Leftovers);
         }
     }
 
-    /// Tells whether one of the node's state machines has work but has waited at least `PATIENCE`
-    /// for a thread to run it. Schedules the next check, unless no state machine has waited since
-    /// the last check.
+    /// Checks whether one of the node's state machines has waited at least `PATIENCE` for a thread
+    /// to run it. Also schedules the next check, for as long as state machines keep having to wait.
     fn are_leftovers_stuck(&self) -> bool {
         let (left, oldest) = self.leftovers.look();
         if left {

@@ -47,14 +47,15 @@ struct Table<S: Durable> {
 }
 
 impl<S: Durable> Connections<S> {
-    /// Creates an empty table of client connections. New connections get the metadata in
-    /// `published`, and randomness derived from `seed`.
+    /// Creates an empty table of client connections. `published` is the cluster metadata that new
+    /// connections start with, and `seed` seeds their random number generators.
     pub(super) fn new(published: Arc<Published>, seed: u64) -> Self {
         Self { table: Mutex::new(Table { clients: HashMap::new(), next: 0, seed, published }) }
     }
 
-    /// Adds a client, whose state machine `make` builds from the connection id, the newest metadata
-    /// and a random seed. No metadata is published during the call, so the client misses none.
+    /// Registers a new client connection. `make` builds its state machine from the connection id,
+    /// the newest metadata and a random seed. Metadata updates wait for this call, so the
+    /// connection misses none.
     pub(super) fn add(
         &self,
         outbox: Arc<dyn Outbox>,
@@ -96,12 +97,14 @@ impl<S: Durable> Connections<S> {
         self.table().clients.values().cloned().collect()
     }
 
+    /// Removes a client connection from the node's table of open connections.
     pub(super) fn remove(&self, id: ConnectionId) {
         let removed = self.table().clients.remove(&id);
         drop(removed);
     }
 
-    /// Stores newer metadata for future clients, and calls `tell` for each connected client.
+    /// Stores the latest cluster metadata, with which new connections will start. Calls `tell` for
+    /// each client already connected, so that it can be notified.
     pub(super) fn publish(&self, published: &Arc<Published>, mut tell: impl FnMut(&Arc<Client<S>>)) {
         let mut table = self.table();
         table.published = Arc::clone(published);
@@ -129,9 +132,9 @@ impl<S: Durable> Client<S> {
         self.wants_more.store(wants_more, Ordering::SeqCst);
     }
 
-    /// Tells whether more requests may be read from this client's connection. If not, marks the
-    /// client as paused, so that the reader is woken after the connection's state machine has next
-    /// run.
+    /// Tells whether more requests may be read from this client's socket, for backpressure. After
+    /// `false`, the reading task should wait, and is woken once the connection has next been
+    /// serviced.
     pub(super) fn wants_more(&self) -> bool {
         let wants_more =
             || self.wants_more.load(Ordering::SeqCst) && self.slot.mailbox.waiting() < WAITING_MAX;

@@ -24,8 +24,9 @@ pub(super) enum DiskGroup {
 }
 
 impl DiskGroup {
-    /// Lists a node's disk groups: one for each log directory, one for the metadata and, with
-    /// several log directories, one for their checkpoints.
+    /// Lists the groups into which a node's state machines are divided by the disk on which they
+    /// block. Each log directory has a group, as does the metadata log. With several log
+    /// directories, the checkpoint files get their own.
     pub(super) fn all(config: &BrokerConfig) -> impl Iterator<Item = Self> {
         let log_dirs = config.log_dirs.len().max(1);
         (0..log_dirs)

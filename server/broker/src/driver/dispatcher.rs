@@ -29,14 +29,15 @@ pub trait Work: Send + Sync {
     fn run(self: Arc<Self>);
 }
 
-/// A handle on the thread that runs timers and wakes Tokio tasks for the threads that run state
-/// machines. The thread exits when the last handle is dropped.
+/// A handle on a helper thread that runs timers and wakes Tokio tasks. It takes that work off the
+/// broker's state machine threads, and exits when the last handle is dropped.
 #[derive(Clone)]
 pub struct Dispatcher {
     shared: Arc<Shared>,
 }
 
-/// The state that the dispatcher's thread shares with its handles.
+/// The job queue shared between the dispatcher's handles and its thread, which fires timers and
+/// wakes async tasks.
 struct Shared {
     jobs: Mutex<Jobs>,
     arrived: Condvar,
@@ -99,9 +100,9 @@ impl Dispatcher {
         });
     }
 
-    /// Wakes another worker thread to poll the sockets. Call it before long work on the current
-    /// thread. That thread may be the only one polling, and the async runtime would not wake a
-    /// replacement.
+    /// Wakes another runtime thread, so that sockets are still polled while the current thread does
+    /// long work. Call it before such work: this thread may be the only one polling, and the async
+    /// runtime would not wake a replacement.
     pub(crate) fn watch_sockets(&self) {
         struct NoopWork;
         impl Work for NoopWork {

@@ -23,9 +23,9 @@ pub(super) struct IncidentLog {
 }
 
 impl<S: Durable> Driver<S> {
-    /// Logs the incidents that newer metadata shows, before it is published. A starting broker logs
-    /// none, since it replays old changes. Nor does a single node, whose only changes are its own
-    /// starts and stops.
+    /// Logs notable cluster events, found by comparing the current metadata with `after`. Call it
+    /// before publishing `after`. It logs nothing on a starting broker, which replays old changes,
+    /// or in a single-node cluster, whose only events are its own restarts.
     pub(super) fn log_changes(&self, after: &Published) {
         let before = self.published();
         let node_id = self.config.node_id;

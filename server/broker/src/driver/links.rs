@@ -83,6 +83,7 @@ impl SendQueue {
         Poll::Ready(frame.zip(queued.idle_sender.take()))
     }
 
+    /// Locks the queue of frames that wait to be sent, ignoring poisoning.
     fn lock(&self) -> MutexGuard<'_, QueuedFrames> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -182,9 +183,9 @@ async fn run_link<S: Durable>(
 }
 
 impl<S: Durable> Driver<S> {
-    /// Returns the TLS and login settings for a connection to another node, and whether the
-    /// connection is a controller's probe of a broker. A probe only checks that the process
-    /// responds: it needs no login, and a failed handshake is not reported.
+    /// Chooses the TLS and login settings for connecting to the node at `target`. The returned flag
+    /// is true if the connection is a controller's liveness probe of a broker. A probe needs no
+    /// login, and a failed handshake is not reported.
     fn dialer(&self, owner: LinkOwner, target: &Target) -> (Dialer, bool) {
         let (settings, published) = (self.security.settings(), self.published());
         let mut endpoints = published.image.brokers().flat_map(|broker| &broker.endpoints);

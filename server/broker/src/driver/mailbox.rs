@@ -45,16 +45,17 @@ impl<M, E> Mailbox<M, E> {
         Self { inbox: Mutex::new(inbox) }
     }
 
-    /// Queues an event for the mailbox's state machine, and returns `true` if no thread is running
-    /// that machine. The caller must then [`claim`](Self::claim) it, after finishing with any other
-    /// machine. Otherwise the running thread will see the event.
+    /// Queues an event for the state machine. Returns `true` if the machine is idle, in which case
+    /// the caller must [`claim`](Self::claim) and run it, after finishing with any other machine.
+    /// With `false`, the thread already running the machine will handle the event.
     #[must_use = "a free machine needs a driver"]
     pub fn post(&self, event: E) -> bool {
         self.post_with(|events| events.push_back(event))
     }
 
-    /// Queues an event for the state machine, at the position that `insert` chooses. Returns `true`
-    /// if no thread is running the machine, in which case the caller must claim it.
+    /// Adds an event to the state machine's queue by calling `insert`, which chooses the position.
+    /// Returns `true` if the machine is idle; the caller must then claim and run it, or the event
+    /// stays unhandled.
     pub(crate) fn post_with(&self, insert: impl FnOnce(&mut VecDeque<E>)) -> bool {
         let mut inbox = self.lock();
         insert(&mut inbox.events);
@@ -66,8 +67,8 @@ impl<M, E> Mailbox<M, E> {
         self.lock().events.len()
     }
 
-    /// Calls `look` on the mailbox's state machine if it is idle. Returns `None` if a thread is
-    /// running it or events are waiting.
+    /// Calls `look` on the mailbox's state machine if the machine is idle. Returns `None` if a
+    /// thread is running it or events are waiting.
     pub fn at_rest<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
         let inbox = self.lock();
         inbox.machine.as_deref().filter(|_| inbox.events.is_empty()).map(look)
@@ -79,9 +80,9 @@ impl<M, E> Mailbox<M, E> {
         self.claim_with(|_| events_max)
     }
 
-    /// Takes exclusive use of the state machine with a batch of its queued events, like
-    /// [`claim`](Self::claim). `events_max` computes the batch's limit from the queue. Returns
-    /// `None` if no event is queued or another thread has the state machine.
+    /// Claims the mailbox's state machine for this thread, along with a batch of queued events to
+    /// process. `events_max` inspects the queue and returns the maximum batch size. Returns `None`
+    /// if no event is queued or another thread holds the state machine.
     pub(crate) fn claim_with(
         &self,
         events_max: impl FnOnce(&VecDeque<E>) -> usize,
@@ -117,6 +118,7 @@ impl<M, E> Turn<'_, M, E> {
         self.events.pop_front()
     }
 
+    /// Returns whether any events are left for the state machine to handle in this turn.
     pub(crate) fn has_events(&self) -> bool {
         !self.events.is_empty()
     }

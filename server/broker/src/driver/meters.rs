@@ -59,7 +59,8 @@ impl Meters {
         answer
     }
 
-    /// Locks the meters that count a client's requests.
+    /// Locks the request metrics in which this client is counted. Clients are spread over several
+    /// sets of metrics to reduce lock contention.
     pub(super) fn requests_of(&self, client: u64) -> MutexGuard<'_, RequestMeters> {
         self.requests[(client % COUNTERS as u64) as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -70,20 +71,19 @@ impl Meters {
         self.producers[(client % COUNTERS as u64) as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the node's total producer metrics, by summing the separate sets of counters in which
-    /// they are kept.
+    /// Returns the producer metrics, totalled over the whole node.
     pub(super) fn producers(&self) -> ProducerMeters {
         let mut all = ProducerMeters::default();
         (0..COUNTERS as u64).for_each(|counter| all.add(&self.producers_of(counter)));
         all
     }
 
-    /// Locks the metrics that clients push.
+    /// Locks and returns the telemetry that Kafka clients have pushed to this broker (KIP-714).
     pub(super) fn clients(&self) -> MutexGuard<'_, ClientMeters> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the total request metrics, summed over their separately locked sets of counters.
+    /// Returns the node's request metrics, summed over all counter shards.
     fn requests(&self) -> RequestMeters {
         let mut all = RequestMeters::default();
         for counter in &self.requests {

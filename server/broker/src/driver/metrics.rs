@@ -9,7 +9,8 @@ use tokio::sync::oneshot;
 
 use crate::system;
 
-/// A node that provides metrics and its readiness.
+/// The interface through which monitoring reads a node's metrics and asks whether the node is ready
+/// for clients.
 pub trait Metered: Debug + Send + Sync + 'static {
     /// Asks every shard for its measurements. The receiver completes when all have responded.
     fn measure(&self) -> oneshot::Receiver<Vec<Measured>>;
@@ -36,7 +37,7 @@ pub struct Process {
 static STARTED_AT: LazyLock<f64> =
     LazyLock::new(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
 
-/// Records the start time of the process. Call it at startup.
+/// Records the process's start time for the metrics. Call it at start-up.
 pub fn begin() {
     LazyLock::force(&STARTED_AT);
 }

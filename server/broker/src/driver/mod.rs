@@ -149,8 +149,9 @@ pub struct Surroundings<S> {
 }
 
 impl<S: Durable> Driver<S> {
-    /// Opens a node's files, which may take a while, and gives each of the node's state machines a
-    /// first run. The error is a message for the user.
+    /// Opens a node's files, which may take a while, and starts its state machines. `around`
+    /// supplies the resources that they run with, such as the file store and the clock. The error
+    /// is a message for the user.
     pub fn open(config: Arc<BrokerConfig>, around: Surroundings<S>) -> Result<Arc<Self>, String> {
         let Surroundings { mut store, compressors, clock, dispatcher, runtime, halt, seed } = around;
         let (mut asked, mut traces) = (Effects::default(), Traces::default());
@@ -260,16 +261,16 @@ impl<S: Durable> Driver<S> {
         Ok(())
     }
 
-    /// Posts a message to the state machine that it addresses. Then runs every state machine that
-    /// has events to handle as a result.
+    /// Delivers a message to the broker component that it addresses, such as a shard or a
+    /// connection. Then runs every component that has work as a result.
     pub fn tell(&self, message: Message<S>) {
         let mut ready = ReadyQueue::with_own_work();
         self.post(message, &mut ready);
         self.run(ready);
     }
 
-    /// Asks for the node's leaderships to be moved to other brokers, and waits until they are.
-    /// Clients are still served.
+    /// Asks for the node's leaderships to be moved to other brokers, and waits until they have
+    /// moved. The node keeps serving clients meanwhile.
     pub async fn leave(&self) {
         self.tell(Node::leave_message());
         self.relieved.notified().await;
@@ -373,9 +374,8 @@ impl<S: Durable> Driver<S> {
         more == Some(true)
     }
 
-    /// Runs the state machine that `storage` identifies, such as a shard or the controller, on its
-    /// queued events. Returns `true` if more events are queued. Client connections are run
-    /// elsewhere.
+    /// Lets one of the node's state machines, such as a shard or the controller, process its queued
+    /// events. `storage` is that machine's id. Returns `true` if it still has events queued.
     fn turn_machine(&self, storage: MachineId, ready: &mut ReadyQueue<S>) -> bool {
         let more = match storage {
             MachineId::Shard(shard) => match self.shards.get(shard) {
@@ -397,9 +397,10 @@ impl<S: Durable> Driver<S> {
         more == Some(true)
     }
 
-    /// Lets the state machine in `slot` handle queued events for up to `TURN_US_MAX`, carrying out
-    /// their effects, and then calls `at_the_end`. Returns whether more events are queued. Returns
-    /// `None` if there were none, or another thread is running the machine.
+    /// Runs the state machine in `slot` on its queued events for one time slice (`TURN_US_MAX`),
+    /// carrying out their effects. `at_the_end` may inspect the machine before it is released.
+    /// Returns whether events remain, or `None` if the machine had no events or is running on
+    /// another thread.
     fn turn<M: Machine<S>>(
         &self,
         slot: &Slot<S, M>,
@@ -599,8 +600,9 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Queues `event` for a shard, and adds the shard to `ready` if it now has to be run. If the
-    /// shard's disk is stalled, a request that can be refused is refused instead.
+    /// Queues `event` for a shard, and schedules the shard in `ready` if necessary. While the
+    /// shard's disk is stalled, requests that allow an error response fail at once instead of
+    /// queueing.
     fn post_to_shard(&self, shard: usize, event: ShardEvent, ready: &mut ReadyQueue<S>) {
         if let Some(disk) = self.watchdog.stalled_disk_of(shard).filter(|_| stall::is_refusable(&event)) {
             return self.refuse(disk, shard, event, ready);
@@ -622,7 +624,8 @@ impl<S: Durable> Driver<S> {
         self.run(ready);
     }
 
-    /// Returns the thread that syncs files for `waiter`, if there is one.
+    /// Returns the thread that performs disk syncs for `waiter`, a state machine such as a shard or
+    /// the controller. Returns `None` if it has no such thread.
     fn syncer(&self, waiter: Waiter) -> Option<&Syncer<S>> {
         let group = self.group_of(match waiter {
             Waiter::Controller | Waiter::ZooKeeper => MachineId::Controller,

@@ -82,8 +82,9 @@ pub enum Flushed {
 }
 
 impl TcpOutbox {
-    /// Creates an empty queue for `socket`. If a flush cannot finish, `dispatcher` wakes the task
-    /// that waits in [`stuck`](Self::stuck) to send the rest.
+    /// Creates an empty queue of responses to write to `socket`. When the socket cannot take
+    /// everything at once, `dispatcher` wakes the task that awaits [`stuck`](Self::stuck), which
+    /// sends the rest.
     pub fn new(socket: impl Into<Writer>, dispatcher: Dispatcher, memory: Arc<Memory>) -> Self {
         Self {
             writer: socket.into(),
@@ -100,14 +101,15 @@ impl TcpOutbox {
         }
     }
 
-    /// Waits until [`drain`](Self::drain) has to be called. That is when a flush has left bytes
-    /// unsent, or when the connection must close.
+    /// Waits until a flush has left bytes unsent or the connection must close. The caller must then
+    /// call `drain`.
     pub async fn stuck(&self) {
         self.stuck.notified().await;
     }
 
-    /// Runs `work` on the connection's own task, so that frames queued meanwhile need not wake that
-    /// task. Returns `true` if the caller must then call [`drain`](Self::drain).
+    /// Runs `work` without waking the connection's task for responses queued meanwhile. Call it
+    /// from that task, which is awake already. Returns `true` if the caller must then call
+    /// [`drain`](Self::drain) to send them.
     pub fn attend(&self, work: impl FnOnce()) -> bool {
         self.is_attended.store(true, Ordering::SeqCst);
         work();
@@ -124,8 +126,9 @@ impl TcpOutbox {
         }
     }
 
-    /// Sends the queued responses with [`drain`](Self::drain). Gives up and returns `false` if the
-    /// client is not reading them while other clients need their memory.
+    /// Sends the queued responses, as [`drain`](Self::drain) does. Gives up and returns `false` if
+    /// the client stops reading while the memory that its responses hold is needed for other
+    /// clients.
     pub async fn drain_in_time(&self) -> bool {
         tokio::select! {
             biased;
@@ -137,7 +140,9 @@ impl TcpOutbox {
         }
     }
 
-    /// Tells whether at least `COUNTED_MIN` unsent bytes are in memory rather than in files.
+    /// Tells whether this connection's unsent responses are large enough to count against the
+    /// memory budget: at least `COUNTED_MIN` bytes. Data to be sent straight from files is not
+    /// counted.
     fn holds_memory(&self) -> bool {
         let sending = self.sending();
         let bytes = |chunk: &Chunk<Slice>| if let Chunk::Bytes(bytes) = chunk { bytes.len() } else { 0 };
@@ -197,9 +202,9 @@ impl TcpOutbox {
         })
     }
 
-    /// Writes the queued response data to the socket, calling `lock` to take the sending lock. If
-    /// `lock` returns `None`, another thread holds that lock and will send the data, so this
-    /// returns `Flushed::All` at once.
+    /// Writes the queued response data to the socket. `lock` takes the sending lock, with or
+    /// without blocking. If it returns `None`, the thread that holds the lock will send the data,
+    /// so the result is `Flushed::All`.
     fn flush_with_lock<'a>(
         &self,
         lock: impl Fn() -> Option<MutexGuard<'a, VecDeque<Chunk<Slice>>>>,
@@ -215,15 +220,15 @@ impl TcpOutbox {
         }
     }
 
-    /// Resumes sending after the log data at the head of the queue has been loaded into the page
-    /// cache. That data is sent even if it has been evicted again.
+    /// Resumes sending after a pause to load log data into the page cache. That data is sent even
+    /// if it has been evicted again, so that sending always makes progress.
     fn send_warmed(&self) -> Flushed {
         self.send_all(&mut self.sending(), true)
     }
 
-    /// Writes the queued response data to the socket. Stops early if the socket is full or broken,
-    /// or at file data that is not in the page cache. With `warmed`, the first file range is
-    /// assumed to be cached.
+    /// Writes the queued responses to the socket without blocking. Stops if the socket is full or
+    /// broken, or at file data that is not in the page cache. `warmed` says that the caller has
+    /// just loaded the first file range into that cache.
     fn send_all(&self, sending: &mut VecDeque<Chunk<Slice>>, mut warmed: bool) -> Flushed {
         loop {
             if sending.is_empty() {
@@ -326,9 +331,8 @@ impl TcpOutbox {
         Ok(())
     }
 
-    /// Reads up to `SEALED_MAX` bytes from the start of a file slice, and writes them to the TLS
-    /// connection. Returns the number of bytes accepted. The rest of the slice is not read into
-    /// memory yet.
+    /// Sends the start of a file slice over the TLS connection, and returns the number of bytes
+    /// accepted. Each call reads at most `SEALED_MAX` bytes into memory.
     fn encrypt(&self, slice: &Slice) -> io::Result<usize> {
         thread_local!(static PLAIN: RefCell<Vec<u8>> = RefCell::new(vec![0; SEALED_MAX]));
         self.writer.try_flush()?;
@@ -339,7 +343,7 @@ impl TcpOutbox {
         })
     }
 
-    /// Moves `sent` bytes from the queued count to the sent count.
+    /// Updates the byte counters after `sent` queued bytes were written to the socket.
     fn record_sent(&self, sent: usize) {
         self.bytes.fetch_sub(sent, Ordering::Relaxed);
         self.sent.fetch_add(sent as u64, Ordering::Relaxed);
@@ -354,8 +358,8 @@ impl TcpOutbox {
         }
     }
 
-    /// Locks the chunks that are dequeued but not yet sent. Only the holder of this lock writes
-    /// them to the socket.
+    /// Locks the outgoing chunks that have left the queue but are not yet written to the socket.
+    /// Only the holder of this lock may write them.
     fn sending(&self) -> MutexGuard<'_, VecDeque<Chunk<Slice>>> {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -9,8 +9,8 @@ use super::connections::Client;
 use super::disks::DiskGroup;
 use crate::store::Durable;
 
-/// The id of one of a node's state machines, such as a shard or the controller, but not a client
-/// connection. All but `Lifecycle` and `Quotas` may touch a disk.
+/// The id of a node's state machine, such as a shard or the controller. Client connections have no
+/// such id. Every machine except `Lifecycle` and `Quotas` may do disk I/O.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MachineId {
     Shard(usize),
@@ -22,8 +22,8 @@ pub(super) enum MachineId {
     ZooKeeper,
 }
 
-/// The state machines that one thread has yet to run. A thread must run any machine that was idle
-/// when it sent that machine an event.
+/// One thread's queue of state machines that have events to handle. A thread that sends an event to
+/// an idle machine becomes responsible for running that machine.
 #[derive(Debug)]
 pub(super) struct ReadyQueue<S: Durable> {
     clients: VecDeque<Arc<Client<S>>>,
@@ -60,8 +60,8 @@ struct BacklogState {
 }
 
 impl<S: Durable> ReadyQueue<S> {
-    /// Creates an empty list of state machines to drive, for a thread that also reads a socket or
-    /// syncs files.
+    /// Creates an empty queue of runnable state machines, for a thread that must soon return to its
+    /// own work of reading a socket or syncing files.
     pub(super) fn with_own_work() -> Self {
         Self { has_own_work: true, ..Self::default() }
     }
@@ -81,8 +81,8 @@ impl<S: Durable> ReadyQueue<S> {
         }
     }
 
-    /// Takes the next client connection that has events to handle. Clients run before the node's
-    /// other state machines, since they never wait for a disk.
+    /// Takes the next client connection that has events to handle. Connections are served before
+    /// the node's other work, since they never wait for a disk.
     pub(super) fn next_client(&mut self) -> Option<Arc<Client<S>>> {
         self.clients.pop_front()
     }
@@ -119,7 +119,8 @@ impl<S: Durable> Default for ReadyQueue<S> {
 }
 
 impl Backlog {
-    /// Queues state machines that have pending events, for other threads to run.
+    /// Queues the state machines listed in `storage`, which have pending events, for other threads
+    /// to run.
     fn push_all(&self, storage: impl Iterator<Item = (Instant, MachineId)>) {
         let mut left = self.lock();
         left.queue.extend(storage);
@@ -139,9 +140,9 @@ impl Backlog {
         self.len.load(Ordering::SeqCst)
     }
 
-    /// Returns a flag and a time that describe the queue of state machines waiting for a thread.
-    /// The flag is set if one is waiting now or has been queued since the last call. The time is
-    /// when the oldest waiting one was queued.
+    /// Samples the queue of state machines that wait for a thread. Returns whether it has been
+    /// active, meaning non-empty now or added to since the last call. Also returns when its oldest
+    /// entry was queued.
     pub(super) fn look(&self) -> (bool, Option<Instant>) {
         let mut left = self.lock();
         let oldest = left.queue.front().map(|(since, _)| *since);

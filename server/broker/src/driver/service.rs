@@ -55,18 +55,20 @@ pub enum Proof {
 pub trait Session: Send + Sync {
     /// Handles one complete frame, given without its length prefix.
     fn received(&self, frame: Bytes);
-    /// Handles frames that arrived together. An implementation must consume at least the first of
-    /// `frames`, and the caller deals with any that remain. The default consumes only the first.
+    /// Offers the session several request frames that arrived together, so that it can handle them
+    /// in one go. It must take at least the first, which is all that the default does. The caller
+    /// deals with those left in `frames`.
     #[doc(hidden)]
     fn received_all(&self, frames: &mut dyn Iterator<Item = Bytes>) {
         frames.take(1).for_each(|frame| self.received(frame));
     }
     /// Tells whether the session accepts another frame. While it does not, the socket is not read.
     fn wants_more(&self) -> bool;
-    /// Returns the signal that fires when [`wants_more`](Self::wants_more) becomes true again.
+    /// Returns the notifier that tells the socket's reader to resume after backpressure. It fires
+    /// when [`wants_more`](Self::wants_more) becomes true again.
     fn resumed(&self) -> &Notify;
-    /// Tells whether a stopping node may disconnect this client now, because none of its Produce
-    /// requests is in flight.
+    /// Tells whether a stopping node may disconnect this client now. It may if the client has no
+    /// Produce request in flight.
     fn may_part(&self) -> bool;
 
     /// Tells whether the client has logged in or needs no login.

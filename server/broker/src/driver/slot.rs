@@ -33,8 +33,8 @@ pub(super) struct DrivenMachine<S: LogStore, M> {
 }
 
 impl<S: LogStore + Clone, M: Machine<S>> Slot<S, M> {
-    /// Creates the mailbox and timer through which the driver runs `machine`, with its own clone of
-    /// `store`.
+    /// Wraps a state machine with what it needs to run: a mailbox for its inputs, a timer and its
+    /// own clone of `store`.
     pub(super) fn new(machine: M, store: &S) -> Self {
         let driven = DrivenMachine {
             machine,
@@ -46,9 +46,9 @@ impl<S: LogStore + Clone, M: Machine<S>> Slot<S, M> {
     }
 }
 
-/// Returns how many queued events a state machine takes for its next batch. That is either one
-/// long-running event, or the short ones before the next long one. Other long events are left in
-/// the queue, because new events can overtake them only while they are queued.
+/// Returns how many events a state machine should dequeue as its next batch: a run of quick events,
+/// or a single slow event. Slow events are taken singly so that newer events can still overtake
+/// those left in the queue.
 pub(super) fn turn_len<E>(events: &VecDeque<E>, is_long: fn(&E) -> bool) -> usize {
     events.iter().take(EVENTS_MAX).take_while(|event| !is_long(event)).count().max(1)
 }
@@ -78,8 +78,9 @@ impl Timer {
         self.deadline.load(Ordering::SeqCst) <= now.0
     }
 
-    /// Returns the timer's deadline if it is earlier than any alarm already set, and otherwise
-    /// `None`. The caller must set an alarm for the returned time.
+    /// Returns the timer's deadline if a wake-up must be scheduled for it, which the caller must
+    /// then do. Returns `None` if there is no deadline, or a wake-up is already scheduled by that
+    /// time.
     pub(super) fn to_arm(&self) -> Option<Instant> {
         let deadline = self.deadline.load(Ordering::SeqCst);
         (deadline < self.armed.fetch_min(deadline, Ordering::SeqCst)).then_some(Instant(deadline))

@@ -48,8 +48,8 @@ pub(super) struct TimedShard<S: Durable> {
     appended_at: HashMap<Token, Instant>,
 }
 
-/// An event waiting in a shard's queue, with the details needed to time, validate and reorder its
-/// Produce requests.
+/// An event waiting in a shard's queue. For its Produce requests, it also holds their arrival
+/// times, their batches' validation jobs, and the sizes by which the queue is reordered.
 #[derive(Debug)]
 pub(super) struct QueuedEvent {
     pub(super) event: ShardEvent,
@@ -66,6 +66,7 @@ pub(super) struct QueuedEvent {
 }
 
 impl<S: Durable> TimedShard<S> {
+    /// Wraps `shard` to measure how long Produce requests spend in each stage of their handling.
     pub(super) fn new(
         shard: Shard<S>,
         clock: Clock,
@@ -75,8 +76,8 @@ impl<S: Durable> TimedShard<S> {
         Self { shard, clock, meters, validations, appended_at: HashMap::new() }
     }
 
-    /// Finishes validating an event's produced batches, and passes the event to the shard. Records
-    /// how long each Produce request spent in the queue, in validation and in appending.
+    /// Passes an event with Produce requests to the shard, after finishing the validation of their
+    /// batches. Records how long each request spent queued, in validation and in appending.
     fn produce(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -159,8 +160,8 @@ impl QueuedEvent {
         }
     }
 
-    /// Inserts the event into a shard's queue. An event with little data may go ahead of large ones
-    /// from other senders. It may also be merged with the Produce request before it.
+    /// Inserts the event into the shard's queue `waiting`. A small event may overtake large events
+    /// from other senders. A Produce request may be merged with the Produce request ahead of it.
     pub(super) fn enqueue(self, waiting: &mut VecDeque<Self>) {
         let at = self.place_in(waiting);
         if let Some(first) = waiting.get_mut(at) {
@@ -175,10 +176,9 @@ impl QueuedEvent {
         }
     }
 
-    /// Returns the index at which to insert this event into a shard's queue `waiting`. An event
-    /// with little data goes ahead of the large events, as far as `may_overtake` allows. A large
-    /// event overtakes only those whose sender has more bytes queued than its own. That lets a
-    /// lagging producer catch up while another floods the shard.
+    /// Chooses where to insert this event in the shard's queue, so that one producer's flood does
+    /// not hold up other clients. A small event goes ahead of large events. A large event passes
+    /// only large events whose sender has more bytes queued. `may_overtake` limits both cases.
     fn place_in(&self, waiting: &VecDeque<Self>) -> usize {
         let before = |end: usize| waiting.range(..end).rev().take(SEARCHED_EVENTS_MAX);
         let queued_bytes = |event: &Self, at: usize| {
@@ -193,15 +193,16 @@ impl QueuedEvent {
             .unwrap_or(end)
     }
 
-    /// Tells whether this event may be queued ahead of `other`: it comes from another source, and
-    /// `other` has not been overtaken too often.
+    /// Tells whether this event may jump ahead of `other` in the queue. Events from the same source
+    /// keep their order. To prevent starvation, an event is overtaken at most `OVERTAKEN_MAX`
+    /// times.
     fn may_overtake(&self, other: &Self) -> bool {
         other.overtaken < OVERTAKEN_MAX
             && self.source().zip(other.source()).is_some_and(|(own, other)| own != other)
     }
 
-    /// Tells whether the event carries at least `LONG_BYTES` bytes. If it holds several Produce
-    /// requests, they must have that size on average.
+    /// Tells whether the event is large: at least `LONG_BYTES` bytes, or that many per request if
+    /// it holds several Produce requests.
     pub(super) fn is_long(&self) -> bool {
         self.bytes >= LONG_BYTES * self.produces.len().max(1)
     }

@@ -14,9 +14,9 @@ use super::watchdog::Caller;
 use crate::store::Durable;
 
 impl<S: Durable> Driver<S> {
-    /// Handles the watchdog's report, repeated every second, that a disk operation has stalled. If
-    /// the operation blocks a shard, the first report (`is_new`) also fails the shard's queued
-    /// requests where possible.
+    /// Handles the watchdog's report that an operation on `disk` has hung for `lasted_ms`. The
+    /// report repeats every second, and `is_new` marks the first. If the blocked `caller` is a
+    /// shard, the first report also fails its queued requests where possible.
     pub(super) fn on_stall(&self, caller: Caller, disk: usize, lasted_ms: i64, is_new: bool) {
         let mut ready = ReadyQueue::default();
         let shard = if let Caller::Shard(shard) = caller { Some(shard) } else { None };
@@ -70,8 +70,8 @@ impl<S: Durable> Driver<S> {
     }
 }
 
-/// Describes a disk stall of the log directory with index `disk`, with the shard that waits for it,
-/// if any.
+/// Builds the report that log directory number `disk` has been unresponsive for `lasted_ms`.
+/// `shard` is the shard blocked on it, if any.
 fn stall(disk: usize, shard: Option<usize>, lasted_ms: i64) -> Stall {
     Stall::new(LogDirId(disk as u16), shard.map(|shard| ShardId(shard as u16)), lasted_ms)
 }

@@ -26,7 +26,8 @@ pub(super) struct Syncer<S: Durable> {
 type Job<S> = ((Vec<SyncTarget<S>>, SyncCompletion), Arc<Driver<S>>);
 
 impl<S: Durable> Syncer<S> {
-    /// Starts the thread, which exits when the syncer is dropped.
+    /// Starts the background thread that syncs files to disk for `group`. The thread exits when the
+    /// syncer is dropped.
     pub(super) fn start(runtime: Handle, group: DiskGroup, store: S) -> Result<Self, String> {
         let (queue, jobs) = channel();
         let started = Builder::new().name("ottla-sync".into()).spawn(move || {
@@ -44,7 +45,8 @@ impl<S: Durable> Syncer<S> {
     }
 }
 
-/// Runs the sync thread, which syncs all waiting jobs together and delivers their outcomes.
+/// Runs the thread that syncs files to disk for the disk group `own`. It handles all waiting jobs
+/// as one batch, and sends each outcome to the state machine that asked for it.
 fn run_sync_thread<S: Durable>(jobs: &Receiver<Job<S>>, own: DiskGroup, store: &S) {
     while let Ok((first, driver)) = jobs.recv() {
         let group: Vec<_> = std::iter::once(first).chain(jobs.try_iter().map(|(sync, _)| sync)).collect();

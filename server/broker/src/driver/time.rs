@@ -27,7 +27,8 @@ impl Clock {
         Instant(u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
 
-    /// Converts a monotonic time to the system's `Instant`, at most a day from now.
+    /// Converts a deadline on the node's monotonic clock to a `std::time::Instant`. The result is
+    /// capped at one day from now, since the system cannot represent every distant time.
     pub fn instant(&self, at: Instant) -> std::time::Instant {
         // The system cannot represent every deadline. A distant one is checked again after a day.
         let far = self.start.elapsed() + Duration::from_secs(86_400);

@@ -24,7 +24,7 @@ pub(super) struct ValidationQueue {
     working: AtomicUsize,
 }
 
-/// The validation of one compressed batch, and its result.
+/// A compressed record batch to be validated, and the result once a thread has done so.
 #[derive(Debug)]
 pub(super) struct Job {
     records: Bytes,
@@ -33,8 +33,9 @@ pub(super) struct Job {
 }
 
 impl ValidationQueue {
-    /// Queues a record batch for validation, and returns the job. Returns `None`, without queuing,
-    /// if the batch is smaller than `BYTES_MIN`, is uncompressed or has no readable header.
+    /// Queues a compressed batch, so that any free thread can decompress and validate it before its
+    /// shard needs it. Returns `None`, leaving the work to the shard, if the batch is uncompressed,
+    /// smaller than `BYTES_MIN` or has an unreadable header.
     pub(super) fn try_enqueue(&self, records: &Bytes) -> Option<Arc<Job>> {
         if records.len() < BYTES_MIN
             || BatchHeader::read(records).ok()?.compression()? == CompressionType::None
@@ -58,8 +59,8 @@ impl ValidationQueue {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// Runs the oldest job, unless `threads_max` threads are validating already. Returns whether it
-    /// ran one.
+    /// Validates the compressed record batches that have waited longest, on the calling thread.
+    /// Returns `false` if none are waiting, or `threads_max` threads are already validating.
     pub(super) fn try_run_oldest(&self, threads_max: usize, compressors: &Compressors) -> bool {
         if self.waiting() == 0 || self.working.load(Ordering::Relaxed) >= threads_max {
             return false;
@@ -72,9 +73,9 @@ impl ValidationQueue {
         job.map(|job| self.validate_once(&job, compressors)).is_some()
     }
 
-    /// Returns the result of validating the produced records in `job`, and validates them now if no
-    /// thread has. If another thread is validating them, the calling thread first runs the oldest
-    /// queued job and then waits.
+    /// Returns the result of `job`, a validation of produced records, running it on this thread if
+    /// no other has started it. If another thread is running it, this thread uses the wait to run
+    /// the oldest queued job.
     pub(super) fn finish(&self, job: &Job, compressors: &Compressors) -> Option<Walk> {
         if !job.take() && job.walk.get().is_none() {
             self.try_run_oldest(usize::MAX, compressors);
@@ -82,8 +83,9 @@ impl ValidationQueue {
         self.validate_once(job, compressors)
     }
 
-    /// Validates a queued batch's records, and returns their summary if there is one. Only the
-    /// first caller does the work; others wait for its result or reuse it.
+    /// Decompresses and checks a produced batch ahead of its append, and returns a summary such as
+    /// its timestamp range. Returns `None` on any problem, which is left for the append to
+    /// diagnose. Only the first caller does the work; others wait for its result or reuse it.
     fn validate_once(&self, job: &Job, compressors: &Compressors) -> Option<Walk> {
         *job.walk.get_or_init(|| {
             self.working.fetch_add(1, Ordering::Relaxed);

@@ -66,9 +66,8 @@ enum Report {
 
 impl Progress {
     /// Records one watchdog check of a disk, and returns how long its current file operation has
-    /// taken, in ms. `ended` counts the finished operations, and `is_waiting` tells whether one is
-    /// in progress. With `sums_slow_operations`, it also keeps a running total of the time spent in
-    /// slow operations, which is not part of the result.
+    /// taken, in ms. `ended` is the number of finished operations, and `is_waiting` says that one
+    /// is in progress. `sums_slow_operations` lets a series of slow operations add up to a stall.
     fn advance(&mut self, ended: u64, is_waiting: bool, sums_slow_operations: bool) -> i64 {
         let waited_ms = self.waited_ms.filter(|_| ended == self.ended).map_or(0, |ms| ms + CHECK_MS);
         let is_slow = waited_ms >= SLOW_MS && sums_slow_operations;
@@ -78,10 +77,10 @@ impl Progress {
         waited_ms
     }
 
-    /// Returns a report that a disk stall has begun or still lasts, if one is due. A series of slow
-    /// operations reports `Report::Began` only once, because that report makes the broker refuse
-    /// requests. One refusal is enough to send clients to the new leaders. A partition's last
-    /// replica can then go on acknowledging writes.
+    /// Returns the disk stall report that is due, if any: the stall has begun, or it continues.
+    /// `Report::Began` makes the broker refuse requests, which sends clients to the new leaders. A
+    /// run of slow operations reports it only once, so that a partition with no other replica can
+    /// keep acknowledging writes.
     fn report(&mut self, timeout_ms: i64) -> Option<Report> {
         let overdue_ms = self.waited_ms? - timeout_ms;
         let is_overdue = overdue_ms >= 0 && overdue_ms % REPEAT_MS < CHECK_MS;
@@ -96,8 +95,9 @@ impl Progress {
 }
 
 impl<S: Durable> Watchdog<S> {
-    /// Creates the watchdog for `disks` disks and spawns its thread, which waits to be started.
-    /// Fails if the thread cannot be spawned.
+    /// Creates the watchdog that detects stalled I/O on the node's `disks` disks. Its thread is
+    /// spawned now, but stays idle until the watchdog is started. Fails if the thread cannot be
+    /// spawned.
     pub(super) fn new(disks: usize) -> Result<Self, String> {
         let (start, started) = channel();
         let spawned =

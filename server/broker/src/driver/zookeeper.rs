@@ -85,8 +85,9 @@ impl ZooKeeperClients {
         self.with_client(id, |client| _ = client.in_flight.fetch_sub(1, Ordering::SeqCst));
     }
 
-    /// Sends the queued frames, and resumes reading from paused clients that are back under
-    /// `IN_FLIGHT_MAX` requests. The calling thread must not be holding a state machine.
+    /// Sends the responses queued for ZooKeeper clients. A client that was paused for having too
+    /// many requests in flight is resumed once it is below `IN_FLIGHT_MAX`. Do not call this while
+    /// the thread has exclusive use of one of the node's state machines.
     pub(super) fn flush(&self, dispatcher: &Dispatcher) {
         for client in std::mem::take(&mut *lock(&self.touched)) {
             client.outbox.flush();
@@ -99,6 +100,7 @@ impl ZooKeeperClients {
     }
 }
 
+/// Locks the mutex, ignoring poisoning.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -200,7 +202,8 @@ impl<S: Durable> ProtocolDetectingSession<S> {
         }))
     }
 
-    /// Opens a session for a Kafka client that was given this port as a broker's address.
+    /// Opens a Kafka session on the ZooKeeper port, for a client that turns out to speak Kafka's
+    /// protocol.
     fn kafka_session(&self) -> Box<dyn Session> {
         let place = self.driver.config.zookeepers_place();
         // A handshake of this port proves nothing for another listener.
@@ -222,7 +225,8 @@ impl<S: Durable> ProtocolDetectingSession<S> {
     }
 }
 
-/// Tells whether a Kafka request comes from one of Ottla's tools run with `--zookeeper`.
+/// Tells by its client id whether a Kafka request comes from one of Ottla's command-line tools run
+/// with `--zookeeper`.
 fn is_of_tool(frame: &Bytes) -> bool {
     let header = decode_request_header(&mut Decoder::new(frame.clone()));
     header.is_ok_and(|(_, header)| header.client_id.as_deref() == Some(TOOLS_CLIENT_ID))

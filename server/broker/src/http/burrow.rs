@@ -27,8 +27,8 @@ struct Answer<'a> {
     request: Value,
 }
 
-/// The payload of a response in Burrow's API. It is one JSON member, whose name depends on the
-/// endpoint.
+/// The endpoint-specific part of a response in the Burrow-compatible lag API, such as a list of
+/// topics or a consumer's status. It is serialised as one JSON member.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Content {
@@ -64,7 +64,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/v3/kafka/{*path}", get(respond))
 }
 
-/// Answers a request below `/v3/kafka` in Burrow's JSON format.
+/// Answers an HTTP request under `/v3/kafka`, imitating the API of the Burrow consumer lag monitor.
 async fn respond(
     State(console): State<Arc<Console>>,
     rights: Rights,

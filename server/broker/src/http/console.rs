@@ -23,8 +23,8 @@ use crate::lag::Lag;
 /// The header that distinguishes this server's errors from a part's own responses.
 const ERROR_HEADER: &str = "ottla-error";
 
-/// The state that the handlers of the console's API and of Burrow's API share. They run either in a
-/// node or in a separate console process.
+/// The state shared by the HTTP handlers of the web console and of the Burrow-compatible consumer
+/// lag API. The handlers run either in a node or in a separate console process.
 #[derive(Debug)]
 pub(crate) struct Console {
     pub(crate) lag: Arc<Lag>,
@@ -42,8 +42,8 @@ pub(super) struct Error {
     pub(super) message: String,
 }
 
-/// Returns the routes of the console's and Burrow's APIs. The caller must check `Host` and the
-/// login before them.
+/// Returns the HTTP routes of the console's API and of the Burrow-compatible consumer lag API. The
+/// caller must guard them with checks of the `Host` header and the login.
 pub(crate) fn routes<S>(console: Arc<Console>) -> Router<S> {
     Router::new()
         .route("/console/api/server", get(server))
@@ -67,7 +67,8 @@ async fn check_origin(request: Request, next: Next) -> Result<Response<Body>, Er
     Ok(response)
 }
 
-/// Responds with the server's version, mode and services, and the current user.
+/// Responds with what the web console needs to know about its server: the version, whether it runs
+/// inside a node, the services such as Connect, and the current user.
 async fn server(State(console): State<Arc<Console>>, rights: Rights) -> Result<Response<Body>, Error> {
     let own = console.lag.node();
     let node = match own {
@@ -139,6 +140,8 @@ pub(super) fn json(status: StatusCode, value: &impl Serialize) -> Response<Body>
 }
 
 impl Error {
+    /// Creates an error response of the web console's HTTP API. `code` is the error's
+    /// machine-readable name.
     pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into() }
     }

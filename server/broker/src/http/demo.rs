@@ -29,8 +29,8 @@ struct Demo {
     headers: HeaderMap,
 }
 
-/// The parts of the built-in demo that currently exist: its connectors and its SQL query. It also
-/// names any user's stream or table that depends on them.
+/// An inventory of what the built-in demo has created: its connectors and its SQL query. It also
+/// names a user's stream or table that depends on the demo, if there is one.
 #[derive(Default)]
 struct DemoResources {
     connectors: Vec<&'static str>,
@@ -111,8 +111,8 @@ impl Demo {
         self.call(Method::PUT, &format!("connect/connectors/{SINK}/config"), sink_config()).await.map(drop)
     }
 
-    /// Finds the demo's existing connectors and query, and any other stream or table that depends
-    /// on the demo.
+    /// Looks up which connectors and SQL query of `ottla demo` already exist, and whether a user's
+    /// own stream or table depends on the demo.
     async fn find(&self) -> Result<DemoResources, Error> {
         let mut found = DemoResources::default();
         for name in [SINK, SOURCE] {
@@ -242,8 +242,9 @@ impl Demo {
         self.call(Method::DELETE, path, Value::Null).await.map(drop)
     }
 
-    /// Sends a request through the console's proxy and returns the JSON response. A 404 for a
-    /// request without a body gives `null`.
+    /// Calls the REST endpoint `/console/api/{path}` as the current user, and returns its JSON
+    /// response. A null `body` sends none, as for a lookup or deletion, and a 404 then gives `null`
+    /// instead of an error.
     async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value, Error> {
         let text = if body.is_null() { String::new() } else { body.to_string() };
         let mut request = Request::builder()
@@ -271,7 +272,8 @@ impl Demo {
     }
 }
 
-/// Polls `holds` until it is true, and fails after about a minute.
+/// Polls the condition `holds` until it is true. Fails after about a minute, with a message that
+/// names `what` was awaited.
 async fn wait_until<F: Future<Output = Result<bool, Error>>>(
     what: &str,
     holds: impl Fn() -> F,

@@ -59,9 +59,9 @@ fn parse_credentials(headers: &HeaderMap) -> Option<UnverifiedCredentials> {
     }
 }
 
-/// Runs `serving`, a WebSocket's handler, for as long as its client stays authorised. `pass` is the
-/// logged-in client; the handler is cancelled once its login ends or `holds` returns false for it.
-/// Without a `pass`, the handler runs to completion.
+/// Runs the WebSocket handler `serving`, and cancels it if the logged-in client `pass` loses
+/// access. That happens when its login ends or the permission check `holds` fails. Without a
+/// `pass`, the handler is never cancelled.
 pub(super) async fn as_long_as(
     pass: Option<AdmittedClient>,
     holds: fn(&AdmittedClient) -> bool,

@@ -207,7 +207,8 @@ fn html(status: StatusCode, text: String) -> Response<Body> {
     response
 }
 
-/// Tells whether the web files are embedded in the binary, or have a folder to be served from.
+/// Tells whether this build can serve the web UI, either from files embedded in the binary or from
+/// a folder.
 pub fn is_there() -> bool {
     !EMBEDDED.is_empty() || FOLDER.is_some()
 }

@@ -49,7 +49,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 /// The request headers that are forwarded to a part. Cookies and `Origin` are not.
 const PASSED_ON: [&str; 4] = ["accept", "authorization", "content-type", "ottla-notices"];
 
-/// The URLs of the registry, Connect, the SQL server and the lake, for the console's proxy.
+/// The services to which the web console's requests are proxied, with their URLs: the schema
+/// registry, Connect, the SQL server and the lake.
 #[derive(Clone, Debug)]
 pub struct Parts {
     /// Each part's endpoint, in the order of [`PARTS`].
@@ -93,8 +94,9 @@ impl Parts {
         self.starting.subscribe()
     }
 
-    /// Registers the listener of a service, such as the registry, that `ottla up` starts. A
-    /// configured URL takes precedence.
+    /// Tells the console's proxy where to reach the service `name`, such as the registry, that
+    /// `ottla up` has started. `listener` is the service's URL. A URL that the user has configured
+    /// takes precedence.
     pub fn add_started(&self, name: &str, listener: &str) {
         let url = listener.replace("://:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:");
         let Some(index) = PARTS.iter().position(|(own, ..)| *own == name) else { return };
@@ -122,7 +124,8 @@ impl Parts {
         described.collect()
     }
 
-    /// Returns the configuration key, start command and endpoint of the named service.
+    /// Looks up a service to which the console proxies requests. Returns the configuration key that
+    /// locates it, the command that starts it, and its endpoint.
     fn find(&self, name: &str) -> Option<(&'static str, &'static str, &OnceLock<Endpoint>)> {
         let mut all = PARTS.into_iter().zip(&*self.endpoints);
         all.find(|((own, ..), _)| *own == name).map(|((_, key, command), endpoint)| (key, command, endpoint))

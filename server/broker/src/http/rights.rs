@@ -63,7 +63,8 @@ impl Rights {
         }
     }
 
-    /// Returns whether the console offers this user WebSocket tunnels to brokers.
+    /// Tells whether this web console user may open WebSocket tunnels, through which the browser
+    /// sends Kafka requests to brokers.
     pub(super) fn has_tunnels(&self) -> bool {
         match self {
             Self::Visitor { pass, .. } => pass.has_tunnels(),
@@ -80,6 +81,7 @@ impl Rights {
         }
     }
 
+    /// Tells whether the HTTP client has Describe permission on the group `id`.
     pub(super) async fn may_describe_group(&self, id: &str) -> Result<bool, Refusal> {
         Ok(match self {
             Self::Visitor { pass, .. } => {

@@ -26,14 +26,14 @@ pub async fn open(target: &Target) -> io::Result<TcpStream> {
     link::connect(target).await
 }
 
-/// Forwards frames until either side closes. Each direction runs at its receiver's pace,
-/// independently of the other.
+/// Relays frames between a WebSocket and a TCP connection until either closes. Each direction has
+/// its own backpressure, so a slow receiver does not block the other direction.
 pub async fn carry(socket: WebSocket, stream: TcpStream, node: i32) {
     carry_link(socket, link::halves(Transport::plain(stream)), node).await;
 }
 
-/// Forwards Kafka frames both ways between a WebSocket client and a connection to `node`, until
-/// either side closes. That connection may use TLS and be logged in as the client.
+/// Relays Kafka frames both ways between a WebSocket client and an established connection to the
+/// broker `node`, until either side closes. That connection may use TLS and the client's login.
 pub async fn carry_link(socket: WebSocket, (to_node, from_node): (Sender, Receiver), node: i32) {
     let (mut to_client, from_client) = socket.split();
     let (code, reason) = tokio::select! {

@@ -22,7 +22,8 @@ use crate::security::listeners::HTTPS;
 use crate::security::pending_logins::PendingLogin;
 use ottla_link::transport::Transport;
 
-/// An HTTP listener that enforces the connection limits.
+/// A listener that accepts HTTP connections, with or without TLS, and enforces the connection
+/// limits.
 #[derive(Debug)]
 pub struct Visitors {
     listener: TcpListener,
@@ -146,9 +147,9 @@ impl Drop for Visitor {
 }
 
 impl Visitor {
-    /// Applies the connection's timeouts to `moved`, the result of polling a read or write. A ready
-    /// result restarts the idle timer. A pending one becomes `TimedOut` once the idle or login
-    /// timeout has passed.
+    /// Enforces an HTTP connection's idle and login timeouts. `moved` is the result of polling a
+    /// read or write. If ready, it restarts the idle timer. If pending, it becomes `TimedOut` once
+    /// either timeout has passed.
     fn watch<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if moved.is_pending()
             && let Some(probation) = &mut self.probation

@@ -30,8 +30,8 @@ pub struct Connection {
     own: Option<OwnNode>,
 }
 
-/// The lag monitor's in-process access to the node that it runs in, with the listener and the user
-/// for its requests.
+/// The lag monitor's handle for sending requests to its own broker without a socket. They count as
+/// arriving on the inter-broker listener, from a user with all permissions.
 pub(crate) struct OwnNode {
     pub(crate) service: Arc<dyn Service>,
     /// The name of the inter-broker listener.
@@ -70,7 +70,8 @@ impl Connection {
     }
 
     /// Creates the cluster connection for a lag monitor that runs inside a node. It bootstraps from
-    /// `address`, that node's advertised address.
+    /// `address`, that node's advertised address. `own`, if given, lets it reach that node
+    /// in-process.
     pub(crate) fn for_node(
         address: Target,
         dialer: impl Fn() -> Dialer + Send + 'static,
@@ -91,6 +92,8 @@ pub(crate) fn address(Target { host, port }: &Target) -> String {
 }
 
 impl MonitorLinks {
+    /// Creates the lag monitor's set of broker connections, with none open yet. `connection` says
+    /// how to reach the cluster.
     pub(super) fn new(connection: Connection) -> Self {
         let events = mpsc::channel();
         let sockets = Links::secured(events.0.clone(), (connection.dialer)());
@@ -125,7 +128,8 @@ impl MonitorLinks {
         self.sockets.perform(effect);
     }
 
-    /// Waits up to `wait_max` for a link event, and returns all that have arrived.
+    /// Waits up to `wait_max` for an event on the lag monitor's broker connections, and returns all
+    /// events that have arrived.
     pub(super) fn events(&mut self, wait_max: Duration) -> Vec<LinkEvent> {
         let first = self.events.1.recv_timeout(wait_max).ok();
         let mut events: Vec<_> =
@@ -153,7 +157,8 @@ impl OwnNode {
 }
 
 impl Event {
-    /// Converts this to a `LinkEvent`, reading any file slices of a response into memory.
+    /// Converts this event of the lag monitor's broker connection to the form that the Kafka client
+    /// expects. Parts of a response that still point into log files are read into memory.
     fn into_link_event(self) -> LinkEvent {
         match self {
             Self::Link(event) => event,

@@ -43,7 +43,8 @@ impl Settings {
     /// The keys that [`Settings::read`] reads.
     pub const KEYS: &[&str] = &[RULES.name, ALLOWED_LAG.name, WEBHOOK.name, THRESHOLD.name];
 
-    /// Reads the settings. The error names the file, line and key.
+    /// Reads the lag monitor's alerting rules and webhook from the configuration. The error names
+    /// the file, line and key.
     pub fn read(keys: &Keys) -> Result<Self, String> {
         let (set, allowed_lag) = (RULES.get(keys, RuleSet::parse)?, ALLOWED_LAG.get(keys)?);
         let threshold = THRESHOLD.get(keys, |word| match word {

@@ -57,8 +57,8 @@ impl Webhook {
         Self { incidents: Incidents::new(node, threshold), queue }
     }
 
-    /// Updates the consumer lag incidents from a new lag report. Each resulting notification is
-    /// logged and queued for the webhook.
+    /// Updates the consumer lag alerts from a new lag report. Each resulting notification is logged
+    /// and queued for the webhook.
     pub(super) fn follow(&mut self, report: &Report, cluster: &Cluster) {
         for notice in self.incidents.follow(report, |node| cluster.brokers.contains_key(&node)) {
             tracing::info!(target: "kafka.server", incident = notice.id, "{}", notice.text.escape_debug());

@@ -30,7 +30,8 @@ pub(super) struct CountedConnection {
     entry: Arc<Entry>,
 }
 
-/// The open connections, their number for each listener, and the configuration that limits them.
+/// The registry of the broker's open connections, with a count per listener and the configured
+/// connection limits.
 #[derive(Debug)]
 struct State {
     config: BrokerConfig,
@@ -50,6 +51,8 @@ struct Entry {
 }
 
 impl ConnectionCounts {
+    /// Creates the tracker of the broker's open connections, which enforces the connection limits
+    /// in `config`.
     pub fn new(config: &BrokerConfig) -> Arc<Self> {
         let state =
             State { config: config.clone(), by_listener: HashMap::new(), open: HashMap::new(), last_id: 0 };
@@ -65,7 +68,8 @@ impl ConnectionCounts {
         self.changed.notify_waiters();
     }
 
-    /// Waits until a listener may have one more connection.
+    /// Waits until `max.connections` allows another connection on `listener`, and reserves a slot
+    /// for it.
     pub async fn admit(self: &Arc<Self>, listener: &Arc<str>) -> CountedConnection {
         loop {
             let changed = self.changed.notified();
@@ -134,8 +138,8 @@ impl State {
         usize::try_from(self.config.max_connections).unwrap_or(0)
     }
 
-    /// Tells whether the listener is exempt from the node-wide `max.connections`. Only the
-    /// inter-broker listener is, and only if there is another listener for clients.
+    /// Tells whether the listener is exempt from the node-wide `max.connections`. As in Kafka, the
+    /// inter-broker listener is exempt, provided that clients have another listener.
     fn is_protected(&self, listener: &str) -> bool {
         let config = &self.config;
         listener == config.inter_broker_listener_name
@@ -145,8 +149,8 @@ impl State {
                 .any(|other| other.name != listener && !config.is_controller_listener(&other.name))
     }
 
-    /// Evicts the least recently used connections to get back within `max.connections`. The
-    /// inter-broker listener may be exempt: see `is_protected`.
+    /// Evicts the least recently used connections to get back within `max.connections`. Connections
+    /// on the inter-broker listener are spared if clients have another listener.
     fn evict_excess(&mut self) {
         let excess = self.open.len().saturating_sub(self.total_max());
         if excess == 0 {

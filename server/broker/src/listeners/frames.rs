@@ -81,8 +81,8 @@ impl FrameReader {
         }))
     }
 
-    /// Takes the next frame if it is complete and `is_wanted` accepts it. An error is left for
-    /// [`Self::next_frame`].
+    /// Takes the next frame if it is complete and `is_wanted` accepts it. An invalid frame gives
+    /// `None`, and the next call of [`Self::next_frame`] reports its error.
     pub(crate) fn next_frame_if(&mut self, is_wanted: fn(&[u8]) -> bool) -> Option<Bytes> {
         let frame = self.buffer.get(PREFIX_BYTES..PREFIX_BYTES + self.next_frame_length().ok()??)?;
         if is_wanted(frame) { self.next_frame().ok()? } else { None }
@@ -98,7 +98,8 @@ impl FrameReader {
                 .is_ok_and(|len| len.is_some_and(|len| PREFIX_BYTES + len > self.buffer.len()))
     }
 
-    /// Returns the memory charged for the frame that is being read, if any.
+    /// Returns the share of the broker's memory budget that is reserved for the frame being read,
+    /// if any.
     pub fn charge(&self) -> Option<&Charge> {
         self.charge.as_ref()
     }

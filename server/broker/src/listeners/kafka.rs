@@ -126,8 +126,8 @@ impl KafkaListener {
         self.protocol.has_tls()
     }
 
-    /// Accepts connections until `stops.listener` is set. They stay open until `stops.connections`
-    /// is.
+    /// Accepts and serves client connections until the stop signal `stops.listener` fires. Accepted
+    /// connections stay open until the separate signal `stops.connections` fires.
     pub async fn serve(
         self,
         service: Arc<dyn Service>,
@@ -263,7 +263,7 @@ async fn login_timeout_or_eviction(pending: Option<&(PendingLogin, usize)>, sess
     std::future::pending::<()>().await;
 }
 
-/// Tells whether the peer is on this machine: its address is loopback or the socket's own.
+/// Tells whether the peer is on this machine: its IP address is loopback or the socket's own.
 fn never_leaves_the_machine(stream: &TcpStream) -> bool {
     let (peer, own) = (stream.peer_addr(), stream.local_addr());
     matches!((peer, own), (Ok(peer), Ok(own)) if peer.ip() == own.ip() || peer.ip().to_canonical().is_loopback())
@@ -399,9 +399,8 @@ struct GracefulClose<'a> {
 }
 
 impl GracefulClose<'_> {
-    /// Waits until it is time to check whether to close the connection for a shutdown. While the
-    /// node is running, waits until it begins to stop. After that, waits for the interval
-    /// `QUIET_CHECK`.
+    /// Waits until the connection should next check whether it can close for a graceful shutdown.
+    /// The first check is due when the node begins to stop, and later checks every `QUIET_CHECK`.
     async fn next(&mut self) {
         match self.until {
             None => stopped(self.stop).await,
@@ -409,8 +408,8 @@ impl GracefulClose<'_> {
         }
     }
 
-    /// Returns whether to close the connection now: a stop was requested, and the connection is
-    /// quiet or `QUIET_MAX` has passed.
+    /// Tells whether to close the connection now because the node is stopping. The close is put off
+    /// until `is_quiet` reports no request in flight, but for at most `QUIET_MAX`.
     fn should_close(&mut self, is_quiet: impl FnOnce() -> bool) -> bool {
         // A dropped sender means that the node has stopped.
         if self.until.is_none() && (*self.stop.borrow() || self.stop.has_changed().is_err()) {
@@ -420,8 +419,8 @@ impl GracefulClose<'_> {
     }
 }
 
-/// Waits until other clients need the memory that is reserved for a partly read request. `since` is
-/// the time at which that memory was reserved. Never completes if `since` is `None`.
+/// Waits until other clients need the memory that this connection holds for a partly read request.
+/// `since` is when the memory was reserved. With `None`, nothing is held and the wait never ends.
 async fn frames_wanted_back(since: Option<Instant>, memory: &Memory) {
     match since {
         Some(since) => memory.wanted_back(since).await,
@@ -461,12 +460,12 @@ impl IdleTimer {
         Self { checks, quiet_checks: 0, sent: 0 }
     }
 
-    /// Records activity on the connection, which resets the count of idle checks.
+    /// Records activity on the connection, which restarts its idle timeout.
     fn is_active(&mut self) {
         self.quiet_checks = 0;
     }
 
-    /// Waits until neither side has sent anything for `connections.max.idle.ms`.
+    /// Waits until the connection has been idle in both directions for `connections.max.idle.ms`.
     async fn passed(&mut self, outbox: &TcpOutbox) {
         let Some(checks) = &mut self.checks else { return std::future::pending().await };
         loop {
@@ -510,8 +509,8 @@ impl Limits {
         &self.memory
     }
 
-    /// Returns a copy of these limits with its own connection counts and connection rates, for a
-    /// separate group of listeners. The other limits stay shared.
+    /// Returns limits for another group of listeners, whose connections and connection rates are
+    /// counted separately. All other limits stay shared with `self`.
     #[must_use]
     pub fn apart(&self, config: &BrokerConfig) -> Self {
         let per_ip = PerIp::new(self.per_ip.limits.lock().unwrap_or_else(PoisonError::into_inner).clone());
@@ -532,8 +531,8 @@ impl Limits {
         Self { per_ip: Arc::new(per_ip), ..self.apart(config) }
     }
 
-    /// Returns a copy of the limits for the HTTP listeners. It has a separate connection limit, so
-    /// that browsers do not use up the file descriptors of Kafka clients.
+    /// Returns a copy of the limits for the HTTP listeners. Their connections are counted
+    /// separately, so that browsers cannot use up the file descriptors that Kafka clients need.
     #[must_use]
     pub fn of_the_page(&self, config: &BrokerConfig) -> Self {
         Self {
@@ -581,8 +580,8 @@ impl Limits {
         self.rates.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a new connection against the per-IP limit of `host`, and returns a guard that holds
-    /// its place and `permit`. Returns `None` if the limit is reached.
+    /// Admits a connection from `host`, or returns `None` if that address is at its connection
+    /// limit. Dropping the returned guard releases both the per-address slot and `permit`.
     pub fn admit(&self, host: IpAddr, permit: OwnedSemaphorePermit) -> Option<Place> {
         let max = self.per_ip.max(host);
         let mut counts = self.per_ip.counts.lock().unwrap_or_else(PoisonError::into_inner);

@@ -20,8 +20,8 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Reads the web console's settings for the lag monitor and the proxied services from the
-    /// node's configuration. The error names the file, line and key.
+    /// Reads the web console's settings from the node's configuration. They cover lag monitoring,
+    /// and how to reach services such as Connect. The error names the file, line and key.
     pub(super) fn read(config: &BrokerConfig) -> Result<Self, String> {
         let mut keys = Keys::of_node(&config.settings);
         for key in lag::Settings::KEYS.iter().copied().chain(Parts::keys()) {
@@ -32,8 +32,8 @@ impl Settings {
         Ok(Self { lag: lag::Settings::read(&keys)?, parts: Parts::read(keys)? })
     }
 
-    /// Creates the node's console and its lag monitor. The monitor starts at once only if it has a
-    /// webhook.
+    /// Creates the node's web console and its consumer lag monitor. The monitor's start is deferred
+    /// unless it has a webhook to notify.
     pub(super) fn open(self, config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Arc<Console> {
         let security = driver.security.settings();
         Arc::new(Console {

@@ -48,9 +48,9 @@ const WRITTEN_EARLY: [&str; 6] = [
     "/kafka-acl-extended",
 ];
 
-/// Checks that a starting broker with `zookeeper.connect` uses its cluster's chroot and has a
-/// unique id. If its configuration has no id, returns the stored or newly assigned one. The error
-/// is a message for the user.
+/// Checks that a broker configured with `zookeeper.connect` may join its cluster: its chroot must
+/// match, and its id must be unique. If no id is configured, returns the id stored on disk or a
+/// newly assigned id. The error is a message for the user.
 pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i32>, String> {
     let known = stored(config, &["node.id", "broker.id"]).and_then(|number| number.parse().ok());
     let given = if connection.is_numbered { None } else { known };
@@ -121,8 +121,9 @@ enum IdentityCheck {
     },
 }
 
-/// Checks a broker's cluster id, chroot and broker id against the znodes, and generates a broker id
-/// if it has none.
+/// Checks that a broker may join the cluster at `zookeeper.connect`, by comparing its cluster id,
+/// chroot path and broker id with the znodes. `number` is the broker id, or `None` to have one
+/// generated.
 fn check_identity(
     znodes: &mut Znodes,
     config: &BrokerConfig,
@@ -204,8 +205,8 @@ fn endpoints(registered: &str) -> Vec<(String, u16)> {
     entries.filter_map(address).collect()
 }
 
-/// Tells whether a TCP connection to `host` and `port` succeeds. It distinguishes a running broker
-/// from one that has exited.
+/// Tells whether a TCP connection to `host` and `port` succeeds. This distinguishes a running
+/// broker from one that has exited.
 pub(super) fn is_listened_at(host: &str, port: u16) -> bool {
     use std::net::{TcpStream, ToSocketAddrs as _};
     let addresses = (host, port).to_socket_addrs().into_iter().flatten();
@@ -213,8 +214,8 @@ pub(super) fn is_listened_at(host: &str, port: u16) -> bool {
     connected.any(|connection| connection.is_ok())
 }
 
-/// Formats the storage of a new node that is configured as for ZooKeeper-based Kafka, so that the
-/// operator needs no `--cluster-id`. Does nothing for any other node.
+/// Formats a new node's storage automatically if the node has a ZooKeeper-style configuration, so
+/// that the operator needs no `--cluster-id`. Does nothing for any other node.
 pub fn prepare(config: &BrokerConfig) -> Result<(), String> {
     let is_new =
         !log_dirs(config).iter().any(|directory| Path::new(directory).join(META_PROPERTIES).exists());
@@ -251,7 +252,8 @@ const DECIDED_BY_CONTROLLERS: [(&str, &str); 3] = [
     ("delete.topic.enable", "true"),
 ];
 
-/// Warns periodically that the broker still waits for its controllers. It never returns.
+/// Logs a periodic warning that the broker is still waiting for its controllers. Runs until the
+/// future is dropped.
 pub async fn tell_of_waiting(config: &BrokerConfig) {
     let keys = ["zookeeper.connect", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
     let named =
@@ -266,7 +268,8 @@ pub async fn tell_of_waiting(config: &BrokerConfig) {
     }
 }
 
-/// Warns of the settings in a ZooKeeper-era broker file that have no effect.
+/// Warns about settings in a ZooKeeper-era broker's configuration file that have no effect, because
+/// the controller or the cluster-wide configuration decides them.
 pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
     let is_of_old = config.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER);
     if !is_of_old || config.process_roles.controller {
@@ -313,8 +316,8 @@ pub fn check_standalone(config: &BrokerConfig) -> Result<(), String> {
     })
 }
 
-/// Asks the other configured controllers whether their quorum has a leader. Returns the cluster id
-/// and `host:port` of the first controller that says so.
+/// Looks for a running cluster that this node can join. Returns the cluster id and `host:port` of
+/// the first other configured controller whose quorum has a leader.
 pub(super) fn running_cluster(config: &BrokerConfig) -> Option<(String, String)> {
     let mut listening =
         other_controllers(config).into_iter().filter(|(host, port)| is_listened_at(host, *port));
@@ -340,8 +343,8 @@ fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
     Ok(found.map_err(|reason| format!("zookeeper.connect: {reason}"))?.unwrap_or_default().0)
 }
 
-/// Asks the controllers at `servers` for their cluster's id, and whether it has a leader. It keeps
-/// trying while `waits` returns `true`, and returns `None` if it gives up.
+/// Asks the controllers at `servers` for the cluster id, and whether their quorum has a leader.
+/// Retries while `waits` returns `true`, and then gives up with `None`.
 fn describe(
     config: &BrokerConfig,
     servers: Vec<(Str, u16)>,

@@ -21,8 +21,8 @@ const CONFIRMATION: Duration = Duration::from_secs(3);
 #[doc(hidden)]
 pub const REMOVED_FILE: &str = "ottla-removed-v1";
 
-/// Returns a default controller listener for a controller that has none configured. It has the host
-/// of the inter-broker listener in `among`, and another port. The default is plaintext, so the
+/// Derives a listener for a controller that has none configured. It copies the inter-broker
+/// listener, found in `among`, with a different port. Only a plaintext listener is derived, so the
 /// result is `None` if the inter-broker listener has TLS or SASL.
 #[doc(hidden)]
 pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Listener> {
@@ -39,8 +39,9 @@ pub fn implied_listener(config: &BrokerConfig, among: &[Listener]) -> Option<Lis
     is_implied.then(|| Listener { name: name.clone(), port, ..beside.clone() })
 }
 
-/// Advertises a default controller listener if the settings configure none, and returns the
-/// listener to bind. Returns `None` if no such default applies.
+/// Supplies a default controller listener for a controller that has none configured. Sets it as
+/// advertised in `config`, and returns it for the caller to bind. Returns `None` if no default
+/// applies, as when the inter-broker listener uses TLS or SASL.
 pub(super) fn advertise_implied_listener(config: &mut BrokerConfig) -> Option<Listener> {
     let implied = implied_listener(config, &config.listeners)?;
     if let Some(listener) = implied_listener(config, &config.advertised_listeners) {

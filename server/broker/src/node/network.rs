@@ -61,9 +61,9 @@ impl Network {
         }
     }
 
-    /// Starts serving the broker listeners. `bound` holds the sockets bound for the node's
-    /// configuration file. A socket whose listener the dynamic configuration has changed or removed
-    /// is closed without accepting a connection.
+    /// Starts accepting connections on the broker's listeners. `bound` holds the sockets already
+    /// bound from the static configuration. If the dynamic configuration changes or removes a
+    /// listener, its old socket is closed unused.
     pub async fn start(&mut self, bound: Vec<KafkaListener>) {
         self.read_settings().await;
         let config = Arc::clone(self.driver.config());
@@ -88,8 +88,8 @@ impl Network {
         self.open.iter().filter_map(|open| open.address.clone())
     }
 
-    /// Applies dynamic changes to listeners and connection limits until `stop` is true, and then
-    /// closes the listeners and their connections.
+    /// Keeps the broker's listeners and connection limits in step with its dynamic configuration.
+    /// Once `stop` is true, closes the listeners and their connections.
     pub async fn follow(mut self, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             () = self.apply_changes() => {}
@@ -125,8 +125,8 @@ impl Network {
         }
     }
 
-    /// Reads the dynamic network settings from the metadata. Notes which listeners should be open,
-    /// and applies the connection limits.
+    /// Picks up changes to the dynamic network settings in the cluster metadata. Connection limits
+    /// apply at once. The wanted listeners are only recorded, not yet opened or closed.
     async fn read_settings(&mut self) {
         let at_start = self.driver.config();
         let limits_before = self.settings.limits(at_start);
@@ -159,9 +159,9 @@ impl Network {
         }
     }
 
-    /// Reopens each closed listener at its newly configured address, if it has one. If that cannot
-    /// be bound, the old address is used again, since the listener may be the only way to correct
-    /// the setting.
+    /// Reopens the `closed` listeners that are still configured, each at its new address. If that
+    /// cannot be bound, the old address is used again, since the listener may be the only way to
+    /// correct the setting.
     async fn replace(&mut self, closed: Vec<Listener>) {
         for old in closed {
             tracing::info!(target: "kafka.server", "the listener {}://{}:{} is closed", old.name, old.host, old.port);

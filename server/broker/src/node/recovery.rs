@@ -174,7 +174,9 @@ impl Recovery<'_> {
         Ok(plan)
     }
 
-    /// Plans a recovery that makes this node the quorum's only voter, if that is needed.
+    /// Plans a recovery that makes this node the quorum's only voter, if that is needed, as when
+    /// other voters are lost. `marker` is the key of the object that records who owns the remote
+    /// store.
     fn plan_sole_voter(
         &mut self,
         store: &mut FileStore,
@@ -221,8 +223,8 @@ impl Recovery<'_> {
         Ok(plan)
     }
 
-    /// Plans how a node without metadata rejoins its running cluster, giving up its former
-    /// replicas.
+    /// Plans the recovery of a node whose disk was replaced, so that it has no metadata. The node
+    /// rejoins its running cluster, and its former replicas are treated as lost.
     fn plan_new_disk(&mut self, survey: &Survey<'_>) -> Result<Plan, String> {
         let (cluster_id, address) = joining::running_cluster(self.config).ok_or(
             "this node has no metadata, and its other controllers have no leader. Start them, or recover one of them. \
@@ -297,8 +299,9 @@ impl Recovery<'_> {
     }
 }
 
-/// Replays a log directory's journal into its logs, and syncs them. A recovery plan needs this,
-/// since it depends on where the logs end. The journal stays until the node's next start.
+/// Restores the appends in a log directory's write-ahead journal to their logs, and syncs them.
+/// `ottla recover` needs this to know where the logs really end. The journal is kept until the
+/// node's next start.
 fn replay_journal(log_dir: &str) -> Result<(), String> {
     let mut store = FileStore::default();
     let replayed = journal::replay(&mut store, log_dir).map_err(|error| format!("{log_dir}: {error}"))?;

@@ -52,7 +52,8 @@ impl Session {
         Err(last)
     }
 
-    /// Opens a session with one ZooKeeper server, and logs in if the dialer has fixed credentials.
+    /// Opens a session with one ZooKeeper server. If `dialer` has a configured user name and
+    /// password, authenticates with the `digest` scheme.
     fn connect_to((host, port): (&str, u16), dialer: &Dialer) -> io::Result<Self> {
         let host = if host.is_empty() { "localhost" } else { host };
         let target = Target { host: host.into(), port };
@@ -130,6 +131,7 @@ impl Session {
         Ok(())
     }
 
+    /// Asks ZooKeeper for the names of the children of the znode at `path`.
     fn children(&mut self, path: &str) -> io::Result<Vec<String>> {
         let (error, body) = self.ask(GET_CHILDREN, |frame| {
             put_sized(frame, path.as_bytes());

@@ -25,8 +25,8 @@ pub(super) struct Directory {
 
 impl Directory {
     /// Creates a remote store that keeps its objects as files below `root`. `is_in_use` says that
-    /// the cluster has already uploaded segments. In that case a missing `root` must not be
-    /// created.
+    /// the cluster has already uploaded segments. A missing `root` then means that the store is
+    /// unavailable rather than empty, so it is not created.
     pub(super) fn new(root: PathBuf, is_in_use: bool) -> Self {
         Self { root, is_in_use, folders: RwLock::default() }
     }

@@ -42,13 +42,14 @@ impl Layout {
         format!("{}ottla-check", self.prefix())
     }
 
-    /// Returns the configured prefix of all object keys. It is empty unless the layout is that of
-    /// Aiven's plugin.
+    /// Returns the prefix of all object keys in tiered storage. Only the layout compatible with
+    /// Aiven's tiered storage plugin has one, so it is otherwise empty.
     pub(super) fn prefix(&self) -> &str {
         if let Self::Aiven { prefix, .. } = self { prefix } else { "" }
     }
 
-    /// Returns the common start of the keys of a segment's objects, without a suffix.
+    /// Returns the prefix shared by the object store keys of a remote segment's log and index
+    /// files.
     pub(super) fn stem(&self, segment: &RemoteSegment) -> Result<String, StoreFailure> {
         let (topic, topic_id, partition) =
             (&segment.topic, segment.partition.topic_id, segment.partition.partition);
@@ -155,9 +156,9 @@ impl Layout {
         Ok((format!("{stem}{INDEXES}"), Some(range)))
     }
 
-    /// Reads a remote segment's upload time and metadata from its manifest, whose object key begins
-    /// with `stem`. The time is 0 if unknown. Returns `None` if a broker could not use the segment,
-    /// for example because the manifest's metadata is invalid or does not match its key.
+    /// Reads a remote segment's manifest, and returns the upload time (0 if unknown) and the
+    /// segment's metadata. `stem` is the prefix of the segment's object keys. Returns `None` if the
+    /// segment is unusable, for example because its metadata is invalid or does not match `stem`.
     pub(super) fn segment(
         &self,
         objects: &dyn Objects,

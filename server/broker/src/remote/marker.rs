@@ -28,15 +28,16 @@ pub(super) struct Marker {
 }
 
 impl Marker {
-    /// Returns how long to observe this ownership marker before assuming that the store's owner has
-    /// stopped. A running owner would replace the marker's token within that time.
+    /// Returns how long the remote store's ownership marker must stay unchanged before its owner is
+    /// assumed to have stopped. A running owner rewrites the marker periodically.
     pub(super) fn watch(&self) -> Duration {
         self.period.clamp(PERIOD_MIN, PERIOD_MAX) * 5 / 2
     }
 }
 
 impl SegmentStore {
-    /// Returns the object key of a cluster's ownership marker.
+    /// Returns the key of the object that records which copy of the cluster `cluster_id` owns the
+    /// remote store.
     pub(super) fn marker_key(&self, cluster_id: &str) -> String {
         let mut key = format!("{}{PREFIX}", self.layout.prefix());
         for byte in cluster_id.bytes() {
@@ -48,9 +49,9 @@ impl SegmentStore {
         key
     }
 
-    /// Reads the marker object that says which cluster owns the remote store, or returns `None` if
-    /// it is missing. A marker that is damaged or in a newer format is returned with a zero
-    /// ownership token.
+    /// Reads the object that says which cluster owns the remote store, or returns `None` if it is
+    /// missing. A damaged marker, or one in a newer format, is no error: it is returned with its
+    /// store id and owner's token set to zero.
     pub(super) fn read_marker(&self, key: &str) -> Result<Option<Marker>, StoreFailure> {
         let Some((bytes, tag)) = self.objects.get_tagged(key)? else { return Ok(None) };
         let fields = serde_json::from_slice::<Value>(&bytes).ok().filter(|fields| fields["version"] == 1);
@@ -60,9 +61,8 @@ impl SegmentStore {
         Ok(Some(Marker { store: id("store"), token: id("token"), period, tag: Some(tag) }))
     }
 
-    /// Writes the marker object that names the remote store's owner, provided that the stored
-    /// object still has the ETag in `marker`. Returns `false` if another node has written it
-    /// meanwhile.
+    /// Writes the object that records who owns the remote store, as a compare-and-swap on the ETag
+    /// in `marker`. Returns `false` if another node has written the object meanwhile.
     pub(super) fn write_marker(&self, key: &str, marker: &Marker) -> Result<bool, StoreFailure> {
         let fields = json!({
             "version": 1,

@@ -28,15 +28,15 @@ const POLL: Duration = Duration::from_millis(50);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const ADVICE: &str = "This broker reads the store, but writes and deletes nothing: see docs/recovery.md";
 
-/// The remote store's interface to its node, for reading metadata, committing ownership tokens and
-/// reporting problems.
+/// The node's services for checking that this cluster owns the remote store. They read the cluster
+/// metadata, record in it the token that identifies the store's owner, and report problems.
 pub(crate) trait Cluster: Send + Sync {
     /// Returns the latest cluster metadata, or `None` while the broker is fenced, since its
     /// metadata may be old.
     fn metadata(&self) -> Option<Arc<Published>>;
-    /// Asks the controller to commit a new token for the ownership of the remote store to the
-    /// metadata. The token travels in the AlterPartitionReassignments `request`. Does not wait for
-    /// the response.
+    /// Asks the controller to record a new ownership token, the random id that ties the remote
+    /// store to this cluster. `request` only serves as the token's carrier, and reassigns no
+    /// partitions. Does not wait for the response.
     fn ask_controller(&self, request: AlterPartitionReassignmentsRequest);
     /// Reports the current problem with the remote store, or `None` if there is none.
     fn report(&self, problem: Option<String>);
@@ -74,14 +74,15 @@ pub(super) struct Watcher {
 }
 
 impl Ownership {
-    /// Creates the tracker of whether this cluster owns the remote store. It keeps a restored
-    /// backup from changing the original cluster's objects.
+    /// Creates the tracker of whether this cluster owns the object store used for tiered storage.
+    /// Ownership keeps a cluster restored from a backup from changing the original cluster's
+    /// objects.
     pub(super) fn new(cluster: Weak<dyn Cluster>) -> Self {
         Self { cluster, standing: Mutex::default(), changed: Condvar::new() }
     }
 
-    /// Fails unless this cluster owns the remote store. After a start it blocks, for a limited
-    /// time, until that is decided.
+    /// Checks that this cluster owns the tiered storage object store, and so may write to it. While
+    /// ownership is still undecided after startup, blocks for a limited time.
     pub(super) fn permit_write(&self) -> Result<(), StoreFailure> {
         let standing = self.standing.lock().unwrap_or_else(PoisonError::into_inner);
         let waited =
@@ -130,9 +131,9 @@ impl Ownership {
         Err(StoreFailure::Unavailable(reason))
     }
 
-    /// Waits up to `METADATA_DELAY` for `token` to appear in this cluster's metadata, and returns
-    /// whether it did. The token comes from the remote store's ownership marker. If it does not
-    /// appear, another cluster probably owns the store.
+    /// Checks whether this cluster issued `token`, the id found in the remote store's ownership
+    /// marker object. Waits up to `METADATA_DELAY` for the token to appear in the cluster metadata.
+    /// `false` means that another cluster probably owns the store.
     fn wait_for_token(&self, token: Uuid) -> bool {
         let began = Instant::now();
         while self.metadata().is_none_or(|now| !StoreTokens::of(&now.image).tokens.contains(&token)) {
@@ -171,8 +172,9 @@ impl Ownership {
 }
 
 impl Watcher {
-    /// Creates the watcher that checks which cluster owns the remote store. It renews the store's
-    /// ownership token every `period`.
+    /// Creates the watcher that stops a restored backup from changing the original cluster's tiered
+    /// storage. The owning cluster identifies itself by writing a new random token to the store
+    /// every `period`.
     pub(super) fn new(
         store: Arc<SegmentStore>,
         ownership: Arc<Ownership>,
@@ -214,8 +216,9 @@ impl Watcher {
         }
     }
 
-    /// Checks the marker object that says which cluster owns the remote store, and replaces its
-    /// random token if that is due. Returns whether it has written the marker.
+    /// Checks that this cluster owns the remote store, by the token in the store's marker object.
+    /// Replaces the token when due, so that a cluster restored from a backup cannot pass as the
+    /// owner. Returns whether the marker was written.
     fn poll_marker(&mut self, published: &Published) -> Result<bool, StoreFailure> {
         let before = self.seen.take();
         let marker = self.store.read_marker(&self.store.marker_key(&published.image.cluster_id))?;

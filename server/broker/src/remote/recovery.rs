@@ -20,7 +20,8 @@ const ABANDONED: &str = ".ottla-abandoned-v1";
 const READERS: usize = 16;
 const MANIFESTS_PER_LINE: usize = 5_000;
 
-/// The ownership markers, segments and unusable manifests found in a remote store.
+/// The result of scanning tiered storage for recovery. It lists the readable segments, the
+/// manifests of unreadable segments, and the marker objects that say which clusters use the store.
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     /// The keys of the clusters' markers.
@@ -31,15 +32,16 @@ pub(crate) struct Inventory {
     pub unreadable: Vec<String>,
 }
 
-/// Tells whether the node's remote store holds the ownership marker of this cluster. Also returns
-/// true if the marker cannot be read, as during an outage.
+/// Tells whether this cluster may have used the node's tiered storage, judging by the marker object
+/// with which a cluster claims it. An unreadable marker, as during an outage, counts as present.
 pub fn has_marker(config: &BrokerConfig, cluster_id: &str) -> Result<bool, String> {
     Ok(RemoteStore::open(config)?
         .is_some_and(|store| store.segments.read_marker(&store.marker_key(cluster_id)) != Ok(None)))
 }
 
 impl RemoteStore {
-    /// Returns the object key of a cluster's ownership marker.
+    /// Returns the key of the marker object with which a cluster claims the tiered storage as its
+    /// own.
     pub(crate) fn marker_key(&self, cluster_id: &str) -> String {
         self.segments.marker_key(cluster_id)
     }
@@ -50,8 +52,8 @@ impl RemoteStore {
     }
 
     /// Tells whether the remote store belongs to the cluster that `image` describes, so that this
-    /// node may write to it. The ownership token in the object at `key` must be known to `image`,
-    /// or equal `taken`, the token of an earlier recovery.
+    /// node may write to it. The object at `key` identifies the owner by a UUID. That UUID must be
+    /// recorded in `image`, or equal `taken`, which an earlier recovery wrote.
     pub(crate) fn is_owned(
         &self,
         key: &str,
@@ -68,9 +70,10 @@ impl RemoteStore {
         })
     }
 
-    /// Takes ownership of the remote store by writing `token` into the ownership markers at `keys`.
-    /// It first polls the markers for as long as a starting cluster would, and announces that wait
-    /// through `say`. Fails if they change, since their owner is then still running.
+    /// Claims the remote store for this cluster by writing `token` into the objects at `keys`,
+    /// which name its owner. First watches those objects for as long as a starting cluster would,
+    /// and fails if they change, since their owner is then still running. `say` tells the user of
+    /// the wait.
     pub(crate) fn take(&self, keys: &[String], token: Uuid, say: &dyn Fn(&str)) -> Result<(), StoreFailure> {
         let read = || keys.iter().map(|key| self.segments.read_marker(key)).collect::<Result<Vec<_>, _>>();
         let in_use = || {
@@ -98,8 +101,8 @@ impl RemoteStore {
         Ok(())
     }
 
-    /// Lists the store's ownership markers and its complete segments that are not abandoned,
-    /// reporting progress through `say`.
+    /// Lists the remote store's complete segments, and the objects that say which cluster owns it.
+    /// Skips segments that an earlier recovery marked as abandoned. Progress messages go to `say`.
     pub(crate) fn inventory(&self, say: &(dyn Fn(&str) + Sync)) -> Result<Inventory, StoreFailure> {
         let (objects, layout) = (&*self.segments.objects, &self.segments.layout);
         let prefix = layout.prefix();
@@ -147,7 +150,8 @@ impl RemoteStore {
         Ok(inventory)
     }
 
-    /// Marks a segment as abandoned so that later inventories skip it, without deleting its data.
+    /// Marks a remote segment as obsolete, because the cluster has reused its offsets for other
+    /// records. Later recovery scans of the store skip the segment, but its data is not deleted.
     pub(crate) fn abandon(&self, segment: &RemoteSegment) -> Result<(), StoreFailure> {
         let key = format!("{}{ABANDONED}", self.segments.layout.stem(segment)?);
         let reason = "The cluster has used this segment's offsets for other records.\n";

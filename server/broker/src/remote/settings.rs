@@ -30,8 +30,8 @@ const HONOURED: &str = "chunk.size dir key.prefix storage.backend.class storage.
     storage.aws.secret.access.key storage.aws.session.token storage.s3.bucket.name storage.s3.endpoint.url \
     storage.s3.region storage.s3.path.style.access.enabled storage.s3.api.call.attempt.timeout";
 
-/// Opens the configured store. Returns it, its layout, and a prefix for error messages that names
-/// its configuration key.
+/// Opens the object store for tiered storage. Also returns how segments are named and formatted
+/// there, and a prefix for error messages that names the store's configuration key.
 pub(super) fn open(
     config: &BrokerConfig,
     runtime: Handle,

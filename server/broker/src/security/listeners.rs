@@ -108,8 +108,8 @@ impl SecuritySettings {
         self.listeners.get(listener).unwrap_or(&OPEN)
     }
 
-    /// Returns the security settings that HTTP and ZooKeeper clients log in with, which are those
-    /// of one of the Kafka listeners. Returns `None` if no login is required.
+    /// Returns the security settings with which HTTP and ZooKeeper clients must log in, or `None`
+    /// if no login is required. The settings are borrowed from one of the Kafka listeners.
     pub fn locked_front(&self) -> Option<&ListenerSecurity> {
         self.is_locked.then(|| self.of(&self.front))
     }
@@ -133,7 +133,9 @@ impl SecuritySettings {
         best.or(names.clone().next()).cloned().unwrap_or_default()
     }
 
-    /// Builds a listener's SASL authenticator, reusing the JWKS key sets that are already loaded.
+    /// Builds a listener's `Realm`, which verifies SASL logins, from the configuration in `keys`.
+    /// OAuth signing keys (JWKS) are reused if `self` or the previous settings, `before`, have
+    /// loaded them.
     fn realm(&mut self, keys: &Keys, listener: &str, before: &Self) -> Result<Arc<Realm>, String> {
         let file = jaas_file()?;
         let section = file.of_listener(listener);
@@ -168,12 +170,14 @@ pub fn add_plain_users(users: Vec<(String, String)>) {
     _ = PLAIN_USERS.set(users);
 }
 
-/// Returns the TLS and login with which a broker connects to other brokers.
+/// Builds the dialer for connections to other brokers, with the inter-broker listener's TLS and
+/// SASL settings.
 pub fn to_brokers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> {
     dialer(config, keys, &config.inter_broker_listener_name, "sasl.mechanism.inter.broker.protocol")
 }
 
-/// Returns the TLS and login with which a node connects to the first controller listener.
+/// Builds the TLS and SASL client settings with which this node connects to controllers, on the
+/// first listener in `controller.listener.names`.
 pub fn to_controllers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> {
     let listener = config.controller_listener_names.first().map_or("", String::as_str);
     dialer(config, keys, listener, "sasl.mechanism.controller.protocol")

@@ -42,13 +42,14 @@ pub struct Security {
     hashing: Arc<Semaphore>,
 }
 
-/// The inputs from which the node's security configuration is loaded, for detecting changes. They
-/// are the settings, and the length and modification time of each file that those name.
+/// A fingerprint for detecting changes in the node's security configuration. It holds the settings,
+/// and the size and modification time of each file that they name, such as a key store.
 #[derive(Debug, PartialEq)]
 struct Sources(Keys, Vec<Option<(u64, SystemTime)>>);
 
 impl Security {
-    /// Reads TLS and SASL from the node's configuration. The error is a message for the user.
+    /// Builds the node's TLS and SASL setup from its configuration. The error is a message for the
+    /// user.
     pub fn open(config: Arc<BrokerConfig>) -> Result<Arc<Self>, String> {
         let sources = Sources::of(&config);
         Ok(Arc::new(Self {
@@ -72,7 +73,7 @@ impl Security {
         Arc::clone(&self.settings.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns the current security settings; an alias of `settings`.
+    /// Returns the listeners' current TLS and SASL settings.
     #[doc(hidden)]
     pub fn doors(&self) -> Arc<SecuritySettings> {
         self.settings()
@@ -102,14 +103,14 @@ impl Security {
         Ok(())
     }
 
-    /// Stops reloading the key and trust stores of a closed listener. Its protocol stays known, so
-    /// a connection that was just accepted still has to log in.
+    /// Stops reloading the TLS stores of a listener that was closed. Its security protocol is
+    /// remembered, so that a connection accepted just before the close cannot skip the login.
     pub(crate) fn remove_listener(&self, name: &str) {
         let mut listening = self.listening.write().unwrap_or_else(PoisonError::into_inner);
         Arc::make_mut(&mut listening).listeners.retain(|open| open.name != name);
     }
 
-    /// Stores the newest metadata, with its users, ACLs and settings.
+    /// Replaces the cluster metadata in which security checks look up users, ACLs and settings.
     pub(crate) fn publish(&self, published: &Arc<Published>) {
         *self.published.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(published);
     }
@@ -192,8 +193,9 @@ impl Security {
 }
 
 impl Sources {
-    /// Captures the node's settings, and the size and modification time of its key store, trust
-    /// store and JAAS files.
+    /// Takes a fingerprint of the node's security configuration, to detect later changes. It
+    /// consists of the settings, and the size and modification time of the key store, trust store
+    /// and JAAS files.
     fn of(config: &BrokerConfig) -> Self {
         let keys = Keys::of_node(&config.settings);
         let stores =

@@ -27,7 +27,8 @@ struct Table {
     next: u64,
 }
 
-/// One connection that has not logged in yet. It is counted until `leave` or its drop.
+/// A guard that counts a connection as not yet authenticated, until the guard is dropped or `leave`
+/// is called.
 #[derive(Debug)]
 pub struct PendingLogin {
     table: Arc<Mutex<Table>>,
@@ -54,8 +55,8 @@ impl PendingLogins {
 }
 
 impl Table {
-    /// Evicts the oldest pending connection of the host that has the most. Returns `None` if there
-    /// is none.
+    /// Makes room by evicting a connection that has not logged in yet: the oldest from the host
+    /// with the most such connections. Returns `None` if there is nothing to evict.
     fn evict_one(&mut self) -> Option<()> {
         let oldest =
             self.by_host.iter().filter_map(|(host, all)| Some((all.len(), *all.keys().next()?, *host)));
@@ -78,7 +79,8 @@ impl Table {
 }
 
 impl PendingLogin {
-    /// Completes when the login has timed out, or a newer connection has displaced this one.
+    /// Waits until this unauthenticated connection must be closed, because its login has timed out
+    /// or a newer connection has taken its slot.
     pub async fn dismissed(&self) {
         let _ = timeout_at(self.until, self.displaced.notified()).await;
     }
@@ -95,6 +97,7 @@ impl Drop for PendingLogin {
     }
 }
 
+/// Locks the table of connections that have yet to log in, ignoring poisoning.
 fn lock(table: &Mutex<Table>) -> MutexGuard<'_, Table> {
     table.lock().unwrap_or_else(PoisonError::into_inner)
 }

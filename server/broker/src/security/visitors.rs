@@ -31,7 +31,8 @@ pub(crate) enum UnverifiedCredentials {
     Token(String),
 }
 
-/// An admitted HTTP or ZooKeeper client, whose permissions can be checked.
+/// An HTTP or ZooKeeper client that the broker has accepted, with the user and address against
+/// which ACLs are checked.
 #[derive(Clone, Debug)]
 pub(crate) struct AdmittedClient {
     security: Arc<Security>,
@@ -78,8 +79,8 @@ impl Security {
         if self.config.process_roles.broker { self.settings().front.clone() } else { String::new() }
     }
 
-    /// Checks a password or a token. On failure it returns `None`, after the delay for failed
-    /// logins.
+    /// Authenticates an HTTP or ZooKeeper client by its password or token. On failure, waits for
+    /// `connection.failed.authentication.delay.ms` and returns `None`.
     pub(crate) async fn log_in(
         self: &Arc<Self>,
         host: IpAddr,
@@ -115,9 +116,9 @@ impl Security {
         checked.await.ok().flatten()
     }
 
-    /// Authenticates an HTTP or ZooKeeper client's token or password, using the SASL settings of
-    /// the Kafka listener that governs such clients. Returns `None` if the credentials are
-    /// rejected, or if a required client certificate is missing.
+    /// Authenticates an HTTP or ZooKeeper client by its token or password. Such clients share the
+    /// SASL settings of one Kafka listener. Returns `None` if the credentials are rejected, or if
+    /// that listener requires a client certificate and there is none.
     fn check(&self, has_certificate: bool, claim: UnverifiedCredentials) -> Option<(User, Credentials)> {
         let settings = self.settings();
         let realm = settings
@@ -162,15 +163,15 @@ impl AdmittedClient {
         self.ask(|access| access.is_unlimited())
     }
 
-    /// Tells whether the client has Describe on the cluster, and so may see all topics and groups,
-    /// as DescribeLogDirs and ListGroups would show them.
+    /// Tells whether the client has Describe permission on the cluster. That lets it see all topics
+    /// and groups, as it could through DescribeLogDirs and ListGroups.
     pub fn may_watch(&self) -> bool {
         self.ask(|access| access.allows(Operation::Describe, Resource::Cluster))
     }
 
-    /// Waits until the client's login ends or `holds` returns `false`. A login ends when its token
-    /// expires. It also ends if its credentials are rejected when they are checked again after
-    /// `connections.max.reauth.ms`.
+    /// Waits until the client loses access: either the caller's check `holds` returns false, or the
+    /// login ends. A login ends when its token expires, or when reauthentication after
+    /// `connections.max.reauth.ms` fails.
     pub async fn lapsed(mut self, holds: fn(&Self) -> bool) {
         while holds(&self) {
             let due = self.checked_again_at().or(self.user.expires);
@@ -192,8 +193,8 @@ impl AdmittedClient {
         }
     }
 
-    /// Returns when the credentials must be checked again, or `None` if the login has no time
-    /// limit.
+    /// Returns when the client's credentials must be checked again, or `None` if the login has no
+    /// time limit.
     fn checked_again_at(&self) -> Option<Timestamp> {
         let (doors, checked_at) = (self.security.doors(), self.login.as_ref()?.checked_at);
         let realm = doors.of(&doors.front).realm.as_ref()?;
@@ -201,9 +202,9 @@ impl AdmittedClient {
         Some(checked_at.saturating_add(lifetime_ms.max(RECHECK_MS_MIN)))
     }
 
-    /// Tells whether the ACLs allow tunnelling this client to other brokers. Those would see this
-    /// node's address instead of the client's. So either no ACL may name a host, or the client must
-    /// have all permissions.
+    /// Tells whether this node may relay the client's connections to other brokers. Relaying hides
+    /// the client's IP address, and so would bypass host-based ACLs. It is allowed only if no ACL
+    /// names a host, or the client has all permissions.
     pub fn may_tunnel(&self) -> bool {
         self.ask(|access| access.is_unlimited() || access.image.acls.values().all(|acl| acl.host == WILDCARD))
     }
@@ -213,16 +214,16 @@ impl AdmittedClient {
         self.security.settings().locked_front().is_some()
     }
 
-    /// Tells whether this node may relay the client's Kafka connections to other brokers. It may
-    /// not if they require a client certificate.
+    /// Tells whether this node may relay the HTTP client's Kafka connections to other brokers.
+    /// Relaying is unavailable if the brokers' listener requires a client certificate.
     pub fn has_tunnels(&self) -> bool {
         let settings = self.security.settings();
         self.may_tunnel() && !settings.of(&settings.front).needs_certificate()
     }
 
-    /// Returns the address and dialer for connecting to the broker `node` with this client's
-    /// credentials. Returns `None` if the client cannot use tunnels or the broker's address is
-    /// unknown.
+    /// Returns the address and dialer for relaying this client's Kafka connection to the broker
+    /// `node`, with the client's credentials. Returns `None` if brokers require a client
+    /// certificate, or the address is unknown.
     pub fn tunnel(&self, node: i32) -> Option<(Target, Dialer)> {
         let (settings, published) = (self.security.settings(), self.security.published());
         if !self.has_tunnels() {

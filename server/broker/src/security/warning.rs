@@ -6,7 +6,8 @@ use ottla_node::config::BrokerConfig;
 
 use super::listeners::SecuritySettings;
 
-/// A port that the node listens on, as checked for the warning about unprotected ports.
+/// A port that the node listens on, with its name and whether it uses TLS. It is used to warn about
+/// unprotected ports.
 pub struct Port {
     /// A listener's name, or the key that has opened the port.
     pub name: String,
@@ -14,8 +15,8 @@ pub struct Port {
     pub has_tls: bool,
 }
 
-/// Returns a warning that lists the unprotected ports and the settings that secure them, or `None`
-/// if there are none.
+/// Builds a warning about the ports that other machines can reach without encryption or
+/// authentication, with the settings that would secure them. Returns `None` if no port is exposed.
 pub fn of(config: &BrokerConfig, settings: &SecuritySettings, ports: &[Port]) -> Option<String> {
     let (mut faults, mut lines) = (Vec::new(), Vec::new());
     for Port { name, address, has_tls } in ports.iter().filter(|port| !port.address.ip().is_loopback()) {

@@ -14,15 +14,16 @@ pub struct Calls {
     observer: Arc<Observer>,
 }
 
-/// A handle on the watchdog thread that detects hung file operations by reading their counters. The
-/// thread parks while no disk is in use.
+/// A handle on the watchdog thread that detects hung file operations. The thread parks while no
+/// disk is in use.
 #[derive(Debug)]
 pub(crate) struct Observer {
     pub thread: Thread,
     pub is_parked: AtomicBool,
 }
 
-/// The numbers of file operations begun and ended on one disk.
+/// The numbers of file operations begun and finished on one disk, which the watchdog reads to
+/// detect a hung disk.
 #[derive(Debug, Default)]
 struct Counters {
     begun: AtomicU64,
@@ -38,7 +39,8 @@ impl Calls {
         Self { disks: (0..disks).map(|_| Counters::default()).collect(), observer }
     }
 
-    /// Runs a file operation, recording its start and end so that the watchdog can detect a hang.
+    /// Runs a file operation on `disk`, recording its start and end so that the watchdog can detect
+    /// a hang.
     pub(super) fn count<T>(&self, disk: usize, operation: impl FnOnce() -> T) -> T {
         let Some(counters) = self.disks.get(disk) else { return operation() };
         counters.begun.fetch_add(1, SeqCst);
@@ -56,13 +58,15 @@ impl Calls {
         (ended, self.disks[disk].begun.load(SeqCst) > ended)
     }
 
-    /// Marks the current I/O operation on `disk` as stalled, until that operation finishes. `ended`
-    /// is the number of the disk's operations that finished before it.
+    /// Marks `disk` as stalled until its next I/O operation completes. `ended` is the disk's count
+    /// of completed operations when the stall was detected, so the mark lapses once that count
+    /// grows.
     pub(crate) fn mark_stalled(&self, disk: usize, ended: u64) {
         self.disks[disk].stalled_until.store(ended + 1, SeqCst);
     }
 
-    /// Returns the index of a disk on which an operation marked as stalled has not yet ended.
+    /// Returns the index of the first disk that is still stuck in a file operation reported as
+    /// stalled, if any.
     pub(crate) fn stalled_disk(&self) -> Option<usize> {
         self.disks.iter().position(|disk| disk.ended.load(SeqCst) < disk.stalled_until.load(SeqCst))
     }

@@ -43,8 +43,9 @@ pub(super) struct State {
     sliced: Range<u64>,
 }
 
-/// The state shared by all byte ranges of one file that were handed out for later reading. Its
-/// reference count shows whether any still exist.
+/// The state shared by a file's outstanding slices, which are byte ranges to be read later. It
+/// holds a descriptor for them if the file is removed, replaced or truncated. Its reference count
+/// shows whether any slice still exists.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
     /// The slices' own descriptor, once the file was removed, replaced or truncated.
@@ -54,14 +55,15 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    /// Keeps a descriptor of the file open, so that byte ranges already handed out stay readable.
-    /// Does nothing if one is already kept.
+    /// Holds the file open, so that readers can still use the byte ranges already handed out to
+    /// them. `kept` is the descriptor, with the permit that counts it against a limit. Does nothing
+    /// if a descriptor is already held.
     pub(super) fn keep(&self, kept: (Arc<FileDescriptor>, OwnedSemaphorePermit)) {
         self.kept.get_or_init(|| kept);
     }
 
-    /// Returns the descriptor, if any, that is kept open so that the byte ranges already handed to
-    /// readers stay readable.
+    /// Returns the descriptor through which pending reads still reach their bytes after the file
+    /// was removed, replaced or truncated. Returns `None` if none has been kept.
     pub(super) fn retained_descriptor(&self) -> Option<&Arc<FileDescriptor>> {
         self.kept.get().map(|(open, _)| open)
     }
@@ -89,8 +91,9 @@ pub(super) struct Inode {
     awaiting: Mutex<()>,
 }
 
-/// An open file descriptor. The descriptor cache holds at most one for each file. Other code holds
-/// it only for the duration of a call.
+/// An open descriptor of a file in the broker's log store. The descriptor cache keeps at most one
+/// for each file. Other code holds it only during a call, so that eviction from the cache closes
+/// it.
 #[derive(Debug)]
 pub(super) struct FileDescriptor {
     file: std::fs::File,
@@ -171,8 +174,9 @@ impl State {
         self.has_slices_out().then(|| self.sliced.clone())
     }
 
-    /// Records that a reader has taken a slice of the file, covering the byte range `bytes`.
-    /// Returns the handle that all slices of this file share.
+    /// Notes that the range `bytes` of the file has been handed out for later reading. Returns a
+    /// reference-counted handle for the reader to hold, by which the file knows that such ranges
+    /// are still in use.
     pub(super) fn slice(&mut self, bytes: &Range<u64>) -> Arc<Readers> {
         let others = self.live_slice_range().unwrap_or_else(|| bytes.clone());
         self.sliced = others.start.min(bytes.start)..others.end.max(bytes.end);
@@ -181,7 +185,8 @@ impl State {
 }
 
 impl FileDescriptor {
-    /// Wraps a descriptor on `inode`, and reads the file's length.
+    /// Wraps a newly opened file. Refreshes the length cached in `inode`, which the file's
+    /// descriptors share, unless an append or truncation is under way.
     pub(super) fn new(file: std::fs::File, inode: Arc<Inode>) -> io::Result<Self> {
         // An append or a truncation may be running on a descriptor that the cache has dropped. It
         // stores the new length itself, and a length read now could overwrite that with an old one.
@@ -285,9 +290,9 @@ impl FileDescriptor {
         Ok(())
     }
 
-    /// Takes the lock that serialises waits for this file's data to reach the disk. Both the
-    /// writeback thread and a sync must hold it. Otherwise the writeback thread could receive the
-    /// file's I/O error, and the sync would wrongly report success.
+    /// Takes the lock that must be held while waiting for this file's data to reach the disk. The
+    /// kernel reports a write error only once. Without the lock, the writeback thread could consume
+    /// the error, and a concurrent sync would wrongly succeed.
     pub(super) fn awaiting(&self) -> MutexGuard<'_, ()> {
         self.inode.awaiting.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -41,8 +41,9 @@ pub(super) struct FreshAppends {
 }
 
 impl FreshCache {
-    /// Caches a short append to a file that is being read, evicting the oldest appends beyond
-    /// `CACHE_BYTES`.
+    /// Keeps a small append in memory, so that readers at the end of the file need not read it
+    /// back. Does nothing unless the file is being read. The oldest appends are evicted once the
+    /// cache exceeds `CACHE_BYTES`.
     pub(super) fn add(&self, file: &Arc<Inner>, range: &Range<u64>, parts: &[IoSlice<'_>]) {
         let mut fresh = file.fresh_appends();
         if fresh.appends_left == 0 || range.end - range.start >= RANGE_BYTES_MAX {

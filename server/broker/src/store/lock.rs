@@ -27,17 +27,17 @@ impl DirectoryLocks {
         Self::for_node(config, take, || quorum::check_start(&mut FileStore::for_reading(), config))
     }
 
-    /// Locks all of a node's directories so that they can be formatted. A directory that has no
-    /// lock file yet is left untouched until the checks that precede formatting have passed.
+    /// Locks all of a node's storage directories for formatting. Missing lock files are created
+    /// only after the format's checks have passed, so that a refused format leaves nothing behind.
     #[doc(hidden)]
     pub fn for_format(config: &BrokerConfig, options: &FormatOptions) -> Result<Self, String> {
         let take = |directories: &[String]| Self::take(directories.iter().map(String::as_str));
         Self::for_node(config, take, || quorum::check_format(&mut FileStore::for_reading(), config, options))
     }
 
-    /// Locks a node's log directories by calling `take` with their paths. A directory without a
-    /// lock file may be the mount point of a missing disk. Such directories are locked last, and
-    /// only if the caller's validation `check` succeeds.
+    /// Locks all of a node's log directories, using `take` to acquire the locks. A directory
+    /// without a lock file may be the empty mount point of a missing disk, which must not be
+    /// written to. So `check` must succeed before any such directory is locked.
     fn for_node(
         config: &BrokerConfig,
         take: fn(&[String]) -> Result<Self, String>,

@@ -76,8 +76,8 @@ struct Shared {
     open: OpenFiles,
 }
 
-/// The store's state for one directory whose disk may stall independently. It shares no thread and
-/// no long-held lock with the others.
+/// The file store's open files, cache and background work for one directory. Directories share no
+/// thread and no long-held lock, so that one stalled disk does not block the others.
 #[derive(Debug, Default)]
 struct Disk {
     path: String,
@@ -98,15 +98,15 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
     /// Waits until all that was written below the directory is on the device.
     fn sync_tree(&self, path: &str) -> Result<(), StoreError>;
 
-    /// Returns the time spent appending to files through this store handle, or zero if the store
-    /// does not measure that time.
+    /// Returns the total time spent appending to files through this store handle, or zero if the
+    /// store does not measure it.
     #[doc(hidden)]
     fn appending(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Returns a clone of the store that counts its operations in the given `Calls`. The default
-    /// implementation counts nothing.
+    /// Returns a clone of the store that counts its file operations in `Calls`, so that a watchdog
+    /// can detect a hung disk. The default implementation counts nothing.
     #[doc(hidden)]
     fn counting(&self, _calls: Arc<Calls>) -> Self {
         self.clone()
@@ -130,8 +130,8 @@ impl FileStore {
         Self::with_cache(OpenFiles::new(DescriptorShares::for_process().files, true), paths)
     }
 
-    /// Creates a store that uses the descriptor cache `open`. Each of `paths` is treated as a
-    /// separate disk. Files outside them all share one further disk.
+    /// Creates a file store that caches its open file descriptors in `open`. Each directory in
+    /// `paths` is tracked as a separate disk, and all other files count as being on one extra disk.
     fn with_cache(open: OpenFiles, paths: &[String]) -> Self {
         let disks = paths.iter().map(|path| Disk { path: normalize_path(path), ..Disk::default() });
         Self::from_shared(Arc::new(Shared { disks: disks.chain([Disk::default()]).collect(), open }))
@@ -430,7 +430,7 @@ impl Durable for FileStore {
     }
 }
 
-/// Normalizes a path for the table of files: no doubled or trailing separators, and no `.`
+/// Normalises a path for use as a lookup key: no doubled or trailing separators, and no `.`
 /// components.
 fn normalize_path(path: &str) -> String {
     let mut normal = String::with_capacity(path.len());

@@ -65,9 +65,9 @@ impl OpenFiles {
             .map_err(|error| store_error(file.state().path.as_deref().unwrap_or_default(), "open", &error))
     }
 
-    /// Returns the file descriptor for sending a byte range of `file` to a client, reopening the
-    /// file if needed. Fails instead of waiting if the process has run out of descriptors. The
-    /// failure closes the client's connection, which frees one.
+    /// Returns the descriptor for sending a byte range of `file` to a client, reopening the file if
+    /// needed. If the process is out of descriptors, fails rather than waits: that closes the
+    /// client's connection, which frees a descriptor.
     pub(super) fn slice_descriptor(
         &self,
         file: &Arc<Inner>,
@@ -117,9 +117,9 @@ impl OpenFiles {
         }
     }
 
-    /// Makes the fetch responses that still refer to `file` read from the descriptor that `open`
-    /// returns. Returns the state that those readers share. Only a limited number of such
-    /// descriptors are kept. Beyond that, the reads fail, and their clients have to reconnect and
+    /// Keeps pending fetch responses readable when `file` is about to be removed or truncated, by
+    /// pointing them at the descriptor from `open`. Returns those readers' shared state. If too
+    /// many such descriptors are open, the reads fail instead, and the clients must reconnect and
     /// fetch again.
     fn redirect_slices(
         &self,
@@ -152,7 +152,8 @@ impl OpenFiles {
         self.retry_on_shortage(|| open.set_len(len)).map_err(|error| store_error(&path, "truncate", &error))
     }
 
-    /// Locks the queue of open files that the CLOCK eviction algorithm scans.
+    /// Locks the queue of open files from which the CLOCK (second-chance) algorithm picks one to
+    /// close.
     fn clock(&self) -> MutexGuard<'_, VecDeque<Weak<Inner>>> {
         self.clock.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -197,9 +198,10 @@ fn shrink_to(clock: &mut VecDeque<Weak<Inner>>, target: usize) {
     }
 }
 
-/// Copies a byte range of the file at `path` to the same positions of an unlinked sparse file. The
-/// copy briefly has a name that ends in `.deleted`. If a crash leaves it behind, both Kafka and
-/// Ottla remove it when they open the log.
+/// Saves a byte range of the file at `path`, so that readers can still use it after a truncation.
+/// The bytes keep their positions in a sparse file that is open but unlinked. If a crash leaves
+/// that file behind, its `.deleted` suffix makes both Kafka and Ottla remove it when they open the
+/// log.
 fn unlinked_copy(path: &str, bytes: &Range<u64>) -> io::Result<FileDescriptor> {
     let temporary = format!("{path}.truncated.deleted");
     let mut copy = fs::File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;

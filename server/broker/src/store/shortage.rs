@@ -42,7 +42,8 @@ impl DescriptorShares {
     }
 }
 
-/// Tells whether an error is transient and not the disk's fault, so that a retry may succeed.
+/// Tells whether an I/O error is transient and not the disk's fault, such as a shortage of file
+/// descriptors or memory. A retry may then succeed.
 pub(super) fn is_shortage(error: &io::Error) -> bool {
     const PASSING: [Errno; 6] =
         [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOBUFS, Errno::AGAIN, Errno::INTR];

@@ -11,9 +11,9 @@ use super::Shared;
 use super::file::{File, FileDescriptor, Readers};
 use crate::system;
 
-/// A byte range of a file. It takes a descriptor from the store's cache only while it is read, so
-/// queued responses hold none. The store keeps the bytes readable if the file is truncated,
-/// replaced or removed.
+/// A reference to a byte range of a file, to be sent in a response. It uses a file descriptor only
+/// while it is being read, so queued responses do not exhaust descriptors. The store keeps the
+/// bytes readable even if the file is truncated, replaced or removed.
 #[derive(Clone)]
 pub struct Slice {
     store: Arc<Shared>,
@@ -27,6 +27,7 @@ pub struct Slice {
 }
 
 impl Slice {
+    /// Creates a handle to a byte range of a log file, to be read or sent later.
     pub(super) fn new(store: Arc<Shared>, file: File, range: Range<u64>) -> Self {
         let readers = file.0.state().slice(&range);
         let cached = file.0.fresh_appends().get(&range);
@@ -71,7 +72,8 @@ impl Slice {
         self.cached = None;
     }
 
-    /// Tells whether the first byte is in the page cache. Returns `true` if that is unknown.
+    /// Estimates whether this file slice can be read without waiting for the disk, by whether its
+    /// first byte is in the page cache. Returns `true` if that is unknown.
     pub fn is_resident(&self) -> bool {
         // An error shows again where the slice is read.
         self.is_empty()

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use super::open_files::OpenFiles;
 use crate::system;
 
-/// Makes everything below `path` durable. Where possible it syncs the whole file system, plus any
-/// other file system that a subdirectory mounts or links to. That needs only one call for many
-/// files, but also waits for other programs' unwritten data.
+/// Makes the directory tree at `path` durable. Where possible, it syncs whole file systems: that of
+/// `path` and those of its subdirectories. This saves an fsync for each file, but also waits for
+/// other programs' writes.
 pub(super) fn sync(files: &OpenFiles, path: &Path) -> io::Result<()> {
     let Some(sync_file_system) = system::file_system_sync() else { return sync_each(files, path) };
     let mut file_systems =
@@ -26,7 +26,8 @@ pub(super) fn sync(files: &OpenFiles, path: &Path) -> io::Result<()> {
         .try_for_each(|path| sync_file_system(&files.retry_on_shortage(|| File::open(path))?))
 }
 
-/// Syncs a tree file by file, and each directory after its contents.
+/// Flushes the directory `path` and everything below it to disk, one file at a time. Each directory
+/// is synced after its contents.
 fn sync_each(files: &OpenFiles, path: &Path) -> io::Result<()> {
     for (path, metadata) in files.retry_on_shortage(|| entries(path))? {
         let synced = match metadata.is_dir() {

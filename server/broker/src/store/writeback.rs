@@ -58,8 +58,9 @@ struct Backlog {
 type FileRange = (Weak<FileDescriptor>, Range<u64>);
 
 impl Writeback {
-    /// Queues the writeback of each block of `STEP_BYTES` that an append has completed. A partial
-    /// block is left out, since a page under writeback may block an append to it.
+    /// Schedules newly appended data to be written from the page cache to disk. `bytes` is the
+    /// appended range of the file `open`. Only completed blocks of `STEP_BYTES` are scheduled,
+    /// since a page under writeback may block the next append to it.
     pub(super) fn on_append(&self, open: &Arc<FileDescriptor>, bytes: Range<u64>) {
         let [start, end] = [bytes.start, bytes.end].map(|position| position - position % STEP_BYTES);
         if start < end {
@@ -79,8 +80,9 @@ impl Writeback {
         self.failure.get().map_or(Ok(()), |reason| Err(io::Error::other(reason.clone())))
     }
 
-    /// Runs `remove`, holding the file at `path` open if it is large. `remove` then only unlinks
-    /// it. The slow freeing of its blocks happens when the writeback thread closes it.
+    /// Runs `remove`, which deletes the file at `path`, without waiting for a large file's disk
+    /// blocks to be freed. Such a file is held open, and the writeback thread does the slow final
+    /// close.
     pub(super) fn with_deferred_close<T>(&self, path: &str, remove: impl FnOnce() -> T) -> T {
         let is_long = fs::symlink_metadata(path)
             .is_ok_and(|metadata| metadata.is_file() && metadata.len() >= LONG_FILE_BYTES);
@@ -92,9 +94,9 @@ impl Writeback {
         removed
     }
 
-    /// Queues a job for the writeback thread without blocking. The job is dropped if the queue is
-    /// full or the thread is missing. That is harmless: the kernel writes the data later anyway,
-    /// and dropping a job closes its file.
+    /// Queues a job for the thread that writes dirty file data to disk in the background. Never
+    /// blocks: the job is dropped if the queue is full or the thread failed to start. That is
+    /// harmless, since the kernel writes the data eventually and a dropped job closes its file.
     fn add(&self, job: Job) {
         let start = || {
             let (jobs, received) = sync_channel(JOBS_MAX);
@@ -130,8 +132,8 @@ impl Backlog {
         }
     }
 
-    /// Starts writing the next queued byte range back to disk. If too many are in flight, first
-    /// waits for the oldest, and stores any error from it in `failure`.
+    /// Asks the kernel to start writing the next queued file range to disk. If too many such writes
+    /// are in flight, it first waits for the oldest, whose error is stored in `failure`.
     fn start_step(&mut self, failure: &OnceLock<String>) {
         if self.in_flight.len() >= STEPS_IN_FLIGHT_MAX
             && let Some((open, step)) = self.in_flight.pop_front()

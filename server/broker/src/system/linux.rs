@@ -60,8 +60,9 @@ pub(crate) fn begin_writing(file: BorrowedFd<'_>, part: Range<u64>) {
     unsafe { libc::sync_file_range(file.as_raw_fd(), start, bytes, libc::SYNC_FILE_RANGE_WRITE) };
 }
 
-/// Waits for the writeback that was started for a byte range. This consumes the error of any failed
-/// write to the file, so the next sync will not report it.
+/// Blocks until the kernel has finished the writeback already started for the byte range `part`.
+/// The caller must handle any error: Linux reports a failed write to the file only once, so the
+/// next fsync will not.
 #[allow(unsafe_code)]
 pub(crate) fn await_writing(file: BorrowedFd<'_>, part: Range<u64>) -> io::Result<()> {
     let (start, bytes) = (part.start.cast_signed(), (part.end - part.start).cast_signed());
@@ -78,8 +79,8 @@ pub(crate) fn await_writing(file: BorrowedFd<'_>, part: Range<u64>) -> io::Resul
     if is_supported && error.kind() != io::ErrorKind::Unsupported { Err(error) } else { Ok(()) }
 }
 
-/// Switches the socket to Reno congestion control, which does not pace packets with timers. A
-/// failure is ignored.
+/// Turns off TCP packet pacing, whose timers waste CPU on a local connection, by selecting Reno
+/// congestion control. A failure is ignored.
 pub fn stop_pacing(socket: BorrowedFd<'_>) {
     let _ = rustix::net::sockopt::set_tcp_congestion(socket, "reno");
 }
@@ -93,9 +94,9 @@ pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
     (release >= (5, 8)).then_some(|file| Ok(rustix::fs::syncfs(file)?))
 }
 
-/// Tunes glibc's allocator to return freed memory to the system. By default each thread has a heap
-/// that retains the memory of past large requests. A little is still kept for the next frames,
-/// since faulting in new pages costs more than copying a frame.
+/// Tunes glibc's allocator to return freed memory to the system. By default, each thread's heap
+/// would retain the memory of past large requests. A few MiB are still kept for reuse, since
+/// faulting in new pages costs more than copying a request.
 #[allow(unsafe_code)]
 pub fn keep_few_heaps() {
     #[cfg(target_env = "gnu")]
@@ -128,7 +129,7 @@ pub fn open_files() -> usize {
     fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
 }
 
-/// Returns the path by which this program was called, with its links unresolved.
+/// Returns the path by which this program was started, without resolving symlinks.
 pub fn called() -> &'static Path {
     Path::new(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
 }

@@ -58,7 +58,8 @@ pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
     None
 }
 
-/// Does nothing. The Linux version tunes glibc's allocator to return freed memory.
+/// Does nothing on this platform. It stands in for the Linux function that tunes glibc's allocator
+/// to hold on to less freed memory.
 pub fn keep_few_heaps() {}
 
 /// Returns the machine's physical memory, or `u64::MAX` if it is unknown.
@@ -86,8 +87,8 @@ pub fn open_files() -> usize {
     fs::read_dir("/dev/fd").map_or(0, Iterator::count)
 }
 
-/// Returns the path by which this program was called, with its links unresolved. A bare name is
-/// looked up in `PATH`.
+/// Returns the path by which this program was started (`argv[0]`), without resolving symbolic
+/// links. A bare name is looked up in `PATH`.
 pub fn called() -> &'static Path {
     static CALLED: LazyLock<PathBuf> = LazyLock::new(|| {
         let name = PathBuf::from(env::args_os().next().unwrap_or_default());

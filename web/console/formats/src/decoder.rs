@@ -62,16 +62,17 @@ impl Decoder {
         Ok(bytes)
     }
 
-    /// Creates a codec for encoding records, with JSON validation on.
+    /// Creates a codec that encodes records with this decoder's schema. For a JSON Schema, it also
+    /// validates each record.
     fn writer(&self) -> Result<Codec, String> {
         let mut options = Options::default();
         options.validate_json = true;
         Codec::new(&self.schema, options).map_err(error_message)
     }
 
-    /// Decodes a key or value to JSON. `rest` holds the bytes after the schema id, which normally
-    /// include the payload. If the id came in a record header, the payload is passed separately as
-    /// `apart`.
+    /// Decodes a record's key or value to JSON. `rest` is the bytes that follow the schema id.
+    /// `apart` is the payload if the id came in a record header; otherwise the payload is in
+    /// `rest`.
     pub fn decode(&mut self, rest: &[u8], apart: Option<Vec<u8>>) -> Result<String, String> {
         let (indexes, rest) = match self.schema.format() {
             Format::Protobuf => wire::split_indexes(rest).map_err(error_message)?,

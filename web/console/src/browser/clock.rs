@@ -11,6 +11,7 @@ extern "C" {
     fn local_time(ms: f64) -> Option<String>;
 }
 
+/// Returns the browser's wall-clock time, in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> i64 {
     Date::now() as i64
 }
@@ -34,7 +35,8 @@ impl TimeSlicer {
         Self { began_ms: now_ms() }
     }
 
-    /// Yields to the browser if `TURN_MS` have passed since it last did.
+    /// Keeps the page responsive during long work, by yielding to the browser's event loop once
+    /// every `TURN_MS`.
     pub(crate) async fn share(&mut self) {
         if (now_ms() - self.began_ms).abs() >= Self::TURN_MS {
             sleep(0).await;

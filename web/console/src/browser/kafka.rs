@@ -43,7 +43,8 @@ pub(crate) enum Destination {
 
 type Encode = Arc<dyn Fn(i16) -> Result<Bytes, EncodeError> + Send + Sync>;
 
-/// Sends a request at the highest of `versions` that the broker has. It is never sent twice.
+/// Sends a Kafka request and returns its response, without retrying. It uses the highest API
+/// version from `min` to `max` that the broker supports.
 pub(crate) async fn ask<R: Request + Send + Sync>(
     to: Destination,
     (min, max): (i16, i16),
@@ -58,8 +59,8 @@ pub(crate) async fn ask<R: Request + Send + Sync>(
     reply.decode().map_err(|failure| problem_of(node, &failure))
 }
 
-/// Tries a request on each eligible broker until one accepts it, and returns that broker's id and
-/// reply.
+/// Sends a Kafka request to each broker that `to` allows, until one accepts it. Returns that
+/// broker's id and reply. `api` is the API key with its lowest and highest usable versions.
 async fn exchange(to: Destination, api: (ApiKey, i16, i16), encode: Encode) -> Outcome<(i32, Reply)> {
     let nodes = match to {
         Destination::Broker(node) => vec![node],
@@ -87,7 +88,7 @@ async fn exchange(to: Destination, api: (ApiKey, i16, i16), encode: Encode) -> O
     Err(problem_of(nodes[0], &Failure::TimedOut))
 }
 
-/// Swaps `node` to the front, so that it is tried first.
+/// Swaps the broker id `node` to the front of `brokers`, so that this broker is tried first.
 fn prefer(brokers: &mut [i32], node: i32) {
     if let Some(at) = brokers.iter().position(|broker| *broker == node) {
         brokers.swap(0, at);

@@ -42,9 +42,9 @@ struct Links {
     _ticks: Task,
 }
 
-/// Sends a Kafka request to the broker `node`, and returns the channel for its reply. `api` gives
-/// the API key and the acceptable range of versions. `encode` builds the body once the version is
-/// negotiated.
+/// Sends a Kafka request to the broker `node`, and returns the channel for its reply. `lane`
+/// selects one of the connections to that broker. `api` gives the API key and the acceptable
+/// versions, and `encode` builds the body for the negotiated version.
 pub(super) fn send(
     (node, lane): (i32, Lane),
     api: (ApiKey, i16, i16),
@@ -59,6 +59,7 @@ pub(super) fn send(
     reply
 }
 
+/// Returns the browser's monotonic time, from `performance.now()`.
 fn now() -> Instant {
     Instant(0).plus_ms(window().performance().map_or(0.0, |clock| clock.now()) as i64)
 }
@@ -117,7 +118,8 @@ impl Links {
     }
 }
 
-/// Handles a WebSocket's opening, incoming frame or closing.
+/// Passes a WebSocket event to the console's Kafka client. With `is_open`, the socket has received
+/// `frame`, or has just opened if that is `None`. Otherwise it has closed.
 fn on_socket_event(link: LinkId, is_open: bool, frame: Option<Vec<u8>>) {
     let event = match (is_open, frame) {
         (true, None) => LinkEvent::Opened(link),

@@ -248,7 +248,8 @@ impl Bounds {
         Ok(bounds)
     }
 
-    /// Returns warnings about records hidden by unavailable leaders or an open transaction.
+    /// Returns warnings that the record browser cannot show some records, because a partition's
+    /// leader does not answer or a transaction is still open.
     fn gaps(&self) -> Vec<String> {
         let silent = self.silent.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
         let silence = (!silent.is_empty()).then(|| {

@@ -85,8 +85,8 @@ pub(crate) fn decode_options(formats: Formats) -> DecodeOptions {
     DecodeOptions { formats, has_registry: server().has(Part::Registry), decode }
 }
 
-/// Drops the failed lookups from the schema cache, so that a new search tries them again. A full
-/// cache is emptied.
+/// Drops failed lookups from the schema cache, so that the next record search retries them. Drops
+/// everything if the cache has reached its size limit.
 pub(crate) fn forget_failures() {
     SCHEMAS.with_borrow_mut(|schemas| {
         let is_crowded = schemas.len() >= SCHEMAS_MAX;

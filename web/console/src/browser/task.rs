@@ -34,7 +34,8 @@ impl Task {
 }
 
 impl AbortSlot {
-    /// Stores `next` and aborts the previous future.
+    /// Aborts the future whose handle this slot holds, if any, and stores the handle `next`
+    /// instead.
     fn replace(&self, next: Option<AbortHandle>) {
         if let Some(handle) = self.0.replace(next) {
             handle.abort();

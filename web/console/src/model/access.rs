@@ -75,6 +75,7 @@ pub(crate) struct Grant {
     pub(crate) operations: Vec<i8>,
 }
 
+/// Returns the name of the ACL operation with the protocol code `number`.
 pub(crate) fn operation_name(number: i8) -> &'static str {
     OPERATIONS.get(usize::from(number.cast_unsigned())).unwrap_or(&OPERATIONS[0])
 }

@@ -68,7 +68,8 @@ impl Command {
         Self([self.flag("|").0, next.0].concat())
     }
 
-    /// Returns the command's shell-quoted words, with each option and its value as one.
+    /// Returns the shell-quoted parts of the command line. An option and its value, such as
+    /// `--topic orders`, form one part.
     pub(crate) fn pieces(&self) -> &[String] {
         &self.0
     }

@@ -64,7 +64,8 @@ impl Node {
     }
 }
 
-/// A link from a writer to a topic, with its rate, or from a topic to a reader, with its lag.
+/// An arrow in the console's data flow graph. An arrow into a topic carries the writer's rate, and
+/// one out of a topic carries the reader's lag.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Edge {
     pub from: usize,
@@ -81,7 +82,8 @@ impl Flow {
         self.places.get(&(kind, name.to_owned())).copied()
     }
 
-    /// Returns the index of a node, adding the node if it is new.
+    /// Returns the index of the data flow graph's node for a topic, group or other resource, adding
+    /// the node if it is new.
     fn node(&mut self, kind: Kind, name: &str) -> usize {
         *self.places.entry((kind, name.to_owned())).or_insert_with(|| {
             self.nodes.push(Node {
@@ -108,7 +110,8 @@ impl Flow {
         self.edges.get_mut(at)
     }
 
-    /// Sets a node's health and reason, if that health is worse than its current one.
+    /// Lowers the health of a node in the data flow graph to `health`, and records `reason`. Does
+    /// nothing if the node is already at least as unhealthy.
     fn degrade_health(&mut self, node: usize, health: Health, reason: &str) {
         let node = &mut self.nodes[node];
         if health > node.health {
@@ -128,8 +131,9 @@ impl Flow {
         [troubled, others].concat()
     }
 
-    /// Returns `centre` and its nearest nodes upstream and downstream. The search stops once it has
-    /// `nodes_max` nodes, which it may slightly exceed.
+    /// Returns the part of the data flow graph around the node `centre`, searching upstream and
+    /// downstream, nearest first. The search stops once it has `nodes_max` nodes, which it may
+    /// slightly exceed.
     pub(crate) fn surroundings(&self, centre: usize, nodes_max: usize) -> BTreeSet<usize> {
         let (mut found, mut next) =
             (BTreeSet::from([centre]), VecDeque::from([(centre, false), (centre, true)]));

@@ -68,8 +68,8 @@ impl Storage {
 pub(crate) struct RemoteBytes(BTreeMap<String, BTreeMap<i32, i64>>);
 
 impl RemoteBytes {
-    /// Records the remote sizes of a topic's partitions, from a leader's lines of the form
-    /// `PARTITION BYTES`.
+    /// Records how many bytes each of a topic's partitions has in tiered storage. `lines` is a
+    /// leader's report, with one `PARTITION BYTES` pair per line.
     pub(crate) fn add(&mut self, topic: &str, lines: &str) {
         for (partition, bytes) in lines.lines().filter_map(|line| line.split_once(' ')) {
             if let (Ok(partition), Ok(bytes)) = (partition.parse(), bytes.parse()) {
@@ -89,8 +89,8 @@ impl RemoteBytes {
     }
 }
 
-/// The most replica moves and bytes that the balancer has been seen to have pending. The console
-/// measures progress against these totals.
+/// The totals against which the console shows the balancer's progress: the peak number of pending
+/// replica moves, and the peak of pending bytes.
 #[derive(Debug, Default)]
 pub(crate) struct MoveProgress {
     moves_max: usize,
@@ -98,9 +98,9 @@ pub(crate) struct MoveProgress {
 }
 
 impl MoveProgress {
-    /// Records how many partition moves and bytes remain. Returns the total number of moves and the
-    /// fraction that is done. The fraction averages the progress by count and by bytes, since many
-    /// small partitions take as long as a few large ones.
+    /// Updates a reassignment's progress from the partition `moves` and `bytes` that remain.
+    /// Returns the total number of moves and the fraction done. That fraction averages progress by
+    /// count and by bytes, since many small partitions take as long as a few large ones.
     pub(crate) fn sample(&mut self, moves: usize, bytes: i64) -> (usize, f64) {
         *self = match moves {
             0 => Self::default(),
@@ -126,6 +126,7 @@ impl Cluster {
         holders.into_iter().filter(|id| self.brokers.iter().all(|broker| broker.id != *id)).collect()
     }
 
+    /// Iterates over the partitions of all the cluster's topics.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.topics.iter().flat_map(|topic| &topic.partitions)
     }

@@ -58,8 +58,8 @@ impl Problem {
         Self::Kafka(error, message.unwrap_or(error.message()).to_owned())
     }
 
-    /// Converts an HTTP error response to a problem. A 403 whose message names a missing ACL, as
-    /// Ottla's servers do in a fixed form, becomes `Denied`.
+    /// Converts an HTTP error response to the console's error type. A 403 whose message names a
+    /// missing ACL, in the wording of Ottla's servers, becomes `Denied`.
     pub(crate) fn from_http_error(status: u16, message: &str) -> Self {
         let acl = message.strip_prefix(ottla_auth::NEEDS_PERMISSION).and_then(Acl::parse);
         acl.filter(|_| status == 403).map_or_else(|| Self::Http(status, message.to_owned()), Self::Denied)

@@ -14,7 +14,7 @@ mod tests;
 use ottla_log::record::{Header, Record};
 use ottla_protocol::Bytes;
 
-/// A record with its place in the topic.
+/// A Kafka record as the console's record browser lists it, with its partition and offset.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Row {
     pub partition: i32,
@@ -22,7 +22,8 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Copies a record's bytes, so that the row does not keep the whole fetch in memory.
+    /// Creates a display row from a copy of `record`. Sharing the record's bytes would keep the
+    /// whole Fetch response in memory.
     fn detached(partition: i32, record: &Record) -> Self {
         let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
         let header =

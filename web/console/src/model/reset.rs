@@ -1,6 +1,6 @@
 //! The offsets that a reset gives a group, by the rules of `kafka-consumer-groups.sh`.
 
-/// The position to which a group is reset.
+/// The position to which a consumer group's offsets are reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Earliest,

@@ -47,8 +47,8 @@ pub(crate) struct Row {
 }
 
 impl Results {
-    /// Adds one line of a `/query-stream` response to the results. The error is the message that
-    /// ends the query.
+    /// Adds one line of a `/query-stream` response to the SQL results. Fails if the line is
+    /// malformed, or is the server's report that the query failed.
     pub(crate) fn take(&mut self, kind: Kind, line: &str) -> Result<(), String> {
         if kind == Kind::Print && !line.starts_with('{') {
             self.columns = vec![("PRINT".to_owned(), String::new())];
@@ -74,9 +74,9 @@ impl Results {
         Ok(())
     }
 
-    /// Unwraps a result row that holds a Connect JSON envelope, by replacing its `schema` and
-    /// `payload` cells with the payload's fields. All rows are unwrapped if the result's first row
-    /// is an envelope, and otherwise none.
+    /// Flattens a query result row that holds Connect's JSON envelope: the payload's fields replace
+    /// the `schema` and `payload` cells. The first row decides for the whole result, so if it is
+    /// not an envelope, every row is returned unchanged.
     fn without_envelope(&mut self, cells: &[Json]) -> Vec<Json> {
         let [others @ .., schema, payload] = cells else { return cells.to_vec() };
         if let ([.., (a, _), (b, _)], 0) = (&self.columns[..], self.count)
@@ -109,8 +109,9 @@ impl Results {
         }
     }
 
-    /// Adds one entity of a `/ksql` response to the results. Its first list of objects becomes the
-    /// table, and its messages and plans become notes.
+    /// Adds one statement's result from a `/ksql` response to the displayed results. Its first list
+    /// of objects, such as the streams of `SHOW STREAMS`, becomes table rows. Its messages and
+    /// query plans become notes.
     pub(crate) fn add_entity(&mut self, entity: &Json) {
         let inner = ["commandStatus", "sourceDescription", "queryDescription", "status"];
         let about = inner.iter().find_map(|name| entity.get(name)).unwrap_or(entity);

@@ -6,7 +6,7 @@ use ottla_schema::json::Json;
 
 use super::settings::Config;
 
-/// A statement of a script.
+/// One SQL statement of the script in the console's editor, with its text and tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Statement {
     /// With its semicolon, behind as many line breaks as came before it in the script: the
@@ -97,6 +97,7 @@ fn quoted_length(text: &str, quote: char) -> Option<usize> {
 }
 
 impl Statement {
+    /// Returns the SQL statement's text, without leading whitespace.
     pub(crate) fn text(&self) -> &str {
         self.text.trim_start()
     }

@@ -39,13 +39,15 @@ pub(crate) enum Part {
     Lake,
 }
 
-/// Returns the description of the console's server that `Server::install` has stored.
+/// Returns the information about the server that hosts the console, as last stored by
+/// `Server::install`.
 pub(crate) fn server() -> Rc<Server> {
     SERVER.with_borrow(Rc::clone)
 }
 
 impl Server {
-    /// Parses the response of `api/server`, and stores it for [`server`] to return.
+    /// Stores the console's global description of its backend, which [`server`] then returns.
+    /// `answer` is the response of `api/server`.
     pub(crate) fn install(api: String, answer: &Json) {
         let text = |key: &str| answer[key].as_str().map(str::to_owned);
         SERVER.set(Rc::new(Self {

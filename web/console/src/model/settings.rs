@@ -33,7 +33,8 @@ pub(crate) struct Setting {
 }
 
 impl Config {
-    /// Reads the configuration from a JSON object.
+    /// Reads a connector's configuration, or similar properties, from a JSON object. Every value is
+    /// converted to text.
     pub(crate) fn from_json(object: &Json) -> Self {
         Self(entries(object).map(|(key, value)| (key.to_owned(), display_text(value))).collect())
     }

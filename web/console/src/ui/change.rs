@@ -101,6 +101,7 @@ pub(crate) fn Change(props: &ChangeProps) -> Html {
     html! { <Dialog title={&props.title} on_close={&props.on_close}>{ form("stack", on_submit, body) }</Dialog> }
 }
 
+/// The properties of the console's dialog component: its title, contents and close callback.
 #[derive(PartialEq, Properties)]
 pub(crate) struct DialogProps {
     pub title: AttrValue,
@@ -109,8 +110,8 @@ pub(crate) struct DialogProps {
     pub children: Html,
 }
 
-/// Renders a modal dialog, which is open for as long as it is mounted and then gives the focus
-/// back.
+/// Renders a modal dialog that stays open while this component is mounted. On closing, the keyboard
+/// focus returns to the element that had it before.
 #[component]
 pub(crate) fn Dialog(props: &DialogProps) -> Html {
     let node = use_node_ref();

@@ -43,7 +43,8 @@ impl Field {
         Self::new(label, state, setter(state))
     }
 
-    /// Creates an optional text input for a form, with its label and current value.
+    /// Creates a form's text input with its label and current value. By default the user may leave
+    /// it empty.
     pub(crate) fn new(label: impl AsRef<str>, value: &str, on_change: Callback<String>) -> Self {
         Self {
             label: label.as_ref().to_owned(),
@@ -102,7 +103,7 @@ impl Field {
         self.render_with(Control::Select(options.collect()))
     }
 
-    /// Renders the field with the given control.
+    /// Renders the labelled form field, with `control` as its kind of input element.
     fn render_with(self, control: Control) -> Html {
         let field = Self { control, ..self };
         html! { <Labelled ..field/> }

@@ -81,8 +81,8 @@ pub(crate) fn reload_all() {
 /// the error if the last attempt failed.
 pub(crate) struct Load<T>(Rc<Loader>, PhantomData<T>);
 
-/// The type-erased state of a `Load`: its loading function, refresh interval, and latest value and
-/// error.
+/// The state behind the UI hook that loads data asynchronously and refreshes it: the loading
+/// function, the interval, and the latest value and error. The value's type is erased.
 struct Loader {
     load: Box<dyn Fn() -> LocalBoxFuture<'static, Outcome<Rc<dyn Any>>>>,
     every_ms: u32,
@@ -151,8 +151,8 @@ impl Loader {
         });
     }
 
-    /// Stores a load's value or error and redraws. Returns the pause in ms before the next load, or
-    /// `None` if there is to be none.
+    /// Stores the result of fetching a component's data, and redraws the component. Returns the
+    /// delay in ms until the next refresh or retry, or `None` if neither is needed.
     fn take(&self, outcome: Outcome<Rc<dyn Any>>) -> Option<u32> {
         let is_passing = outcome.as_ref().is_err_and(Problem::is_transient);
         match &outcome {

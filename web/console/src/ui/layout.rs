@@ -8,7 +8,8 @@ use crate::browser::document;
 use crate::model::command::Command;
 use crate::model::route::Route;
 
-/// The severity of a status. Each tone has a shape besides its colour.
+/// The severity with which the console shows a status: neutral, good, warning or bad. Severities
+/// differ in their symbol's shape as well as in colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tone {
     Plain,
@@ -46,7 +47,8 @@ pub(crate) fn when(is_shown: bool, node: impl FnOnce() -> Html) -> Html {
     if is_shown { node() } else { Html::default() }
 }
 
-/// Draws the console's own text. Untrusted text goes through [`text`].
+/// Renders a string that the console itself supplies, such as a label, unchanged. Use [`text`] for
+/// untrusted data, such as record contents.
 #[inline(never)]
 pub(crate) fn trusted_text(words: &str) -> Html {
     words.into()
@@ -75,7 +77,7 @@ pub(crate) fn page(title: &str, back: Option<(Route, &str)>, actions: Html, body
     fragment([back.unwrap_or_default(), head, body])
 }
 
-/// Draws a status sentence with its details.
+/// Renders a status line: an icon for `tone`, `sentence` in bold, then `detail`.
 pub(crate) fn headline(tone: Tone, sentence: impl AsRef<str>, detail: impl AsRef<str>) -> Html {
     let (class, sign) = tone.class_and_icon();
     let sentences =
@@ -83,6 +85,7 @@ pub(crate) fn headline(tone: Tone, sentence: impl AsRef<str>, detail: impl AsRef
     el("div", "headline", [el("span", class, [sign]), sentences])
 }
 
+/// Renders a page section with `title` as its heading.
 pub(crate) fn section(title: impl AsRef<str>, body: Html) -> Html {
     el("section", "section", [el("h2", "", [text(title)]), body])
 }
@@ -99,8 +102,8 @@ pub(crate) fn empty(sentence: impl AsRef<str>, how: Option<Command>) -> Html {
     el("div", "empty", [el("p", "", [text(sentence)]), how.as_ref().map(command).unwrap_or_default()])
 }
 
-/// Renders `(value, label)` pairs as tabs, each a link that sets one parameter of the URL. An
-/// unknown value counts as the first.
+/// Renders a tab bar from `(value, label)` pairs. Each tab links to the current route with
+/// `parameter` set to its value. The first tab is selected if the route matches none.
 pub(crate) fn tabs(route: &Route, parameter: &str, tabs: &[(&str, &str)]) -> Html {
     let open = tabs.iter().position(|(value, _)| *value == route.get(parameter)).unwrap_or(0);
     let tabs = tabs.iter().enumerate();
@@ -113,6 +116,7 @@ pub(crate) fn tab(route: &Route, label: &str, is_open: bool) -> Html {
     html! { <a href={route.to_string()} aria-current={is_open.then_some("page")}>{ label }</a> }
 }
 
+/// Renders a small status label, whose colour and icon `tone` selects.
 pub(crate) fn badge(tone: Tone, label: impl AsRef<str>) -> Html {
     let (class, sign) = tone.class_and_icon();
     el("span", class, [sign, text(label)])

@@ -27,7 +27,8 @@ pub(crate) struct Table<T> {
     layout: Layout,
 }
 
-/// The type-erased definition of a table, whose columns refer to rows by index.
+/// The definition of an HTML table in the console. Its columns look rows up by index, so the
+/// renderer need not be generic over the row type.
 struct Layout {
     label: String,
     rows: usize,
@@ -145,7 +146,7 @@ impl<T: 'static> Table<T> {
         self
     }
 
-    /// Sets the controls that are shown beside the field of [`Table::search`].
+    /// Sets extra controls, such as buttons, to show beside the table's search box.
     pub(crate) fn tools(mut self, tools: Html) -> Self {
         self.layout.tools = tools;
         self
@@ -170,7 +171,8 @@ impl<T: 'static> Table<T> {
 }
 
 impl Layout {
-    /// Adds a column without a sort key.
+    /// Adds a column by which the table cannot be sorted. `cell` renders the column's cell for a
+    /// row index.
     fn add(&mut self, title: &str, cell: Box<dyn Fn(usize) -> Html>) {
         self.columns.push(Column { title: title.to_owned(), class: Classes::new(), cell, key: None });
     }
@@ -199,7 +201,7 @@ impl Layout {
         self.class("number");
     }
 
-    /// Sets the sort key of the last added column.
+    /// Makes the last added column sortable. `key` maps a row's index to the value to sort by.
     fn order(&mut self, key: Box<dyn Fn(usize) -> Key>) {
         if let Some(column) = self.columns.last_mut() {
             column.key = Some(key);
@@ -257,8 +259,8 @@ impl Layout {
         el("thead", "", [el("tr", "", cells.collect::<Vec<_>>())])
     }
 
-    /// Renders the row with the index `row`. `place` is its position, from 0, among the rows that
-    /// are shown.
+    /// Renders one table row. `row` is its index in the data, and `place` is its zero-based
+    /// position among the displayed rows.
     fn row(&self, row: usize, place: usize) -> Html {
         let cell = |column: &Column| html! { <td class={column.class.clone()}>{ (column.cell)(row) }</td> };
         html! { <tr key={place} aria-rowindex={(place + 2).to_string()}>{ for self.columns.iter().map(cell) }</tr> }
@@ -282,7 +284,7 @@ struct Sorting {
     is_reversed: bool,
 }
 
-/// The properties of the component that renders a table from its layout.
+/// The Yew properties of the component that draws a table in the console.
 #[derive(PartialEq, Properties)]
 struct DrawnProps {
     layout: SharedLayout,

@@ -75,6 +75,7 @@ fn format_task_counts(connector: &Connector) -> String {
     format!("{running} / {all}")
 }
 
+/// Renders a connector's or task's state, such as `RUNNING`, as a coloured badge.
 fn state_badge(state: &str) -> Html {
     let tone = match state {
         "RUNNING" => Tone::Good,

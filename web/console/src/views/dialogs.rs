@@ -3,8 +3,8 @@
 use crate::prelude::*;
 use crate::ui::change::Action;
 
-/// A handle on the one dialog that a page has open. It is kept apart from the page's loaded data,
-/// which may disappear while the dialog is open.
+/// A handle for showing a console page's dialogs, one at a time. It is kept apart from the page's
+/// loaded data, so that an open dialog survives if that data disappears.
 #[derive(Clone)]
 pub(super) struct Dialogs(UseStateHandle<Html>);
 
@@ -135,7 +135,7 @@ pub(super) fn link_button(class: &'static str, route: &Route, label: &str) -> Ht
     html! { <a {class} href={route.to_string()}>{ label }</a> }
 }
 
-/// Renders `name` as a link to the page at `path` for that name, such as a topic's page.
+/// Renders `name` as a link to its detail page, which is `path` with `name` as a parameter.
 pub(super) fn name_link(path: &str, name: &str) -> Html {
     link(&Route::to(path).with("name", name), text(name))
 }
@@ -145,7 +145,7 @@ pub(super) fn details(summary: &str, content: Html) -> Html {
     el("details", "", [el("summary", "", [text(summary)]), content])
 }
 
-/// A bar that is filled to `share`, from 0 to 1.
+/// Renders a progress bar that is filled to the fraction `share`, from 0 to 1.
 pub(super) fn progress(label: &'static str, share: f64) -> Html {
     html! { <progress aria-label={label} max="100" value={((share * 100.0) as i32).to_string()}/> }
 }

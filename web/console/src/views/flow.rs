@@ -72,7 +72,8 @@ pub(super) struct NeighboursProps {
     pub topic: String,
 }
 
-/// Renders a summary of a topic's schema, writers and readers.
+/// Renders a topic's neighbours in the data flow graph: what writes to it and what reads from it.
+/// Also links to the topic's value schema, if one is registered.
 #[component]
 pub(super) fn Neighbours(NeighboursProps { topic }: &NeighboursProps) -> Html {
     let picture = use_load(topic.clone(), 5 * EVERY_MS, load).value();
@@ -101,7 +102,7 @@ pub(super) fn Neighbours(NeighboursProps { topic }: &NeighboursProps) -> Html {
     el("div", "neighbours", [facts(known)])
 }
 
-/// Renders the node's kind and label, linked to its page if it has one.
+/// Renders the kind and label of a node in the data flow diagram, linked to its page if it has one.
 fn name(node: &Node) -> Html {
     let name = route_of(node).map_or_else(|| text(node.label()), |route| link(&route, text(node.label())));
     el("span", "", [muted(kind_label(node.kind)), trusted_text(" "), name])

@@ -33,6 +33,7 @@ pub(crate) fn cause(cause: &Cause) -> String {
     if is_korean() { cause.korean() } else { cause.english() }
 }
 
+/// Returns the console route to the page of the consumer group `id`.
 pub(crate) fn group_route(id: &str) -> Route {
     Route::to("group").with("name", id)
 }

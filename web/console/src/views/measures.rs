@@ -45,8 +45,9 @@ pub(super) fn use_storage() -> Load<Storage> {
     })
 }
 
-/// Loads from the partition leaders how many bytes a topic has in tiered storage; an empty name
-/// stands for all topics. Apache Kafka reports no such sizes.
+/// Loads a topic's size in tiered storage from its partition leaders, as a UI hook. An empty
+/// `topic` means all topics. The sizes are an Ottla extension, so an Apache Kafka cluster reports
+/// none.
 #[hook]
 pub(super) fn use_remote_bytes(topic: &str) -> Load<RemoteBytes> {
     use_load(topic.to_owned(), STORAGE_EVERY_MS, |topic| async move {
@@ -117,8 +118,8 @@ fn rates(topic: &str) -> Vec<(i64, f64)> {
     with_throughput(topic, |throughput| throughput.rates.points())
 }
 
-/// Runs `act` on the throughput samples of the topic, or of the cluster if the name is empty. Only
-/// the latest topic's samples are kept beside the cluster's.
+/// Runs `act` on the cached throughput samples of `topic`, or of the whole cluster if `topic` is
+/// empty. Only one topic is cached, so switching topics discards the previous topic's samples.
 fn with_throughput<T>(topic: &str, act: impl FnOnce(&mut Throughput) -> T) -> T {
     THROUGHPUTS.with_borrow_mut(|throughputs| {
         let kept = &mut throughputs[usize::from(!topic.is_empty())];

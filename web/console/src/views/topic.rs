@@ -22,11 +22,14 @@ use super::topics::{partition_problem, topic_route};
 use crate::model::cluster::{Partition, Topic};
 use crate::prelude::*;
 
+/// The props of a console component that displays one topic.
 #[derive(PartialEq, Properties)]
 struct TopicProps {
     topic: Rc<Topic>,
 }
 
+/// Renders the console's page for the topic named in the URL, with tabs for its records,
+/// partitions, groups and settings.
 #[component]
 pub(super) fn TopicPage() -> Html {
     let route = use_route();

@@ -77,8 +77,8 @@ impl<'a> ConnectTab<'a> {
         places.map(|(job, _)| job)
     }
 
-    /// Draws the card of a Connect worker with its connectors and tasks. For an ended worker it
-    /// shows those that no other has taken over.
+    /// Builds the UI card that shows a Connect worker with its connectors and tasks. If the worker
+    /// has exited, the card lists its connectors and tasks that still await reassignment.
     fn worker(&self, id: ProcessId, known: &ObservedWorker) -> Card {
         let title = noun_with_name("워커", "worker", &address(known.port));
         let Some((_, process)) = running_workers(self.sight).find(|(other, _)| *other == id) else {
@@ -192,7 +192,8 @@ impl<'a> ConnectTab<'a> {
             .unwrap_or_else(|| self.workers_caption())
     }
 
-    /// Returns the caption for the first failed connector or task, if there is one.
+    /// Returns the Connect tab's caption for the first failed connector or task, if any: a headline
+    /// and the cause.
     fn failure_caption(&self) -> Option<(Phrase, Phrase)> {
         let mut jobs = self.live_workers().flat_map(|known| known.jobs.iter().map(move |job| (known, job)));
         let (name, trace) =
@@ -205,7 +206,7 @@ impl<'a> ConnectTab<'a> {
     }
 
     /// Returns the Connect tab's caption if a worker has gone and no other has taken over its
-    /// tasks. The two phrases say what has happened, and what will happen next.
+    /// tasks. The first phrase says what has happened, and the second what will happen next.
     fn orphans_caption(&self) -> Option<(Phrase, Phrase)> {
         let (_, gone) = self.history.workers.iter().rfind(|(id, _)| self.orphans(**id).next().is_some())?;
         let port = gone.port;
@@ -221,7 +222,8 @@ impl<'a> ConnectTab<'a> {
         Some((sentence, outlook))
     }
 
-    /// Returns the caption for a worker that has taken over tasks, if there is one.
+    /// Tells the playground's visitor which Connect worker has taken over which tasks, as a main
+    /// sentence and a follow-up remark. Returns `None` if there was no takeover.
     fn takeover_caption(&self) -> Option<(Phrase, Phrase)> {
         let (_, place) = self.history.takeovers().next()?;
         let taken = self.history.takeovers().filter(|(_, other)| other.port == place.port);

@@ -39,7 +39,7 @@ pub(super) struct ObservedWorker {
     left_us: Option<u64>,
 }
 
-/// The identity of a task in a Connect group, or of the connector instance if `task` is `None`.
+/// The identity of something that a Connect worker runs: a connector, or one of its tasks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Job {
     pub(super) group: String,
@@ -105,9 +105,9 @@ impl History {
             .filter(move |(job, place)| job.task.is_some() && place.taken_from.is_some() && runs(place))
     }
 
-    /// Registers a newly started Connect worker. Forgets any earlier worker on the same port, and
-    /// all but the newest `ENDED_MAX` workers that have exited. Also forgets the previous worker of
-    /// each connector or task that has moved.
+    /// Adds a newly started Connect worker to the playground's history, and prunes stale entries.
+    /// It drops any earlier worker on the same port, exited workers beyond the newest `ENDED_MAX`,
+    /// and the notes of where connectors and tasks moved from.
     fn register_worker(&mut self, id: ProcessId, process: &WorkerProcess, began_us: u64) {
         let (port, group_id) = (process.port, process.worker.group_id());
         self.workers.retain(|_, known| known.port != port);
@@ -130,8 +130,8 @@ impl History {
         self.workers.insert(id, known);
     }
 
-    /// Records which connectors and tasks now run on this worker, and returns a timeline entry for
-    /// each task that has moved to it.
+    /// Records which connectors and tasks now run on the Connect worker `id`. Returns a line for
+    /// the playground's timeline for each task that has moved there from another worker.
     fn place_jobs(&mut self, id: ProcessId, known: &ObservedWorker, process: &WorkerProcess) -> Vec<String> {
         let (group, port, mut moved) = (&known.group, known.port, Vec::new());
         let connectors = connectors_of(process);
@@ -154,8 +154,7 @@ impl History {
 }
 
 impl Job {
-    /// Builds the identity of the connector or task that `job` describes, within the Connect group
-    /// `group`.
+    /// Builds the key that identifies the connector or task `job` within the Connect group `group`.
     pub(super) fn of(group: &str, job: &JobOverview) -> Self {
         Self { group: group.to_owned(), connector: job.connector.clone(), task: job.task }
     }

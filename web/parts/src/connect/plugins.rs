@@ -14,7 +14,8 @@ use ottla_playground::parts::{FILES_BYTES_MAX, Files, absolute};
 use crate::locked;
 use crate::replayed::Deterministic;
 
-/// The host that runs a worker's connectors and tasks, on a copy of the playground's files.
+/// The runtime for a simulated Connect worker's connectors and tasks. It gives them a copy of the
+/// playground's files as their file system.
 pub(super) struct Plugins {
     host: InlineHost,
     disk: Disk,
@@ -29,8 +30,8 @@ pub(super) enum Input {
     Files(Vec<Change>),
 }
 
-/// The events, file writes and next deadline that a worker's connectors and tasks produce for an
-/// input.
+/// The result of one step of a simulated Connect worker's connectors and tasks: their events, the
+/// text that they wrote, and when they must next run.
 pub(super) struct Output {
     pub(super) events: Vec<(InstanceId, Event)>,
     /// By path; `None` is standard output.
@@ -120,8 +121,8 @@ struct Disk {
     state: Arc<Mutex<DiskState>>,
 }
 
-/// The in-memory files of a worker's connectors, and the writes that have yet to be passed to the
-/// playground.
+/// The in-memory file system that connectors use in the browser. It also queues their writes for
+/// the playground's own copy of the files.
 #[derive(Debug)]
 struct DiskState {
     files: BTreeMap<String, Vec<u8>>,
@@ -138,7 +139,8 @@ struct OpenFile {
 }
 
 impl DiskState {
-    /// Applies a file change from the playground: replaces the end of a file, or removes the file.
+    /// Applies an edit made in the playground to the files that Connect's plugins see. The edit
+    /// either removes a file, or keeps its first bytes and replaces the rest.
     fn change(&mut self, Change { path, content }: &Change) {
         match content {
             Some((kept, tail)) => {
@@ -150,7 +152,8 @@ impl DiskState {
 }
 
 impl Disk {
-    /// Opens a handle at `position` in the file, or to standard output if `path` is `None`.
+    /// Opens a file of the playground's simulated disk at byte `position`. Opens standard output
+    /// instead if `path` is `None`.
     fn file(&self, path: Option<&str>, position: u64) -> Box<OpenFile> {
         let path = path.map(|path| absolute(&self.directory, path));
         Box::new(OpenFile {

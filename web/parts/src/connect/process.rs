@@ -73,8 +73,9 @@ pub(super) enum Outgoing {
 struct BrowserEnvironment(u64);
 
 impl WorkerProcess {
-    /// Creates a Connect worker from its command line, or returns the exit for `--help` or an
-    /// error. `ports` are those that other workers listen on.
+    /// Creates a simulated Connect worker from its command line. For `--help` or a failed start,
+    /// `Err` holds the text to print and the exit code. `ports` lists the ports that other workers
+    /// have taken.
     pub(super) fn new(
         command: &Command,
         ports: &[u16],
@@ -130,8 +131,8 @@ impl WorkerProcess {
         })
     }
 
-    /// Handles a message to the Connect worker's process, such as a REST request, another worker's
-    /// response or a change of files. A full disk ends the process.
+    /// Handles a message to the playground's Connect worker, such as a REST request, another
+    /// worker's response or news of changed files. A message that the disk is full ends the worker.
     fn receive(&mut self, cx: &mut ToolCx<'_>, incoming: Incoming) {
         let input = match incoming {
             Incoming::Request(number, request) if request.target == "/metrics" => {

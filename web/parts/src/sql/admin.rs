@@ -54,6 +54,8 @@ pub(super) enum AdminRequest {
 }
 
 impl Admin {
+    /// Creates the admin client of the playground's SQL engine. It tracks the metadata of all
+    /// topics.
     pub(super) fn new(config: SessionConfig) -> Self {
         let mut session = Session::new(config);
         session.want_topics(Instant(0), Topics::All, false);
@@ -66,10 +68,12 @@ impl Admin {
         }
     }
 
+    /// Returns the Kafka client session over which the admin requests are sent.
     pub(super) fn session(&mut self) -> &mut Session {
         self.requests.session_mut()
     }
 
+    /// Returns the client's cached metadata of the Kafka cluster.
     pub(super) fn cluster(&self) -> &Cluster {
         self.requests.session().cluster()
     }
@@ -126,7 +130,7 @@ impl Admin {
         Ok(())
     }
 
-    /// Removes the first queued operation and clears its pending call.
+    /// Ends the current admin operation, so that the next queued operation can start.
     fn finish_request(&mut self, now: Instant) {
         self.queue.pop_front();
         self.requests.finish(now, &mut self.call);
@@ -200,9 +204,9 @@ impl Admin {
         Ok(response.map(|response| first_error(response.responses.iter().map(|result| result.error_code))))
     }
 
-    /// Polls a ListOffsets request for a partition's end offset, and stores the offset in
-    /// `self.offsets`. Returns `None` while waiting. Once the response has arrived, the returned
-    /// error code and message are always `ErrorCode::None` and `None`.
+    /// Advances the lookup of a partition's end offset, and remembers the offset if the response
+    /// has one. Returns `None` while waiting. Any response gives `(ErrorCode::None, None)`, the
+    /// error code and message by which admin requests report success.
     fn list_end(
         &mut self,
         now: Instant,
@@ -227,8 +231,9 @@ impl Admin {
         Ok(Some((ErrorCode::None, None)))
     }
 
-    /// Polls the request for a group's committed offsets, and adds them to `self.offsets`. Returns
-    /// the response's error code without a message, or `None` until the response arrives.
+    /// Polls an OffsetFetch request for `group`, and stores the committed offsets that it yields.
+    /// Returns `None` until the response arrives, and then its error code. The message beside the
+    /// code is always `None`, since OffsetFetch has none.
     fn list_committed(
         &mut self,
         now: Instant,
@@ -248,8 +253,8 @@ impl Admin {
     }
 }
 
-/// Returns the response, or `None` if it is pending or was lost. Fails if the request's version is
-/// unsupported.
+/// Extracts an admin request's response. Returns `None` if it is pending or was lost, and fails if
+/// the request's version is unsupported.
 fn into_response<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
     match progress {
         Progress::Answered(response) => Ok(Some(response)),
@@ -258,7 +263,8 @@ fn into_response<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
     }
 }
 
-/// Returns the first non-zero error code, or `ErrorCode::None`, without a message.
+/// Returns the first non-zero code as an error, or `ErrorCode::None`. The second element, the error
+/// message, is always `None`.
 fn first_error(mut codes: impl Iterator<Item = i16>) -> (ErrorCode, Option<String>) {
     (ErrorCode::of(codes.find(|code| *code != 0).unwrap_or(0)), None)
 }

@@ -91,8 +91,8 @@ impl SqlTab<'_> {
         })
     }
 
-    /// Returns the last persistent query whose table equals the result of the latest bounded
-    /// `SELECT`, if any.
+    /// Finds a persistent query whose table holds the same rows as the user's latest one-off
+    /// `SELECT` returned. If several do, returns the last.
     fn query_matching_batch(&self) -> Option<&QueryView<'_>> {
         self.views.iter().rfind(|view| self.queries.matches_batch(self.cluster, view))
     }
@@ -169,8 +169,8 @@ impl SqlTab<'_> {
         card.with([code(&query.statement)]).with(offsets).with(result)
     }
 
-    /// Returns the caption of the SQL tab, which describes a failure, a query result or the latest
-    /// definition. Returns `None` while there is nothing to show.
+    /// Returns the headline and detail line of the SQL tab. They describe a failure, a query result
+    /// or the latest stream or table created. Returns `None` while there is nothing to show.
     fn caption(&self) -> Option<(Phrase, Phrase)> {
         if let Some((id, cause)) = self.views.iter().find_map(|view| Some((&view.query.id, view.failure?))) {
             return Some((
@@ -201,7 +201,8 @@ impl SqlTab<'_> {
         last.map(|answer| self.result_caption(answer)).or_else(of_catalog).or_else(any)
     }
 
-    /// Returns the caption for the result of a batch, push or pull query.
+    /// Describes a query's result to the playground's visitor. Returns a sentence with the row
+    /// count, and a follow-up remark that may be empty.
     fn result_caption(&self, answer: &QueryResult) -> (Phrase, Phrase) {
         let ((name, topic), count, rows) =
             (&answer.source, answer.count, count_with_noun(answer.count, "row"));
@@ -241,7 +242,8 @@ impl SqlTab<'_> {
     }
 }
 
-/// Returns the caption for a persistent query, which says whether it skipped earlier records.
+/// Returns the headline and detail that tell the visitor whether a persistent query reads its topic
+/// from the beginning or only new records.
 fn persistent_query_caption(view: &QueryView<'_>) -> (Phrase, Phrase) {
     let (name, kind, skipped) =
         (&view.query.sink.name, source_keyword(view.query.sink.kind).to_lowercase(), view.skipped);
@@ -266,7 +268,8 @@ fn persistent_query_caption(view: &QueryView<'_>) -> (Phrase, Phrase) {
     }
 }
 
-/// Returns the caption for a stream or table declared over a topic.
+/// Returns the playground's caption for a newly declared SQL stream or table: a sentence that names
+/// its topic, and a note that nothing was copied.
 fn declaration_caption(source: &Source) -> (Phrase, Phrase) {
     let (name, kind, topic) = (&source.name, source_keyword(source.kind).to_lowercase(), &source.topic);
     (
@@ -303,8 +306,8 @@ fn rows(table: &Table, is_pushed: bool) -> Card {
     Card::group("rows", [head].into_iter().chain(shown).chain(more))
 }
 
-/// Shortens a JSON object to its values, separated by spaces, since the stream's declaration shows
-/// their names. Other text stays as it is.
+/// Shortens a JSON object for display by leaving out its field names, so `{"id":1,"item":"tea"}`
+/// becomes `1 tea`. The stream's declaration already shows the names. Other text is unchanged.
 fn compact(value: &str) -> String {
     let json = Json::parse(value.as_bytes()).ok();
     let Some(members) = json.as_ref().and_then(Json::as_object) else { return value.to_owned() };

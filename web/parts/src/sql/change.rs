@@ -26,8 +26,9 @@ pub(super) struct Change {
     step: Step,
 }
 
-/// A stage of a catalogue change: fixing a query's start offsets, creating topics, writing the
-/// command, waiting for the server, or deleting topics.
+/// A step in executing a statement that changes the SQL catalogue: recording a query's start
+/// offsets, creating topics, writing the command, waiting for the server to apply it, or deleting
+/// topics.
 #[derive(Clone, Debug)]
 enum Step {
     /// With `latest` a query begins at the offsets of its statement, and not when its group forms.
@@ -71,9 +72,9 @@ impl Change {
         Ok(Self { change, version: cx.commands.as_ref().map_or(0, |commands| commands.version()), step })
     }
 
-    /// Advances a statement that changes the catalogue. Returns `None` while it waits, and
-    /// `Some(false)` once it is done. `Some(true)` means that another SQL client changed the
-    /// catalogue first, so the statement must be planned again.
+    /// Advances a statement that changes the SQL catalogue. Returns `None` while it is still
+    /// waiting, and then `Some(must_retry)`. A retry is needed if another SQL client changed the
+    /// catalogue first, so that the statement must be planned again.
     pub(super) fn advance(&mut self, cx: &mut Context, out: &mut Output) -> Result<Option<bool>> {
         loop {
             if let Some(sentence) = cx.refusal.take() {

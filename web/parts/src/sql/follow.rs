@@ -55,14 +55,15 @@ struct Push {
     answer: QueryResult,
 }
 
-/// A push query together with its simulated clock and its log of record errors. The playground can
-/// rebuild this state by replaying its inputs.
+/// A push query running in the playground, with its simulated clock and its log of record errors.
+/// The playground can rebuild it by replaying its inputs.
 struct Task {
     query: PushQuery,
     outside: Arc<SimulatedEnvironment>,
 }
 
-/// The rows, incidents and status that result from feeding records to a push query.
+/// The result of feeding records to a push query: its new rows, any problems with records, and
+/// whether it has reached its `LIMIT` or failed.
 struct PushOutput {
     /// The new rows, each with whether it is a tombstone.
     rows: Vec<(Vec<Cell>, bool)>,
@@ -146,7 +147,8 @@ impl LiveQuery {
 }
 
 impl Push {
-    /// Starts a push query. Also returns the topics that it reads from their beginning.
+    /// Starts a push query. Returns the running query, and the names of the input topics that it
+    /// reads from the earliest offset rather than the latest.
     fn start(cx: &mut Context, query: &Query, catalog: Catalog, scan: &Scan) -> Result<(Self, Vec<String>)> {
         let first = query
             .from
@@ -233,9 +235,8 @@ impl Deterministic for Task {
     }
 }
 
-/// Feeds fetched records to a push query. In a stream-table join, the table may be read ahead of
-/// the stream. Its old row versions are then kept until the stream's events have been joined with
-/// them.
+/// Feeds fetched records to a push query. In a stream-table join, the table's old row versions are
+/// kept until the stream catches up, so that each event joins with the row of its own time.
 fn feed_all(query: &mut PushQuery, records: &[ConsumerRecord]) -> Result<()> {
     let clock = query.clock();
     if clock.read_ahead().is_empty() {

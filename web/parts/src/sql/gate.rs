@@ -38,9 +38,9 @@ pub(super) struct Gate {
     notice: String,
 }
 
-/// One condition that must hold before a push query joins events with a table. An upstream
-/// persistent query, or the push query itself, must have read `topics` to the end offsets that they
-/// had when this wait began.
+/// A wait for a query to catch up on its input topics, so that a push query joins events with an
+/// up-to-date table. The awaited query is an upstream persistent query, or the push query itself.
+/// Its target is the topics' end offsets when the wait began.
 #[derive(Clone, Debug)]
 struct Wait {
     /// The id and the group of the persistent query that reads, or `None` for the push query.
@@ -92,9 +92,9 @@ impl Gate {
         passed
     }
 
-    /// Starts waiting for the tables in a push query's join to catch up, and holds back the records
-    /// received so far. First the queries that write those tables must commit their input. Then the
-    /// tables must be read to their ends.
+    /// Holds back the stream records received so far, until the tables that the push query joins
+    /// them with are up to date. That takes two steps: the queries that write the tables commit
+    /// their input, and then the tables are read to their ends.
     fn begin_round(&mut self, cx: &Context) {
         self.held = merge_by_time(take(&mut self.later));
         self.began = cx.now.monotonic;
@@ -109,9 +109,9 @@ impl Gate {
         self.waits.push_back(Wait { query: None, topics, ends: None });
     }
 
-    /// Polls the oldest wait that holds back a join's stream records. Such a wait lasts until the
-    /// joined tables, or a query that writes them, have caught up. Returns `true` if it is over,
-    /// and `false` if it continues or there is no wait.
+    /// Checks whether a stream-table join's oldest pending wait is over. The join holds back stream
+    /// records until its tables, or a query that writes them, have caught up. Returns `false` if
+    /// that wait continues or no wait is pending.
     fn has_ended_wait(&mut self, cx: &mut Context, out: &mut Output) -> bool {
         let now = cx.now.monotonic;
         let Some(wait) = self.waits.front_mut() else { return false };
@@ -140,10 +140,10 @@ impl Gate {
 }
 
 impl Wait {
-    /// Tells whether a push query's wait for its tables to catch up is over, because their topics
-    /// have been read to the end. The end offsets are looked up only once. If a persistent query is
-    /// awaited, its committed offsets must reach them; otherwise the push query's own consumer
-    /// must.
+    /// Tells whether a push query can stop waiting for a joined table to catch up. The targets are
+    /// the awaited topics' end offsets, looked up once. They must be reached by the commits of the
+    /// persistent query that writes the table or, if none is awaited, by the push query's own
+    /// consumer.
     fn is_over(&mut self, cx: &mut Context) -> bool {
         let mut offsets = take(&mut cx.admin.offsets);
         if self.ends.is_none() {
@@ -167,8 +167,9 @@ impl Wait {
         ends.iter().all(|(partition, end)| cx.consumer.position(partition) >= Some(*end))
     }
 
-    /// Requests the end offsets of the awaited topics. Once those are known, requests the committed
-    /// offsets of the upstream query's consumer group instead.
+    /// Sends the next requests for finding out whether an upstream query has caught up. It asks for
+    /// the awaited topics' end offsets first. Once those are known, it asks for that query's
+    /// committed offsets.
     fn send_requests(&self, cx: &mut Context) {
         if self.ends.is_none() {
             cx.admin.session().refresh_soon(cx.now.monotonic);

@@ -47,8 +47,9 @@ impl Snapshot<'_> {
         }
     }
 
-    /// Completes at once if all these topics have been scanned. Otherwise it notes the missing ones
-    /// and stays pending for ever. The caller then reads those topics and runs the statement again.
+    /// Suspends the statement unless the records of all `topics` are already loaded. A suspended
+    /// statement never resumes: the caller loads the topics recorded as missing, and runs the
+    /// statement afresh.
     pub(super) async fn require_scanned(&self, topics: impl IntoIterator<Item = &str>) {
         let lacking: Vec<_> =
             topics.into_iter().map(String::from).filter(|topic| !self.scan.topics.contains(topic)).collect();

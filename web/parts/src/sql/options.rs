@@ -59,7 +59,8 @@ impl Options {
         Ok(options)
     }
 
-    /// Applies an option, or an operand if `name` is empty.
+    /// Applies one command-line option of the playground's SQL client. An empty `name` means that
+    /// `value` is a positional argument.
     fn set(&mut self, command: &Command, name: &str, value: Option<&str>) -> Result<(), String> {
         let value = value.ok_or("a value is missing");
         match name {

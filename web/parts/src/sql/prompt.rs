@@ -72,8 +72,7 @@ impl Prompt {
     }
 
     /// Splits the typed SQL into statements, and queues them for execution. At an interactive
-    /// prompt, does nothing until the last statement is complete. A script's statements are queued
-    /// regardless.
+    /// prompt, but not in a script, nothing is queued until the last statement is complete.
     fn take_statements(&mut self) {
         let pieces = syntax::split(&self.typed);
         if self.is_script || pieces.iter().all(|piece| piece.complete) {

@@ -56,8 +56,8 @@ impl Scan {
         self.partitions.iter().all(|partition| self.ends.contains_key(partition))
     }
 
-    /// Polls the consumer, and tells whether every partition is read to its end offset. Fails
-    /// beyond `RECORDS_MAX` records.
+    /// Buffers the consumer's new records for the query, and returns whether every partition is now
+    /// read to its end offset. Fails if there are more than `RECORDS_MAX` records.
     pub(super) fn has_records(&mut self, now: Instant, consumer: &mut Consumer) -> Result<bool> {
         if !self.is_reading {
             self.is_reading = self.resolve_end_offsets(consumer);

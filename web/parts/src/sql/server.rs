@@ -57,8 +57,8 @@ pub(super) struct ServerState {
     pub(super) failures: BTreeMap<String, String>,
 }
 
-/// The server's state for one persistent query: its current run, if any, and the earliest time to
-/// start another.
+/// The playground SQL server's state for one persistent query: its running instance, if any, and
+/// the earliest time to restart it.
 #[derive(Clone, Debug)]
 struct Slot {
     application_id: String,
@@ -95,7 +95,8 @@ pub(super) struct SimulatedEnvironment {
 }
 
 impl SimulatedEnvironment {
-    /// Creates a query environment, and the handle that sets its clock and collects its incidents.
+    /// Creates the `Environment` in which a playground SQL query runs. Also returns a handle for
+    /// setting the query's clock and reading the processing errors that it logs.
     pub(super) fn environment(now_ms: i64, seed: u64) -> (Arc<Self>, Environment) {
         let outside = Arc::new(Self { now_ms: now_ms.into(), ..Self::default() });
         let (clock, log) = (outside.clone(), outside.clone());
@@ -108,7 +109,8 @@ impl SimulatedEnvironment {
         (outside, environment)
     }
 
-    /// Sets the query's clock to `now_ms`, runs `work`, and returns the incidents that were logged.
+    /// Runs `work` with the query's clock set to `now_ms`. Returns the record processing problems
+    /// logged since the last call.
     pub(super) fn run_at(&self, now_ms: i64, work: impl FnOnce()) -> Vec<Incident> {
         self.now_ms.store(now_ms, Ordering::Relaxed);
         work();
@@ -117,6 +119,7 @@ impl SimulatedEnvironment {
 }
 
 impl Server {
+    /// Creates the playground's SQL server, which begins by replaying its command topic.
     pub(super) fn new(mut rng: Rng) -> Self {
         let bootstrap = Target::parse_list(BOOTSTRAP).unwrap_or_default();
         let session = SessionConfig { bootstrap, client_id: "ottla-sql".into(), ..SessionConfig::default() };
@@ -233,9 +236,9 @@ impl Server {
         self.slots.values().flat_map(|slot| &slot.run).map(|run| &run.thread.0)
     }
 
-    /// Advances the stream thread of the persistent query `id`, starting it when due. `wanted` is
-    /// the query that should be running. The thread is closed if that is `None` or has a different
-    /// revision.
+    /// Drives the persistent query `id`, whose stream thread `slot` holds, starting the thread when
+    /// due. `wanted` is the query's current definition. The thread is closed if the definition has
+    /// changed or is `None`.
     fn tick_slot(
         &mut self,
         cx: &mut ToolCx<'_>,

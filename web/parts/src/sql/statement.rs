@@ -154,7 +154,8 @@ impl Context {
         self.commands.iter_mut().for_each(|commands| clients::replay(tool, commands, &mut self.catalog));
     }
 
-    /// Ticks the prompt's Kafka clients, and queues their pending network effects for sending.
+    /// Advances the Kafka clients of the playground's SQL prompt, and queues their outgoing traffic
+    /// on the simulated network.
     pub(super) fn transmit(&mut self, tool: &mut ToolCx<'_>) {
         self.tick(tool);
         self.links.send(Client::Admin, self.admin.session().take_effects());
@@ -189,8 +190,8 @@ impl Context {
         (self.refusal, self.table) = (None, None);
     }
 
-    /// Prints one entity of a `/ksql` response in the prompt's output format. Its warnings go to
-    /// standard error.
+    /// Prints one result object of a `/ksql` response in the SQL shell's output format. Its
+    /// warnings go to standard error.
     pub(super) fn print(&self, out: &mut Output, entity: &Json) {
         let mut bytes = Vec::new();
         unwrap_write(entity::print(&mut bytes, self.format, Medium::Terminal, entity));
@@ -217,6 +218,8 @@ impl Context {
 }
 
 impl RunningStatement {
+    /// Prepares to run the SQL statement `text`, from line `line` of the input. Its timeout counts
+    /// from `now`.
     pub(super) fn new(text: String, line: usize, now: Instant) -> Self {
         Self { text, line, give_up: now.plus_ms(PATIENCE_MS), step: Step::Begin }
     }
@@ -332,9 +335,9 @@ impl RunningStatement {
     }
 }
 
-/// Executes a SQL statement over the topic records that `scan` has read, and returns what the
-/// command-line client must do next. If the statement needs further topics, the next step is to
-/// read them.
+/// Tries to execute a SQL statement against the records already read into `scan`, and returns the
+/// SQL client's next step. If the statement needs topics that `scan` lacks, that step is to read
+/// them.
 fn execute(cx: &mut Context, out: &mut Output, parsed: &Parsed, scan: Scan) -> Result<Step> {
     Ok(
         match Snapshot::attempt(cx, &scan, async |host, executor| {
@@ -361,9 +364,9 @@ fn execute(cx: &mut Context, out: &mut Output, parsed: &Parsed, scan: Scan) -> R
     )
 }
 
-/// Executes a SQL statement in the playground, staying pending while a topic that it needs has not
-/// been read yet. Returns the statement's result, or else the insert, catalogue change or query
-/// that the caller must run.
+/// Prepares a SQL statement for the playground to run, waiting until the topics that it needs have
+/// been read. An insert, catalogue change or query is returned for the caller to carry out. Any
+/// other statement is executed here, and its result returned.
 async fn prepare(
     host: &Snapshot<'_>,
     executor: &Executor<'_, Snapshot<'_>>,
@@ -407,10 +410,10 @@ async fn prepare(
     })
 }
 
-/// Tells whether `query` should read a table from the state stores of `keeper`, the persistent
-/// query that maintains it. As on a real server, windows that the stores may have dropped are read
-/// from the table's topic instead. If retention has emptied that topic, the stores may still be
-/// used.
+/// Chooses where `query` reads a table: true for the state stores of `keeper`, the persistent query
+/// that maintains it, or false for its topic. As on a real server, the topic is used for windows
+/// that may have expired from the stores. If `scan` then finds the topic empty, the stores may be
+/// used after all.
 fn prefers_stores(keeper: &PersistentQuery, query: &Bounded, scan: &Scan, now_ms: i64) -> bool {
     if scan.topics.is_empty() {
         return keeper.has_rows_for(&query.lookup(&keeper.sink), now_ms);

@@ -48,7 +48,8 @@ impl Queries {
         views
     }
 
-    /// Collects a persistent query's failure, consumed offsets and table for display.
+    /// Gathers what the SQL tab shows about a persistent query: any failure, the offsets that it
+    /// has consumed, and its result table.
     fn view<'a>(&self, server: &'a Server, query: &'a PersistentQuery) -> QueryView<'a> {
         let starts = self.starts.get(&query.id);
         let range = |(partition, next)| {
@@ -64,8 +65,9 @@ impl Queries {
         }
     }
 
-    /// Tells whether a lesson's SQL goal is met. `goal` holds the goal's words, such as `declared`
-    /// and a topic's name. Returns false for an unknown goal.
+    /// Tells whether the learner has completed a step of a SQL lesson. For example, the goal
+    /// `["declared", "orders"]` is met once a stream is declared on the topic `orders`. Returns
+    /// false for an unknown goal.
     pub(crate) fn is_goal_met(&self, sight: Sight<'_>, cluster: &View, goal: &[&str]) -> bool {
         let [verb, topic, rest @ ..] = goal else { return false };
         let over_topic = |kind| self.latest_result(kind).filter(|answer| answer.source.1 == *topic);
@@ -96,9 +98,9 @@ impl Queries {
         }
     }
 
-    /// Tells whether a persistent query's table has the same rows as the result of the latest
-    /// one-off query. That result must be grouped and not empty. Both queries must have read the
-    /// whole source topic.
+    /// Tells whether the persistent query `view` has produced the same rows as the latest one-off
+    /// `SELECT`. Returns false unless that `SELECT` is a non-empty aggregation, and both have read
+    /// the whole source topic.
     pub(super) fn matches_batch(&self, cluster: &View, view: &QueryView<'_>) -> bool {
         let Some((batch, table)) = self.latest_result(Kind::Batch).zip(view.table.as_ref()) else {
             return false;
@@ -130,8 +132,9 @@ pub(super) fn has_read(read: &ProcessedOffsets, topic: &str, partition: i32, off
     read.get(&(topic.into(), partition)).is_some_and(|range| range.contains(&offset))
 }
 
-/// Counts the records of a topic that a query has not read, given its offset ranges in `read`. Only
-/// the newest records, which the cluster view holds, are counted.
+/// Counts the topic's records that a SQL query has not yet processed. `read` holds the offset
+/// ranges that it has processed. `cluster` contains only each partition's newest records, so older
+/// records are not counted.
 pub(super) fn unread_count(cluster: &View, topic: &str, read: &ProcessedOffsets) -> usize {
     let offsets =
         logs(cluster, topic).flat_map(|(index, log)| records(log).map(move |cell| (index, cell.offset)));

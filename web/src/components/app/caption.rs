@@ -110,8 +110,8 @@ impl App {
         )
     }
 
-    /// Renders the Streams tab's suggested button, which starts the example, adds a second
-    /// instance, or kills one of several.
+    /// Renders the button for the suggested next step in the Streams tab: start the example
+    /// application, add a second instance, or kill an instance.
     fn streams_action(&self) -> Html {
         let Some(application) = self.view.applications.first() else {
             return button("next go", self.text(Text::StartExample), self.click(Msg::Setup(Setup::Streams)));

@@ -74,9 +74,9 @@ impl App {
         })
     }
 
-    /// Renders the pending notice about files stored in the browser or, if there is none, a prompt
-    /// to save or discard unsaved file changes. Such changes come from commands in a session that
-    /// was opened from a link or a file. Returns `None` if there is nothing to show.
+    /// Renders the alert about the user's files in the browser, if there is one. A pending message
+    /// takes precedence. Otherwise the alert asks whether to save or discard the file changes made
+    /// in a session that was opened from a link or a file.
     pub(super) fn file_notice(&self) -> Option<Html> {
         let lang = self.settings.lang;
         let mut parts = Vec::new();
@@ -98,8 +98,8 @@ impl App {
         Some(html! { <div class="file-notice" role="alert">{ for parts }</div> })
     }
 
-    /// Shows a notice that lists the files included in a share link, so that the visitor knows
-    /// before sending it to anybody.
+    /// Shows a notice that lists the files included in a share link, so that the user knows before
+    /// sending it to anybody.
     pub(super) fn name_shared_files(&mut self) {
         let paths = &self.annotations.shared_files;
         if !paths.is_empty() {
@@ -233,9 +233,9 @@ impl App {
         }
     }
 
-    /// Handles a line typed in a terminal that is waiting for the editor, normally by saving and
-    /// closing the editor. Returns true if the line is a vi command such as `:wq`, which must not
-    /// reach the shell.
+    /// Handles a line typed in a terminal whose command has opened the page's file editor. An
+    /// ordinary line saves the file and closes the editor. Returns true for a vi command such as
+    /// `:wq` or `:q!`, which must not reach the shell.
     pub(super) fn handle_editor_line(&mut self, terminal: u8, line: &str) -> bool {
         if self.editing.asked.as_ref().is_none_or(|(id, _)| *id != terminal) {
             return false;
@@ -379,9 +379,9 @@ impl App {
         }
     }
 
-    /// Tells whether edits to the file in the playground's editor are saved in the browser's
-    /// storage. They are not saved for a file that was opened from a terminal and is not the user's
-    /// own, such as a lesson's file.
+    /// Tells whether edits to the editor's open file are saved in the browser's storage. The user's
+    /// own files always are. Other files, such as a lesson's, are not if they were opened from a
+    /// terminal.
     fn stores_open_file(&self) -> bool {
         self.editing
             .file

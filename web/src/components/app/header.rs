@@ -41,7 +41,7 @@ impl App {
         element("header", "top", vec![name, lessons])
     }
 
-    /// Renders the one menu of scenarios and lessons that presentation mode shows.
+    /// Renders presentation mode's drop-down list for choosing a playground scenario or a lesson.
     fn scenario_menu(&self) -> Html {
         let Settings { lang, lesson, setup, .. } = self.settings;
         let option = |value: String, text: &str, selected: bool| html! { <option {value} {selected}>{ text }</option> };
@@ -64,8 +64,8 @@ impl App {
         html! { <select key={lesson} class="choose" aria-label={lang.text(Text::Lessons)} {onchange}>{ for options }</select> }
     }
 
-    /// Renders the button that shows or hides the timeline and the tabs in presentation mode. It
-    /// appears beside the lesson's goals.
+    /// Renders the "More" or "Close" button of presentation mode, which shows or hides the timeline
+    /// and the tabs. It appears beside the lesson's goals.
     pub(super) fn remote(&self) -> Html {
         let (name, pane) =
             if self.pane == Pane::More { (Text::Close, Pane::Stage) } else { (Text::More, Pane::More) };

@@ -13,7 +13,7 @@ use crate::lessons::{self, Step};
 use crate::playground::{Lesson, LessonText, ProgressView};
 use crate::setups::Setup;
 
-/// The content of the playground's left column: a lesson, the list of lessons or the
+/// The page shown in the playground's left column: a lesson, the list of lessons or the
 /// getting-started guide. Changing it does not affect the simulation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Leaf {
@@ -108,8 +108,8 @@ impl App {
         element("div", "lessons", rows)
     }
 
-    /// Renders the controls for starting from a preset cluster or a lesson file. Also renders the
-    /// links that save the visitor's progress and an offline copy.
+    /// Renders the panel for starting from a preset cluster or a lesson file. The panel also lets
+    /// the user save their progress and an offline copy of the playground.
     fn starts(&self) -> Html {
         let onchange = may_emit(&self.calls.on_message, |event: Event| {
             let input: HtmlInputElement = event.target_unchecked_into();
@@ -254,8 +254,9 @@ impl App {
         ]
     }
 
-    /// Renders the commands of a lesson's solution as buttons, each of which types its command into
-    /// a terminal. With `is_hint`, a click also marks the steps up to that one as done.
+    /// Renders the commands of a lesson's solution as buttons that type them into a terminal. If
+    /// they are shown as a hint (`is_hint`), a click also marks the clicked step and all earlier
+    /// steps as done.
     fn script(&self, steps: &[Step], is_hint: bool) -> Vec<Html> {
         let (lang, done) = (self.settings.lang, self.help.steps);
         let next = steps.iter().skip(done).position(|step| step.wait().is_none()).map(|at| done + at);

@@ -19,8 +19,8 @@ pub struct Quiz {
 }
 
 impl App {
-    /// Returns the lesson's question that is asked once `after` goals are reached, in the user's
-    /// language, if there is one.
+    /// Returns the question, if any, that asks the learner to predict an outcome after completing
+    /// `after` of the lesson's goals. The question is in the learner's language.
     pub(super) fn prediction(&self, after: usize) -> Option<&Prediction> {
         lessons::spoken(self.lesson.as_ref()?, self.settings.lang)?
             .predictions

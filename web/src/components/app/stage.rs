@@ -108,7 +108,7 @@ impl App {
         }
     }
 
-    /// Renders the content of the selected tab.
+    /// Renders the playground's selected tab, such as the cluster diagram or the sequence diagram.
     fn picture(&self, event: Option<&Event>) -> Html {
         let (lang, view, now_us) = (self.settings.lang, self.view.clone(), self.now_us);
         let (on_select, on_type) = (self.calls.on_select.clone(), self.calls.on_type.clone());

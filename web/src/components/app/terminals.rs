@@ -101,8 +101,8 @@ impl App {
         button(class, self.text(Text::Undo), self.click(Msg::Undo))
     }
 
-    /// Renders commands to try in an idle, little-used terminal. Returns `None` otherwise, in a
-    /// lesson, or if no broker runs.
+    /// Renders example commands to get the visitor started in an idle, nearly empty terminal. There
+    /// are none during a lesson, or while no broker is running.
     fn suggestions(&self, terminal: &TerminalView) -> Option<Html> {
         let is_fresh =
             self.settings.lesson == 0 && terminal.running.is_none() && terminal.lines.len() <= SUGGESTS_LINES;
@@ -159,8 +159,8 @@ impl App {
         (0..TERMINALS_MAX).find(|id| !self.has_terminal(*id))
     }
 
-    /// Sends a user's input to the playground's engine, unless it is a line that the file editor
-    /// handles.
+    /// Sends the user's input to the playground's engine. A terminal line meant for the file editor
+    /// is handled by the page instead.
     pub(super) fn input(&mut self, input: Input) {
         if let Input::Line { terminal, text } = &input {
             if self.handle_editor_line(*terminal, text) {
@@ -202,8 +202,8 @@ impl App {
         self.activate(found.unwrap_or(self.active));
     }
 
-    /// Types a line at the active terminal's prompt, where it waits for Enter. With `runs`, or on a
-    /// phone, the line is run at once.
+    /// Types a command at the active terminal's prompt, for the user to confirm with Enter. If
+    /// `runs` is true, or on a phone, the command runs at once.
     pub(super) fn type_in(&mut self, text: String, runs: bool) {
         if runs || (media(PHONE) && !text.is_empty()) {
             self.ran = Some(text.clone().into());

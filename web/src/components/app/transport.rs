@@ -10,7 +10,8 @@ use crate::i18n::Text;
 use crate::pace;
 
 impl App {
-    /// Renders the playback controls: play or pause, the clock, the timeline, stepping and speed.
+    /// Renders the simulation's playback controls: play or pause, the clock, the timeline, stepping
+    /// and speed.
     pub(super) fn transport(&self) -> Html {
         let lang = self.settings.lang;
         let (name, sign) = if self.is_playing {

@@ -22,9 +22,9 @@ impl App {
         is_free && self.settings.setup == Setup::Group && self.recording.is_none()
     }
 
-    /// Tells whether the user has typed a shell command in the playground's default scenario.
-    /// Commands entered by the buttons that kill and start brokers do not count, since their output
-    /// is short.
+    /// Tells whether the user has typed a shell command in the playground's default scenario, which
+    /// affects the page's layout. Commands from the buttons that kill and start brokers do not
+    /// count, since their output needs little room.
     pub(super) fn types_own_commands(&self) -> bool {
         let mut inputs = self.kept.iter().flat_map(|kept| kept.inputs.iter().skip(self.setup_inputs));
         self.is_first_screen()
@@ -32,9 +32,9 @@ impl App {
                 .any(|entry| matches!(&entry.input, Input::ShellLine { text, .. } if !is_of_button(text)))
     }
 
-    /// Returns whether the cluster diagram shows log end offsets, high watermarks and leader
-    /// epochs. The visitor's choice decides. By default they appear for a real cluster, in lessons
-    /// and scenarios that need them, and after a fault.
+    /// Tells whether the cluster diagram shows log end offsets, high watermarks and leader epochs.
+    /// Unless the visitor has toggled them, they appear for a real cluster, in lessons and
+    /// scenarios that need them, and after a fault.
     pub(super) fn has_details(&self) -> bool {
         let names_them = |text: &String| ["LEO", "HW", "epoch"].iter().any(|term| text.contains(term));
         let text = self.lesson.as_ref().and_then(|lesson| lessons::spoken(lesson, self.settings.lang));
@@ -78,8 +78,9 @@ impl App {
         button("next acks", self.text(name), self.click(Msg::Setup(Setup::Acks)))
     }
 
-    /// Returns the caption and buttons of the scenario that compares `acks` settings. Returns
-    /// `None` in any other scenario, or once the user has changed this one.
+    /// Returns the caption and buttons that narrate the playground's demonstration of `acks`
+    /// settings. Returns `None` if another scenario is running, or the user has altered the
+    /// demonstration.
     pub(super) fn acks_caption(&self) -> Option<(Caption, Vec<Html>)> {
         let is_own = self.kept.as_ref()?.at_us == self.begun_us;
         (is_own && (self.settings.lesson, self.settings.setup) == (0, Setup::Acks)).then_some(())?;
@@ -93,8 +94,8 @@ impl App {
     }
 }
 
-/// Tells whether the line is a `docker kill` or `docker start` of a broker. The page's buttons
-/// enter these commands in the terminal.
+/// Tells whether a terminal line is a command that the page's buttons enter: a `docker kill` or
+/// `docker start` of a broker.
 fn is_of_button(line: &str) -> bool {
     line.starts_with("docker kill kafka-") || line.starts_with("docker start kafka-")
 }

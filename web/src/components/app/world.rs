@@ -95,8 +95,8 @@ impl App {
         })
     }
 
-    /// Tells the simulation engine which optional data the page needs: the history, the groups and
-    /// the selected item's details.
+    /// Tells the simulation engine which optional data the page needs: the message history, the
+    /// groups and the selected item's details.
     pub(super) fn look(&self) {
         let has_history = matches!(self.settings.tab, Tab::SpaceTime | Tab::Wire);
         let has_groups = self.settings.tab == Tab::Groups;
@@ -320,8 +320,8 @@ impl App {
         }
     }
 
-    /// Updates the displayed virtual time and network traffic. `flights` lists the messages in
-    /// flight that are drawn individually. `edges` has only counts, for the remaining traffic.
+    /// Updates the simulated time and network traffic that the page shows. `flights` are the
+    /// messages drawn individually. `edges` summarises the other traffic as message counts.
     fn pass(&mut self, now_us: u64, flights: Vec<FlightView>, edges: Vec<EdgeView>) {
         self.now_us = now_us;
         self.flights = Rc::new(flights);
@@ -333,13 +333,13 @@ impl App {
         self.kept.as_ref().is_some_and(|kept| kept.inputs.len() > self.setup_inputs)
     }
 
-    /// The topic that the visitor has used last.
+    /// Returns the topic that the playground's user worked with most recently.
     pub(super) fn last_topic(&self) -> Option<&str> {
         self.annotations.last_topic.as_deref().filter(|_| self.has_acted())
     }
 
-    /// Moves the most recently used topic to the top of the cluster diagram, and scrolls to it. In
-    /// a lesson or an attached cluster, the topics keep their order and the diagram only scrolls.
+    /// Scrolls the cluster diagram to the most recently used topic. The topic also moves to the
+    /// top, unless the page shows a lesson or a real cluster.
     fn show_last_topic(&mut self, view: &mut View) {
         let at = view.topics.iter().position(|topic| Some(topic.name.as_str()) == self.last_topic());
         let name = at.map(|at| view.topics[at].name.clone());
@@ -351,8 +351,8 @@ impl App {
         }
     }
 
-    /// Makes a new view from the engine the displayed one. `view` must come without its frames in
-    /// flight, which are kept separately.
+    /// Displays `view`, the simulation's latest state. The caller must first take out the network
+    /// frames in flight, which are stored separately.
     pub(super) fn show(&mut self, ctx: &Context<Self>, mut view: View) {
         (self.waiting, self.is_awaited) = (None, false);
         if self.settings.is_attached {

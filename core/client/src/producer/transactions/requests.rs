@@ -54,8 +54,8 @@ impl Producer {
         self.transactions = Some(it);
     }
 
-    /// Chooses the next request of the transaction protocol, if one is due. Ends an empty
-    /// transaction locally.
+    /// Chooses the next request of the transaction protocol, if one is due. An empty transaction
+    /// needs no EndTxn, so it is closed here without a request.
     fn next_request(&self, it: &mut Transactions) -> Option<TransactionRequest> {
         if it.is_implicit.is_none() {
             return Some(TransactionRequest::Features);
@@ -90,7 +90,8 @@ impl Producer {
         Some(TransactionRequest::End { is_commit: !open.must_abort() })
     }
 
-    /// Builds and sends the request that `asked` describes; `None` if it has no destination.
+    /// Sends one request of the transaction protocol, such as InitProducerId or AddPartitionsToTxn,
+    /// and returns its id. Returns `None` if the broker or coordinator to send it to is unknown.
     fn send_transaction_request(
         &mut self,
         now: Instant,
@@ -290,8 +291,8 @@ impl Transactions {
         }
     }
 
-    /// Ends the open transaction and records its outcome. If abandoned writes may still reach a
-    /// broker, a new producer epoch keeps them out of the next transaction.
+    /// Records the open transaction as committed or aborted. If a request that the producer gave up
+    /// on may still reach a broker, a new producer epoch keeps it out of the next transaction.
     fn close(&mut self) {
         let Some(open) = self.open.take() else { return };
         self.needs_epoch = open.has_strays && self.is_implicit != Some(true);
@@ -302,7 +303,8 @@ impl Transactions {
     }
 }
 
-/// Builds the TxnOffsetCommit request for the offsets, without the producer's ids and epoch.
+/// Builds the TxnOffsetCommit request for `offsets`. The caller must fill in the transactional id,
+/// producer id and epoch.
 fn offset_commit_request(offsets: &GroupOffsets) -> TxnOffsetCommitRequest {
     let partitions = offsets.offsets.iter().enumerate().map(|(index, (at, offset))| {
         let committed_metadata = Some(offsets.metadata.get(index).cloned().unwrap_or_default());

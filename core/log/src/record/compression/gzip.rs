@@ -37,6 +37,8 @@ pub(super) fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     output.extend_from_slice(&trailer(input));
 }
 
+/// Decompresses the gzip data `input` into `output`. Fails if it is corrupt, or expands to more
+/// than `output_max` bytes.
 pub(super) fn decompress(
     input: &[u8],
     output_max: usize,
@@ -77,8 +79,9 @@ pub fn decompress_with(
     }
 }
 
-/// Inflates one deflate stream into `output`, and returns the input after it. `first_step` is how
-/// many bytes `output` is first extended by. Fails if `output` would grow beyond `end` bytes.
+/// Decompresses the deflate stream at the start of `deflated`, appends the result to `output`, and
+/// returns the remaining input. `first_step` is the number of output bytes to allocate at first.
+/// Fails if `output` would grow beyond `end` bytes.
 fn inflate<'a>(
     context: &mut Decompress,
     deflated: &'a [u8],

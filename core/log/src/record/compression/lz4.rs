@@ -120,8 +120,8 @@ pub(in crate::record) fn is_portable(input: &[u8]) -> bool {
     after_portable_frame(&mut Cursor::new(input)).is_some_and(|rest| !begins_frame(rest))
 }
 
-/// Skips one frame and returns the bytes after it; `None` if it is malformed or uses options that
-/// Java clients cannot read.
+/// Skips one LZ4 frame, and returns the bytes after it. Returns `None` if the frame is malformed,
+/// or uses options that Java clients cannot read.
 fn after_portable_frame<'a>(cursor: &mut Cursor<'a>) -> Option<&'a [u8]> {
     let (magic, [flags, descriptor]) = (read_u32(cursor).ok()?, cursor.array()?);
     let optional = FLAG_BLOCK_CHECKSUM | FLAG_CONTENT_SIZE | FLAG_CONTENT_CHECKSUM;
@@ -212,10 +212,13 @@ fn block_bytes(descriptor: u8) -> Option<usize> {
     }
 }
 
+/// Reads a little-endian `u32`. Truncated input counts as corrupt.
 fn read_u32(cursor: &mut Cursor<'_>) -> Result<u32, BlockError> {
     cursor.array().map(u32::from_le_bytes).or_corrupt()
 }
 
+/// Decompresses one LZ4 block and appends it to `window`, the output so far, to which the block may
+/// refer back.
 fn decompress_block(input: &[u8], window: &mut Window<'_>) -> Result<(), BlockError> {
     let decode = |before: &[u8], into: &mut [u8]| {
         let decoded = if before.is_empty() {

@@ -132,7 +132,8 @@ impl Compressors {
         Ok(output.into())
     }
 
-    /// Returns the bytes that can be decompressed before `input` proves corrupt, within the limits.
+    /// Salvages the start of corrupt compressed data. Returns the bytes decompressed before the
+    /// first error or the output size limit.
     pub fn readable_part(&self, kind: CompressionType, input: &[u8]) -> Vec<u8> {
         let mut output = Vec::new();
         if let Some(codec) = self.codec(kind) {

@@ -26,6 +26,8 @@ pub(super) fn compress(input: &[u8], _level: Option<i32>, output: &mut Vec<u8>) 
     }
 }
 
+/// Decompresses Snappy data, either one raw block or in snappy-java's framing, into `output`. Fails
+/// if the result would exceed `output_max` bytes.
 pub(super) fn decompress(
     input: &[u8],
     output_max: usize,

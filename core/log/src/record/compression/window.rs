@@ -2,7 +2,7 @@
 
 use super::DecompressError;
 
-/// The reason why the decoding of a block failed.
+/// The reason why a block failed to decompress: it is corrupt, or its output does not fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BlockError {
     Corrupt,
@@ -10,7 +10,7 @@ pub(super) enum BlockError {
     Full,
 }
 
-/// A conversion of a missing value into `BlockError::Corrupt`.
+/// An extension trait for decompressors that turns an `Option`'s `None` into `BlockError::Corrupt`.
 pub(super) trait OrCorrupt<T> {
     /// Turns a missing value into the error for a corrupt compressed block.
     fn or_corrupt(self) -> Result<T, BlockError>;
@@ -89,8 +89,8 @@ impl Window<'_> {
         Ok(())
     }
 
-    /// Appends the first `length` bytes of the array `step` to the decompressed output. It copies
-    /// the whole array and cuts off the excess, since a fixed-size copy is faster.
+    /// Appends the first `length` bytes of the fixed-size chunk `step` to the decompressed output.
+    /// Copying the whole chunk and then truncating is faster than a variable-length copy.
     #[inline]
     fn part_of_step(&mut self, step: &[u8; STEP_BYTES], length: usize) -> Result<(), BlockError> {
         self.check_capacity(length)?;
@@ -123,7 +123,8 @@ impl Window<'_> {
         Ok(())
     }
 
-    /// Copies `length` bytes from `distance` bytes back; source and target may overlap.
+    /// Expands an LZ77 back-reference, by appending `length` bytes that start `distance` bytes
+    /// before the end of the output. The two ranges may overlap.
     #[inline]
     pub fn copy(&mut self, distance: usize, length: usize) -> Result<(), BlockError> {
         let from = self.output.len().checked_sub(distance).filter(|&from| from >= self.start).or_corrupt()?;

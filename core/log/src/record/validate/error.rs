@@ -89,8 +89,8 @@ pub enum RejectionReason {
 }
 
 impl RejectedRecord {
-    /// Returns the error message in Kafka's words, which producers show. `partition` is
-    /// `topic-index`.
+    /// Returns the reason for the rejection in Kafka's wording, which producers show. `partition`
+    /// is a name such as `orders-0`.
     pub fn sentence(&self, partition: &dyn fmt::Display) -> String {
         let index = self.batch_index;
         match self.reason {

@@ -111,8 +111,8 @@ impl ValidatedBatch {
     }
 }
 
-/// Validates the records of one partition of a Produce request. `now_ms` is the wall clock. A
-/// second whole batch is an error; a partial one is dropped.
+/// Validates the one batch that a Produce request may carry for a partition. A complete second
+/// batch is an error, but an incomplete trailing batch is dropped. `now_ms` is the wall-clock time.
 pub fn validate(
     records: &Bytes,
     origin: AppendOrigin,
@@ -123,9 +123,9 @@ pub fn validate(
     validate_walked((records, None), origin, (rules, i32::MAX), now_ms, compressors)
 }
 
-/// Validates produced records like [`validate`]. `walk`, if given, is the result of an earlier scan
-/// of the records, which is then not repeated. `record_bytes_max` is
-/// `max.decompressed.message.bytes`, which bounds each record of a compressed batch.
+/// Validates a producer's batch before it is appended. `walk` may hold the result of an earlier
+/// scan of its records, which saves scanning them again. `record_bytes_max` is
+/// `max.decompressed.message.bytes`, the size limit for each record of a compressed batch.
 pub fn validate_walked(
     (records, walk): (&Bytes, Option<Walk>),
     origin: AppendOrigin,
@@ -173,8 +173,9 @@ fn check_envelope(batch: &Batch, origin: AppendOrigin, rules: &BatchRules) -> Re
     attributes.compression().map(drop).ok_or(ValidationError::UnknownCompression)
 }
 
-/// Checks that a batch has records, as many as its last offset delta implies. From a client it also
-/// refuses control batches, and a producer id with a negative sequence.
+/// Checks that a batch's record count is positive and matches its last offset delta. Unless a
+/// coordinator wrote the batch, also refuses a control batch, and a producer id with a negative
+/// sequence number.
 fn check_header(header: &BatchHeader, origin: AppendOrigin) -> Result<(), ValidationError> {
     let &BatchHeader { records_count, last_offset_delta, base_sequence, .. } = header;
     if records_count <= 0 || i64::from(last_offset_delta).saturating_add(1) != i64::from(records_count) {
@@ -200,8 +201,8 @@ struct Validation<'a> {
     compressors: &'a Compressors,
 }
 
-/// A summary of a batch's records for validation: timestamp range, largest record, and whether all
-/// have keys.
+/// A summary of a batch's records for validation: their timestamp range, the largest record's size,
+/// and whether all have keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Walk {
     min_timestamp: i64,
@@ -221,9 +222,9 @@ impl Walk {
         max_timestamp_offset_delta: 0,
     };
 
-    /// Decompresses and summarises a batch ahead of its validation. This costly part needs no
-    /// partition state, so it can run on any thread. Returns `None` on any problem; the validation
-    /// then finds the error.
+    /// Decompresses a produced batch and scans its records, so that its later validation can reuse
+    /// the result. This costly step needs no partition state, so it can run on any thread. Returns
+    /// `None` on any problem, leaving the validation to report it.
     pub fn ahead(records: &Bytes, compressors: &Compressors) -> Option<Self> {
         let rules = &BatchRules { timestamp_after_max_ms: i64::MAX, ..BatchRules::default() };
         let batch =
@@ -322,7 +323,9 @@ impl Validation<'_> {
         if rejected.is_empty() { Ok(walk) } else { Err(ValidationError::Rejected(rejected)) }
     }
 
-    /// Returns the reason to reject a record for its key or timestamp; `None` if it is valid.
+    /// Returns why a produced record must be rejected, or `None` if it is valid. It may lack a key
+    /// in a compacted topic, or have an unacceptable timestamp. `sent` is the timestamp type that
+    /// the producer gave.
     #[inline]
     fn rejection(
         &self,
@@ -352,7 +355,8 @@ impl Validation<'_> {
         })
     }
 
-    /// Re-encodes a batch's records in the topic's codec.
+    /// Re-encodes a produced batch with the topic's compression codec. `walk` is the summary
+    /// gathered while validating the batch's records.
     fn rebuild(
         &self,
         header: &BatchHeader,
@@ -429,7 +433,8 @@ impl Validation<'_> {
         }
     }
 
-    /// Encodes the rebuilt batch and checks it against the size limit.
+    /// Encodes a produced batch that validation had to rebuild, and fails if it now exceeds the
+    /// size limit.
     fn finish(&self, builder: &BatchBuilder, walk: &Walk) -> Result<ValidatedBatch, ValidationError> {
         let batch = Batch::read(&builder.build(self.compressors))?;
         let size_in_bytes = batch.size_in_bytes();
@@ -465,8 +470,9 @@ impl Validation<'_> {
         }
     }
 
-    /// Returns the error for a body that cannot be decompressed. Kafka reads record by record, so
-    /// it reports a malformed record before a later decompression error.
+    /// Chooses the error to report for a batch that fails to decompress. If the part that did
+    /// decompress holds a malformed record, that error wins. This matches Kafka, which decompresses
+    /// record by record.
     fn decompression_error(
         &self,
         batch: &Batch,

@@ -80,8 +80,9 @@ impl Authentication {
         self.session.is_some()
     }
 
-    /// Decides whether a frame goes to the handlers, continues a login or fails it. An error is a
-    /// reason to close the connection at once.
+    /// Checks an incoming frame against the connection's SASL state. The verdict is to serve the
+    /// request, to continue the login or to refuse the client. On an error, the connection must
+    /// close at once.
     pub fn meet<L>(&mut self, mut around: LoginContext<'_>, frame: &Bytes) -> Result<Verdict<L>, String> {
         if let Some(attempt) = self.attempt.take() {
             return self.authenticate(&mut around, attempt, frame);

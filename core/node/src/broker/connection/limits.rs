@@ -37,7 +37,8 @@ pub struct ThrottledResponse<S: LogStore> {
 }
 
 impl Limits {
-    /// Determines which kinds of quota (produce, fetch and request) are set for any client.
+    /// Notes for each kind of quota (produce, fetch and request) whether it is configured for at
+    /// least one client.
     pub fn new(quotas: &ClientQuotasImage) -> Self {
         Self {
             produce: quotas.is_limited(QuotaKind::Produce),
@@ -46,8 +47,8 @@ impl Limits {
         }
     }
 
-    /// Tells whether a produce or request quota may throttle the connection's Produce requests. If
-    /// so, they run one at a time.
+    /// Tells whether a byte-rate or request-time quota applies to the connection's Produce
+    /// requests. If so, those requests are handled one at a time.
     pub fn of_produce(self) -> bool {
         self.produce || self.request
     }

@@ -29,7 +29,8 @@ const LOAD_STEP_BYTES: u64 = 1 << 20;
 
 /// A coordinator whose log is a partition of an internal topic.
 pub trait PartitionCoordinator: Coordinator<State: Default> {
-    /// Creates a coordinator that has not replayed its log yet.
+    /// Creates a coordinator that has not replayed its log yet. `published` is the current cluster
+    /// metadata, and `planted` is any bug that a simulation has deliberately enabled.
     fn configured(config: &BrokerConfig, published: &Arc<Published>, planted: Planted) -> Self;
     /// Encodes a record as a key and a value; `None` is a tombstone.
     fn encode(record: &Self::Record) -> Result<(Bytes, Option<Bytes>), EncodeError>;
@@ -39,13 +40,14 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
     fn replay_end_marker(_state: &mut Self::State, _producer_id: i64, _is_commit: bool) {}
     /// Builds the error response to a request that this broker cannot handle.
     fn refusal(request: &Self::Request, error: ErrorCode) -> Self::Response;
-    /// Turns a response into an error, because its records were not written or not committed in
-    /// time.
+    /// Returns the error response to send in place of `response` when the request's records could
+    /// not be written, or were not committed in time.
     fn failed(response: Self::Response, error: ErrorCode) -> Self::Response;
     /// Wraps a coordinator's response in a message to the state machine that sent the request,
     /// which `token` identifies.
     fn message<S: LogStore>(token: Token, response: Self::Response) -> Message<S>;
-    /// Returns error responses for all parked requests, after the partition's leadership has moved.
+    /// Fails the requests that still wait in this coordinator, when the broker stops leading its
+    /// partition. Returns each error response with the token of its requester.
     fn unloaded(&mut self) -> Vec<(Token, Self::Response)>;
     /// Returns how long a response waits for its records to be replicated, in ms.
     fn write_timeout_ms(config: &BrokerConfig) -> i32 {
@@ -57,13 +59,14 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
     }
     /// Passes new metadata to the coordinator.
     fn metadata_changed(&mut self, _now: Instant, _published: &Arc<Published>) {}
-    /// Tells whether a simulated bug should acknowledge a write without appending it. `_record` is
-    /// the write's first record. Returns false unless a simulation has enabled that bug.
+    /// Tells whether to acknowledge a write without appending it, a deliberate bug that tests the
+    /// simulation's checks. It is false unless `_planted` enables that bug. `_record` is the
+    /// write's first record.
     fn is_lost(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
-    /// Tells whether to simulate a bug that skips this record when the coordinator loads its log.
-    /// It is false unless a simulation has enabled that bug.
+    /// Tells whether a deliberately injected bug makes the coordinator skip this record when
+    /// loading its log. Only simulations enable such bugs.
     fn is_overlooked(_planted: Planted, _record: &Self::Record) -> bool {
         false
     }
@@ -71,8 +74,8 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
 
 /// The shard's interface to the coordinators of one internal topic, whatever their kind.
 pub trait TopicCoordinators<S: LogStore> {
-    /// Notes that this shard now leads partition `index` of the internal topic, whose log is not
-    /// open yet. Once it is, [load](Self::load) starts the coordinator.
+    /// Notes that a coordinator is due for partition `index` of the internal topic: this shard now
+    /// leads it, but its log is not open yet. Once the log is open, `load` starts the coordinator.
     fn expect(&mut self, index: i32, id: TopicIdPartition);
     /// Starts replaying the log of a partition that this shard now leads, a step at a time.
     fn load(&mut self, cx: &mut Cx<'_, S>, index: i32, partition: &mut Partition<S>, rng: Rng);
@@ -205,8 +208,9 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
         })
     }
 
-    /// Returns the id of the internal topic's partition `index`, if its coordinator is still
-    /// waiting for that log to open.
+    /// Returns the topic id and number of partition `index` of a coordinator topic, such as
+    /// `__consumer_offsets`. Returns `None` unless that partition's coordinator is still waiting
+    /// for its log to open.
     pub fn waits_for(&self, index: i32) -> Option<TopicIdPartition> {
         self.by_partition.get(&index).filter(|(_, phase)| matches!(phase, Phase::Waiting)).map(|(id, _)| *id)
     }

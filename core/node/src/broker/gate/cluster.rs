@@ -19,8 +19,8 @@ pub fn needs<M: Request>(
     move |check, _| check.access.require(operation, Cluster).map_err(Denied::spoken)
 }
 
-/// Returns the authorisation check for an API that requires permission for `operation` on the
-/// cluster. Its error message names the missing permission, as Kafka's does.
+/// Returns an authorisation check that requires `operation` on the cluster. On denial, the
+/// response's error message names the missing permission, as Kafka's does.
 pub fn needs_and_says<M: Request>(
     operation: Operation,
 ) -> impl FnOnce(&mut RuleContext<'_, M::Response>, &mut M) -> PermissionResult {
@@ -83,9 +83,9 @@ pub fn describe_configs(
     Ok(())
 }
 
-/// Requires AlterConfigs permission to change a resource's configuration `keys`. Keys that set a
-/// listener's users or certificate authorities would let the client log in as anybody. They
-/// therefore also need Alter on the cluster, which already allows changing users and ACLs.
+/// Checks that the client may change these `keys` of a resource, which requires AlterConfigs. Keys
+/// that set a listener's users or certificate authorities would allow logging in as anybody. They
+/// also require Alter on the cluster, the permission for managing users and ACLs.
 fn require_alter_configs<'a>(
     access: Access<'_>,
     resource_type: i8,
@@ -102,8 +102,8 @@ fn require_alter_configs<'a>(
     })
 }
 
-/// Requires permission to alter each resource, including the broker keys that the request removes
-/// by omission.
+/// Authorises an AlterConfigs request, resource by resource. This API removes the keys that it
+/// omits, so for a broker the caller must also be allowed to alter the keys that are currently set.
 pub fn alter_configs(
     check: &mut RuleContext<'_, AlterConfigsResponse>,
     asked: &mut AlterConfigsRequest,
@@ -148,7 +148,7 @@ pub fn incremental_alter_configs(
     Ok(())
 }
 
-/// Requires Alter permission on the cluster.
+/// Authorises an AlterReplicaLogDirs request, which needs Alter permission on the cluster.
 pub fn alter_replica_log_dirs(
     check: &mut RuleContext<'_, AlterReplicaLogDirsResponse>,
     asked: &mut AlterReplicaLogDirsRequest,
@@ -186,7 +186,7 @@ pub fn alter_partition_reassignments(
     })
 }
 
-/// Requires Describe permission on the cluster.
+/// Authorises a ListPartitionReassignments request, which needs Describe permission on the cluster.
 pub fn list_partition_reassignments(
     check: &mut RuleContext<'_, ListPartitionReassignmentsResponse>,
     asked: &mut ListPartitionReassignmentsRequest,
@@ -197,7 +197,8 @@ pub fn list_partition_reassignments(
     })
 }
 
-/// Requires DescribeConfigs permission on the cluster.
+/// Authorises a DescribeClientQuotas request, which needs DescribeConfigs permission on the
+/// cluster.
 pub fn describe_client_quotas(
     check: &mut RuleContext<'_, DescribeClientQuotasResponse>,
     _: &mut DescribeClientQuotasRequest,
@@ -206,7 +207,7 @@ pub fn describe_client_quotas(
     ruling.inspect_err(|_| check.amend(|_, answer| answer.entries = None))
 }
 
-/// Requires AlterConfigs permission on the cluster.
+/// Authorises an AlterClientQuotas request, which needs AlterConfigs permission on the cluster.
 pub fn alter_client_quotas(
     check: &mut RuleContext<'_, AlterClientQuotasResponse>,
     asked: &mut AlterClientQuotasRequest,
@@ -224,7 +225,8 @@ pub fn alter_client_quotas(
     })
 }
 
-/// Requires Describe permission on the cluster.
+/// Authorises a DescribeUserScramCredentials request, which requires Describe permission on the
+/// cluster.
 pub fn describe_user_scram_credentials(
     check: &mut RuleContext<'_, DescribeUserScramCredentialsResponse>,
     asked: &mut DescribeUserScramCredentialsRequest,
@@ -235,7 +237,7 @@ pub fn describe_user_scram_credentials(
     })
 }
 
-/// Requires Alter permission on the cluster.
+/// Authorises an AlterUserScramCredentials request, which needs Alter permission on the cluster.
 pub fn alter_user_scram_credentials(
     check: &mut RuleContext<'_, AlterUserScramCredentialsResponse>,
     asked: &mut AlterUserScramCredentialsRequest,

@@ -36,7 +36,7 @@ pub fn find_coordinator(
     Ok(())
 }
 
-/// Requires Read permission on the group.
+/// Authorises a JoinGroup request, which needs Read permission on the group.
 pub fn join_group(
     check: &mut RuleContext<'_, JoinGroupResponse>,
     asked: &mut JoinGroupRequest,
@@ -48,7 +48,7 @@ pub fn join_group(
     ruling
 }
 
-/// Requires Read permission on the group.
+/// Authorises a SyncGroup request, which needs Read permission on the group.
 pub fn sync_group(
     check: &mut RuleContext<'_, SyncGroupResponse>,
     asked: &mut SyncGroupRequest,
@@ -56,7 +56,7 @@ pub fn sync_group(
     check.access.require(Read, Group(&asked.group_id))
 }
 
-/// Requires Read permission on the group.
+/// Authorises a Heartbeat request, which needs Read permission on the group.
 pub fn heartbeat(
     check: &mut RuleContext<'_, HeartbeatResponse>,
     asked: &mut HeartbeatRequest,
@@ -64,7 +64,7 @@ pub fn heartbeat(
     check.access.require(Read, Group(&asked.group_id))
 }
 
-/// Requires Read permission on the group.
+/// Authorises a LeaveGroup request, which needs Read permission on the group.
 pub fn leave_group(
     check: &mut RuleContext<'_, LeaveGroupResponse>,
     asked: &mut LeaveGroupRequest,
@@ -72,7 +72,8 @@ pub fn leave_group(
     check.access.require(Read, Group(&asked.group_id))
 }
 
-/// Requires Read permission on the group and on each topic.
+/// Authorises an OffsetCommit request, which needs Read permission on the group and on each topic.
+/// Denied topics are removed from the request.
 pub fn offset_commit(
     check: &mut RuleContext<'_, OffsetCommitResponse>,
     asked: &mut OffsetCommitRequest,
@@ -177,7 +178,7 @@ pub fn list_groups(
     Ok(())
 }
 
-/// Requires Delete permission on each group.
+/// Authorises a DeleteGroups request, which needs Delete permission on each group.
 pub fn delete_groups(
     check: &mut RuleContext<'_, DeleteGroupsResponse>,
     asked: &mut DeleteGroupsRequest,
@@ -219,7 +220,8 @@ pub fn consumer_group_heartbeat(
     require_describe_all(check.access, asked.subscribed_topic_names.iter().flatten())
 }
 
-/// Requires Describe permission on each group and on all topics assigned in it.
+/// Authorises a ConsumerGroupDescribe request. Each group needs Describe permission on itself and
+/// on all topics assigned to its members; otherwise it gets an error entry in the response.
 pub fn consumer_group_describe(
     check: &mut RuleContext<'_, ConsumerGroupDescribeResponse>,
     asked: &mut ConsumerGroupDescribeRequest,
@@ -246,7 +248,8 @@ pub fn consumer_group_describe(
     Ok(())
 }
 
-/// Requires Read permission on the group and Describe on all topics of the topology.
+/// Authorises a StreamsGroupHeartbeat request, which needs Read permission on the group and
+/// Describe on all topics of the topology.
 pub fn streams_group_heartbeat(
     check: &mut RuleContext<'_, StreamsGroupHeartbeatResponse>,
     asked: &mut StreamsGroupHeartbeatRequest,
@@ -320,7 +323,8 @@ pub fn share_group_heartbeat(
     require_describe_all(check.access, asked.subscribed_topic_names.iter().flatten())
 }
 
-/// Requires Describe permission on each group and on all topics assigned in it.
+/// Authorises a ShareGroupDescribe request, which needs Describe permission on each group and on
+/// all topics assigned to its members.
 pub fn share_group_describe(
     check: &mut RuleContext<'_, ShareGroupDescribeResponse>,
     asked: &mut ShareGroupDescribeRequest,
@@ -410,7 +414,8 @@ pub fn share_acknowledge(
     Ok(())
 }
 
-/// Requires Describe permission on each group and topic, and hides other topics from the response.
+/// Authorises a DescribeShareGroupOffsets request, which requires Describe permission on each group
+/// and topic. Topics that the client may not describe are hidden from the response.
 pub fn describe_share_group_offsets(
     check: &mut RuleContext<'_, DescribeShareGroupOffsetsResponse>,
     asked: &mut DescribeShareGroupOffsetsRequest,
@@ -443,7 +448,8 @@ pub fn describe_share_group_offsets(
     Ok(())
 }
 
-/// Requires Read permission on the group and on each topic.
+/// Authorises an AlterShareGroupOffsets request, which needs Read permission on the group and on
+/// each topic.
 pub fn alter_share_group_offsets(
     check: &mut RuleContext<'_, AlterShareGroupOffsetsResponse>,
     asked: &mut AlterShareGroupOffsetsRequest,
@@ -457,7 +463,8 @@ pub fn alter_share_group_offsets(
     Ok(())
 }
 
-/// Requires Delete permission on the group and Read on each topic.
+/// Authorises a DeleteShareGroupOffsets request. It needs Delete permission on the group, and Read
+/// on each topic.
 pub fn delete_share_group_offsets(
     check: &mut RuleContext<'_, DeleteShareGroupOffsetsResponse>,
     asked: &mut DeleteShareGroupOffsetsRequest,

@@ -55,7 +55,7 @@ impl Access<'_> {
         }
     }
 
-    /// Requires a permission on either the topic or the whole cluster.
+    /// Fails unless the client is allowed `operation` on either `topic` or the cluster.
     pub(super) fn need_here_or_everywhere(self, operation: Operation, topic: &str) -> PermissionResult {
         match self.allows(operation, Resource::Cluster) {
             true => Ok(()),
@@ -65,16 +65,17 @@ impl Access<'_> {
 }
 
 impl Denied {
+    /// Creates a denial of a client's request with this error code and no message.
     pub fn new(error: ErrorCode) -> Self {
         Self { error, message: None, lacks: None }
     }
 
-    /// Sets the error message.
+    /// Sets the error message that the denied client receives.
     pub fn saying(self, sentence: impl Into<Str>) -> Self {
         Self { message: Some(Some(sentence.into())), ..self }
     }
 
-    /// Sets the error message to the standard one of the error code.
+    /// Gives this authorisation failure Kafka's standard message for its error code.
     pub fn spoken(self) -> Self {
         let sentence = self.error.message();
         self.saying(sentence)
@@ -93,8 +94,8 @@ impl Denied {
         answer
     }
 
-    /// Builds the response entry that denies `asked`, one element of a request such as a topic. The
-    /// entry has the element's identifying fields and this denial's error.
+    /// Builds the response entry for `asked`, an unauthorised item of a request, such as one topic.
+    /// The entry repeats the item's name or id and carries the authorisation error.
     pub fn part<A: Struct + Default>(&self, asked: &dyn Value, version: i16) -> A {
         let mut answer = A::default();
         copy_identifying_fields(&mut answer, asked.get(), version);
@@ -102,15 +103,15 @@ impl Denied {
         answer
     }
 
-    /// Builds a response entry with this refusal's error for each element of `asked`, such as a
-    /// request's topics or partitions.
+    /// Builds an error entry for the response to a denied request, one for each requested topic,
+    /// partition or other element in `asked`.
     pub fn parts<A: Struct + Default>(&self, asked: &[impl Value], version: i16) -> Vec<A> {
         asked.iter().map(|part| self.part(part, version)).collect()
     }
 
-    /// Writes this error into the response structure `answer`. If `answer` has no error code field,
-    /// adds an entry to it for each topic, partition or other item in the request structure
-    /// `asked`. The error is then written into those entries recursively.
+    /// Writes this authorisation error into the response `answer`. If the response has no top-level
+    /// error code, it gets one failed entry for each topic, partition or other item of the request
+    /// `asked`.
     fn fill(&self, answer: &mut dyn Struct, asked: Ref<'_>, version: i16) {
         let has_error = fields(answer, version).any(|(_, name)| ERRORS.contains(&name));
         let mut parts = match asked {
@@ -170,13 +171,14 @@ fn copy_identifying_fields(answer: &mut dyn Struct, asked: Ref<'_>, version: i16
     }
 }
 
-/// Returns the index and name of each field that a version has.
+/// Lists the index and name of each field that the protocol struct `of` has in this API version.
 fn fields(of: &dyn Struct, version: i16) -> impl Iterator<Item = (usize, &'static str)> + use<> {
     let all = of.schema().fields.iter().enumerate();
     all.filter(move |(_, field)| field.versions.contains(version)).map(|(at, field)| (at, field.name))
 }
 
-/// Copies a field's value, and returns whether the types matched.
+/// Copies a string, UUID or integer from one Kafka message field to another. Returns false if the
+/// fields' types differ or are not supported.
 fn copy(to: Mut<'_>, from: Ref<'_>) -> bool {
     match (to, from) {
         (Mut::Optional(to), Ref::Null) => to.clear(),

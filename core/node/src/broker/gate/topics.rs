@@ -31,7 +31,8 @@ pub fn produce(check: &mut RuleContext<'_, ProduceResponse>, asked: &mut Produce
     Ok(())
 }
 
-/// Requires Describe permission on each topic.
+/// Authorises a ListOffsets request, which needs Describe permission on each topic. Denied topics
+/// are taken out of the request.
 pub fn list_offsets(
     check: &mut RuleContext<'_, ListOffsetsResponse>,
     asked: &mut ListOffsetsRequest,
@@ -44,7 +45,8 @@ pub fn list_offsets(
     Ok(())
 }
 
-/// Requires ClusterAction permission on the cluster, or else Describe on each topic.
+/// Authorises an OffsetForLeaderEpoch request, which needs either ClusterAction permission on the
+/// cluster or Describe on each topic.
 pub fn offset_for_leader_epoch(
     check: &mut RuleContext<'_, OffsetForLeaderEpochResponse>,
     asked: &mut OffsetForLeaderEpochRequest,
@@ -59,7 +61,7 @@ pub fn offset_for_leader_epoch(
     Ok(())
 }
 
-/// Requires Delete permission on each topic.
+/// Authorises a DeleteRecords request, which needs Delete permission on each topic.
 pub fn delete_records(
     check: &mut RuleContext<'_, DeleteRecordsResponse>,
     asked: &mut DeleteRecordsRequest,
@@ -122,8 +124,8 @@ pub fn metadata(
     Ok(())
 }
 
-/// Requires Create permission on the cluster or on each topic. Without DescribeConfigs, the
-/// response omits the topic's settings.
+/// Authorises a CreateTopics request, which needs Create permission on the cluster or on each
+/// topic. Without DescribeConfigs permission, the response omits the topic's settings.
 pub fn create_topics(
     check: &mut RuleContext<'_, CreateTopicsResponse>,
     asked: &mut CreateTopicsRequest,
@@ -180,7 +182,7 @@ pub fn delete_topics(
     Ok(())
 }
 
-/// Requires Alter permission on each topic.
+/// Authorises a CreatePartitions request, which requires Alter permission on each topic.
 pub fn create_partitions(
     check: &mut RuleContext<'_, CreatePartitionsResponse>,
     asked: &mut CreatePartitionsRequest,

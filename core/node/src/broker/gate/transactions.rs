@@ -27,8 +27,8 @@ pub fn init_producer_id(
     ruling.inspect_err(|_| check.amend(|_, answer| answer.producer_epoch = -1))
 }
 
-/// Requires Write permission on the transactional id and on all topics, or ClusterAction from
-/// version 4 on.
+/// Authorises AddPartitionsToTxn. A producer needs Write on the transactional id and on every
+/// topic. From version 4 on only brokers send the request, and they need ClusterAction instead.
 pub fn add_partitions_to_txn(
     check: &mut RuleContext<'_, AddPartitionsToTxnResponse>,
     asked: &mut AddPartitionsToTxnRequest,
@@ -61,7 +61,8 @@ pub fn add_partitions_to_txn(
     Err(others)
 }
 
-/// Requires Write permission on the transactional id and Read on the group.
+/// Authorises an AddOffsetsToTxn request, which needs Write permission on the transactional id and
+/// Read on the group.
 pub fn add_offsets_to_txn(
     check: &mut RuleContext<'_, AddOffsetsToTxnResponse>,
     asked: &mut AddOffsetsToTxnRequest,
@@ -86,7 +87,7 @@ pub fn txn_offset_commit(
     Ok(())
 }
 
-/// Requires Write permission on the transactional id.
+/// Authorises an EndTxn request, which needs Write permission on the transactional id.
 pub fn end_txn(check: &mut RuleContext<'_, EndTxnResponse>, asked: &mut EndTxnRequest) -> PermissionResult {
     check.access.require(Write, TransactionalId(&asked.transactional_id))
 }
@@ -119,7 +120,8 @@ pub fn describe_transactions(
     Ok(())
 }
 
-/// Hides the transactional ids that the principal may not describe.
+/// Authorises a ListTransactions request by hiding from its response the transactional ids that the
+/// principal may not describe.
 pub fn list_transactions(
     check: &mut RuleContext<'_, ListTransactionsResponse>,
     _: &mut ListTransactionsRequest,

@@ -80,13 +80,14 @@ pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     }))
 }
 
-/// Tells whether any of an ACL's four codes is UNKNOWN (0). Other values that Kafka does not define
-/// do not count as unknown here.
+/// Tells whether any of an ACL's codes is exactly `UNKNOWN` (0), which makes the whole request
+/// malformed. Codes that are merely out of range do not count.
 fn is_unknown(resource_type: i8, pattern_type: i8, operation: i8, permission_type: i8) -> bool {
     [resource_type, pattern_type, operation, permission_type].contains(&0)
 }
 
-/// Closes the connection for an ACL request with an UNKNOWN code, which Kafka treats as malformed.
+/// Returns the outcome that closes the connection, for an ACL request in which an enum field, such
+/// as the operation, is `UNKNOWN`. Kafka treats such a request as malformed.
 fn close_as_malformed<S: LogStore>(request: &Request) -> Handled<S> {
     Err(format!("{} with what is unknown", request.api.name()))
 }

@@ -71,7 +71,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(forward_to_controller(env, request, own, ControllerRequest::IncrementalAlterConfigs(asked)))
 }
 
-/// Handles the non-incremental AlterConfigs, which cannot change logger levels.
+/// Handles AlterConfigs, which replaces a resource's whole configuration. Unlike
+/// IncrementalAlterConfigs, it cannot change logger levels.
 pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: AlterConfigsRequest = request.decode(body)?;
     let name = |resource: &alter_configs_request::AlterConfigsResource| {
@@ -92,9 +93,10 @@ pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body
     Ok(forward_to_controller(env, request, own, ControllerRequest::AlterConfigs(asked)))
 }
 
-/// Splits off the part of a configuration change that this broker decides itself. Removes each of
-/// `resources` for which `decide` returns an outcome, and returns those outcomes. The rest are left
-/// for the controller, as is any resource that is named twice.
+/// Settles the resources of a configuration change that need no controller. If `decide` gives a
+/// resource an outcome, the resource is removed from `resources` and its outcome is returned. A
+/// duplicated resource, flagged by the second argument of `decide`, is always left for the
+/// controller.
 fn take_local_outcomes<R>(
     resources: &mut Vec<R>,
     name: fn(&R) -> (i8, Str),
@@ -114,8 +116,8 @@ fn take_local_outcomes<R>(
     PendingAlterations(own)
 }
 
-/// Forwards a configuration change to the controller, and keeps `own`, the outcomes that this
-/// broker decided itself, to merge into the response.
+/// Forwards `asked`, the part of a configuration change that needs the controller. `own` holds the
+/// results that this broker has already decided, which are later merged into the response.
 fn forward_to_controller<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -128,8 +130,8 @@ fn forward_to_controller<S: LogStore>(
     }
 }
 
-/// Returns an error for a broker resource that does not name this broker. A controller listener
-/// accepts any name.
+/// Returns an error if a configuration change is addressed to a broker other than this one.
+/// Requests on a controller listener are exempt, since a controller may configure any broker.
 fn wrong_broker_error<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -165,8 +167,8 @@ fn cordoned_dirs_error<S: LogStore>(
     Some(ApiError::new(ErrorCode::InvalidRequest, env.config.check_cordoned(list).err()?.to_string()))
 }
 
-/// Returns an error if a request on the listener for ZooKeeper-based tools alters anything but a
-/// topic or a broker, since other resource types have no znode.
+/// Returns the error for a ZooKeeper-based tool that tries to configure anything but a topic or a
+/// broker. Only those two resource types have their settings in znodes.
 fn no_znode_error(request: &Request, resource_type: i8) -> Option<ApiError> {
     let has_znode =
         [ConfigResourceType::Topic.code(), ConfigResourceType::Broker.code()].contains(&resource_type);
@@ -235,8 +237,9 @@ pub fn resume<S: LogStore>(
     forward::resume(request, response)
 }
 
-/// Inserts the results that this broker decided itself (`own`) among the controller's `answers`, in
-/// the order of the request. `answer` builds the response entry for each.
+/// Merges the results of a configuration change that was only partly forwarded to the controller,
+/// restoring the request's order. `answers` holds the controller's results, and `own` holds this
+/// broker's. The function `answer` converts each of `own` to a response entry.
 fn merge_results<A>(
     answers: &mut Vec<A>,
     own: Vec<LocalOutcome>,

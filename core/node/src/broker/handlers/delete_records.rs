@@ -18,6 +18,8 @@ use crate::partition::api::{DataRequest, DeleteRecordsPart};
 /// A DeleteRecords response that waits for shards.
 pub type PendingDeletions = super::partial_answer::PartialAnswer<DeleteRecordsResponse>;
 
+/// Handles DeleteRecords, which advances the log start offsets of partitions that this broker
+/// leads. Internal topics are refused.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DeleteRecordsRequest = request.decode(body)?;
     let mut partial = PendingDeletions::new();

@@ -103,7 +103,9 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<Str, ComponentFilter>
     Ok(filter)
 }
 
-/// Returns whether the entity passes the filter. With `strict`, it may have no other entity types.
+/// Tells whether a quota entity passes a DescribeClientQuotas filter. With `strict`, the entity may
+/// have only the types that the filter names, so a filter on users excludes a pair of user and
+/// client id.
 fn matches(entity: &QuotaEntity, filter: &BTreeMap<Str, ComponentFilter>, strict: bool) -> bool {
     if strict && entity.len() != filter.len() {
         return false;

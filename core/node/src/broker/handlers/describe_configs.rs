@@ -44,6 +44,7 @@ pub struct PendingRemoteBytes {
 /// The error code and message for one resource.
 type ResourceError = (ErrorCode, Option<String>);
 
+/// Handles a DescribeConfigs request.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: DescribeConfigsRequest = request.decode(body)?;
     drop_repeats(&mut asked.resources, resource_key);
@@ -74,8 +75,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(answer(env, request, &asked, &Levels::default()))
 }
 
-/// Responds to DescribeConfigs with each topic's producer metrics, as the value of a single
-/// read-only key.
+/// Answers a DescribeConfigs request for `ottla.producers.v1`, a read-only pseudo-key through which
+/// the console reads each topic's producer metrics.
 pub(super) fn describe_producer_metrics<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -87,7 +88,9 @@ pub(super) fn describe_producer_metrics<S: LogStore>(
     })
 }
 
-/// Adds one shard's remote partition sizes, and responds once all shards have reported.
+/// Collects one shard's part of a DescribeConfigs response for the pseudo key
+/// `ottla.remote.bytes.v1`, which lists each partition's size in tiered storage. Responds once all
+/// shards have reported.
 pub(super) fn collect_remote_bytes<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -106,8 +109,8 @@ pub(super) fn collect_remote_bytes<S: LogStore>(
     })
 }
 
-/// Responds to DescribeConfigs with one read-only setting, `name`, for each requested topic.
-/// `value` computes its value from the topic id.
+/// Answers a DescribeConfigs request for `name`, a read-only topic setting that is computed on
+/// demand rather than stored. `value` computes it from each requested topic's id.
 fn describe_computed_key<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
@@ -139,9 +142,9 @@ fn describe_computed_key<S: LogStore>(
     )
 }
 
-/// Returns a key for detecting duplicate resources in a request: the resource's type, with a
-/// broker's id as `Ok` or any other name as `Err`. The id is parsed because `1`, `01` and `+1` name
-/// the same broker.
+/// Returns a key for detecting duplicate resources in a request: the resource's type and name. A
+/// broker's name is parsed to `Ok(id)`, so that `1` and `01` are equal. `Err` is no failure here,
+/// and holds any other name.
 fn resource_key(resource: &DescribeConfigsResource) -> (i8, Result<i32, Str>) {
     let kinds = [ConfigResourceType::Broker, ConfigResourceType::BrokerLogger];
     let is_of_broker = kinds.iter().any(|kind| kind.code() == resource.resource_type);
@@ -181,9 +184,9 @@ pub fn answer<S: LogStore>(
     Outcome::Reply(request.respond(&response, []))
 }
 
-/// Returns the configuration of one resource. A request may describe at most [`DEFAULTS_MAX`]
-/// groups and client metrics resources that have only default settings. `defaults` counts them, and
-/// further ones are refused.
+/// Returns the configuration of one resource for DescribeConfigs. Any made-up group or client
+/// metrics name yields kilobytes of default settings, so one request may describe only
+/// [`DEFAULTS_MAX`] such unconfigured resources. `defaults` is their running count.
 fn describe<S: LogStore>(
     env: &Env<'_, '_, S>,
     broker: &BrokerConfig,
@@ -255,10 +258,10 @@ fn describe<S: LogStore>(
     }
 }
 
-/// Describes a resource's configuration as ZooKeeper would store it, for requests on the listener
-/// for ZooKeeper-based tools. A broker, running or not, gets only its dynamic settings; groups,
-/// loggers and client metrics get none. Returns `None` where the usual description applies, as for
-/// topics and other listeners.
+/// Limits a DescribeConfigs result for a `--zookeeper` tool to what ZooKeeper would have stored.
+/// For a broker, even a stopped one, that is its dynamic settings. For groups, loggers and client
+/// metrics it is nothing. Returns `None` if the normal result applies, as for topics and for other
+/// clients.
 fn as_in_znode<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

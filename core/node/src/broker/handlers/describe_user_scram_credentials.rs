@@ -14,6 +14,8 @@ use super::{Env, Handled, Outcome};
 use crate::broker::request::Request;
 use crate::request::ApiError;
 
+/// Handles DescribeUserScramCredentials, listing the mechanisms and iteration counts of the named
+/// users, or of all users if none is named.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DescribeUserScramCredentialsRequest = request.decode(body)?;
     let mut credentials: BTreeMap<&Str, Vec<CredentialInfo>> = BTreeMap::new();

@@ -251,7 +251,8 @@ fn bytes_max<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> i32 {
     limit.map_or(i32::MAX, |limit| windows.burst(limit) as i32)
 }
 
-/// Describes the sender of a Fetch: a follower, a peer replica or a consumer. From version 11 on,
+/// Works out who sent a Fetch, and so what it may read. The sender is a follower, a consumer, or
+/// another replica that reads outside normal replication, as for a repair. From version 11 on,
 /// consumers may read from followers (KIP-392).
 fn reader<S: LogStore>(
     env: &Env<'_, '_, S>,
@@ -313,14 +314,15 @@ impl<S: LogStore> PendingFetch<S> {
         seen().any(|partition| partition.is_loading) && seen().all(|partition| partition.bytes == 0)
     }
 
-    /// Searches this fetch's partitions for the one whose index in the request or fetch session is
-    /// `index`. Like `binary_search`, returns its position, or as `Err` the position at which to
-    /// insert it.
+    /// Finds a partition in this pending fetch's sorted list. `index` is the partition's place in
+    /// the request or fetch session, not its partition number. As with `binary_search`, `Err` holds
+    /// the insertion point.
     fn position_of(&self, index: usize) -> Result<usize, usize> {
         self.parts.binary_search_by_key(&index, |part| part.index)
     }
 
-    /// Adds the partitions that still have to be read to `fan_out`.
+    /// Adds this Fetch's unread partitions to `fan_out`, which groups them by the shard that will
+    /// read them.
     fn add_pending_reads<'a>(&self, mut fan_out: FanOut<'a, WatchPart>) -> FanOut<'a, WatchPart> {
         self.parts
             .iter()
@@ -329,13 +331,14 @@ impl<S: LogStore> PendingFetch<S> {
         fan_out
     }
 
-    /// Sums the readable bytes of all partitions, each within its own limit.
+    /// Returns how many bytes are available to this waiting Fetch, with each partition capped at
+    /// its own byte limit.
     fn allowed_bytes(&self) -> u64 {
         self.parts.iter().map(PartState::allowed_bytes).fold(0, u64::saturating_add)
     }
 
-    /// Records a shard's report of the readable bytes in each partition. If it names a partition of
-    /// the fetch session that was being skipped as idle, that partition is added to this fetch.
+    /// Updates this waiting fetch with a shard's report of the bytes now readable in each
+    /// partition. A reported partition that the fetch session had skipped as idle joins the fetch.
     fn apply_report(&mut self, env: &Env<'_, '_, S>, request: &Request, report: Report) {
         let FetchStage::Watching { .. } = self.phase else { return };
         let mut woken = Vec::new();
@@ -377,8 +380,9 @@ impl<S: LogStore> PendingFetch<S> {
         self.parts.iter().any(at_once) || self.allowed_bytes() >= self.min_bytes.max(self.is_loading().into())
     }
 
-    /// Starts reading the records of the fetch's partitions. They are read in order if a size limit
-    /// might be exceeded, and otherwise on all shards at once.
+    /// Starts reading records for a Fetch request, normally on all shards at once. If a size limit
+    /// might be exceeded, partitions are read in order instead, because only the response's first
+    /// batch may exceed the limits.
     fn start_reading(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
         if !self.resolved.has_session() {
             unwatch(env);
@@ -410,7 +414,8 @@ impl<S: LogStore> PendingFetch<S> {
         if unread == 0 { self.finish(env, request) } else { Outcome::Wait(Box::new(Pending::Fetch(self))) }
     }
 
-    /// Asks a shard to read its partitions, within `max_bytes`.
+    /// Asks `shard` to read `parts`, the partitions of this Fetch request that it owns, up to
+    /// `max_bytes`. With `first_batch_whole`, the first batch may exceed that limit.
     fn read(
         &self,
         env: &mut Env<'_, '_, S>,
@@ -426,9 +431,9 @@ impl<S: LogStore> PendingFetch<S> {
         env.cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
     }
 
-    /// Continues a fetch that reads its partitions in request order. It asks one shard to read the
-    /// next run of partitions that it owns, within the remaining byte limit. Responds once no
-    /// partition is left.
+    /// Continues a fetch whose partitions are read in request order. The next consecutive
+    /// partitions that belong to one shard are read together, within the remaining byte limit.
+    /// Responds once no partition is left.
     fn go_on_in_order(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
         let FetchStage::ReadingInOrder { next, left } = self.phase else { return self.finish(env, request) };
         let mut run: Vec<WatchPart> = Vec::new();
@@ -485,7 +490,8 @@ impl<S: LogStore> PendingFetch<S> {
         }
     }
 
-    /// Builds the response and updates the fetch session, leaving out its unchanged partitions.
+    /// Builds the Fetch response and updates the fetch session. An incremental response omits the
+    /// partitions that have not changed.
     fn finish(self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
         let Self { resolved, parts, reader, .. } = self;
         let quotas = &env.image().client_quotas;
@@ -578,7 +584,9 @@ fn hide_storage_errors(response: &mut FetchResponse) {
     }
 }
 
-/// Converts a read result into a partition's response entry, and adds its log slice to `slices`.
+/// Builds one partition's entry in a Fetch response. Records from the local log are not copied into
+/// it: their file slice is added to `slices`. `is_known` says whether the partition exists, since
+/// Kafka's error entries differ slightly for an unknown partition.
 fn partition_data<S: LogStore>(
     partition_index: i32,
     is_known: bool,

@@ -45,8 +45,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// Finds the coordinator of one key. Sets `missing` to the coordinators' topic if that is yet to be
-/// created.
+/// Finds the coordinator for a FindCoordinator key, such as a group id. If the internal topic for
+/// `key_type`, such as `__consumer_offsets`, has yet to be created, stores its name in `missing`.
 fn find<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

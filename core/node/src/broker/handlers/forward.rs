@@ -20,7 +20,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(ask(env, request, asked))
 }
 
-/// Sends a request to the node's controller machine, and waits for its response.
+/// Passes `asked` to this node's controller state machine. Returns an outcome that suspends the
+/// client's `request` until the controller responds.
 pub fn ask<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, asked: ControllerRequest) -> Outcome<S> {
     env.cx.effects.tell(Message::Controller(ControllerEvent::Request {
         token: env.token(request),
@@ -44,7 +45,8 @@ fn producer_id_response(given: Result<i64, ErrorCode>) -> InitProducerIdResponse
     }
 }
 
-/// Encodes the controller's response for the client.
+/// Completes a request that was forwarded to the controller, by encoding the controller's response
+/// for the client.
 pub fn resume<S: LogStore>(request: &Request, response: ControllerResponse) -> Handled<S> {
     let frame = match response {
         ControllerResponse::ElectLeaders(mut answer) => {

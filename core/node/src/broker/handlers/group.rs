@@ -194,7 +194,8 @@ pub(super) fn send_to_coordinator<S: LogStore>(
     }
 }
 
-/// Returns the partition of the offsets topic that holds a group.
+/// Returns the partition of `__consumer_offsets` that stores `group`. Its leader is the group's
+/// coordinator.
 pub(super) fn coordinator_of<S: LogStore>(env: &Env<'_, '_, S>, group: &str) -> i32 {
     partition_for(group, offsets_partition_count(env).max(1))
 }
@@ -214,8 +215,9 @@ pub(super) fn route_single_group<S: LogStore>(
     }
 }
 
-/// Sends each group coordinator a request, built by `asked`, for its groups in `parts`. Responds to
-/// the client at once if no response is outstanding, and otherwise waits for the coordinators.
+/// Fans a client's request out to the group coordinators. `parts` lists the group ids for each
+/// `__consumer_offsets` partition, and `asked` builds the request for one such list. `partial`
+/// collects the results, and the client gets its response once all are in.
 fn send_to_coordinators<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -266,7 +268,8 @@ fn fetch_offsets<S: LogStore>(
     partial.reply_or_wait(request)
 }
 
-/// Takes a coordinator's response, and replies to the client once no other is awaited.
+/// Continues a waiting group request when a coordinator's response arrives. A request may involve
+/// several coordinators, and the client gets its reply once all have responded.
 pub fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,

@@ -22,7 +22,8 @@ use crate::broker::request::Request;
 use crate::coordinator::group::{GroupKind, GroupRequest, GroupResponse, ModernGroup};
 use crate::request::ApiError;
 
-/// The groups that a request describes, and those that coordinators have returned so far.
+/// The state of a request to describe groups while it waits for their coordinators: the requested
+/// group ids, and the descriptions received so far.
 #[derive(Clone, Debug)]
 pub struct PendingDescriptions {
     kind: GroupKind,

@@ -159,8 +159,9 @@ pub(super) fn create_internal_topics<S: LogStore>(
     Outcome::Wait(Box::new(Pending::InternalTopics(PendingHeartbeat { answer, until })))
 }
 
-/// Sends a StreamsGroupHeartbeat response that waited for internal topics to be created. Any
-/// failures are added to its status, which the application logs.
+/// Responds to a StreamsGroupHeartbeat once the creation of the group's internal topics has been
+/// answered. Topics that could not be created are named in the response's status, which the
+/// application logs.
 pub fn resume<S: LogStore>(
     request: &Request,
     mut partial: PendingHeartbeat,
@@ -178,7 +179,8 @@ pub fn resume<S: LogStore>(
     Outcome::Reply(request.respond(&partial.answer, []))
 }
 
-/// Appends `reason` to the response's status about missing internal topics.
+/// Appends `reason` to the detail text of the response's `MISSING_INTERNAL_TOPICS` status, if it
+/// has that status.
 fn add_to_status(answer: &mut StreamsGroupHeartbeatResponse, reason: &str) {
     let mut statuses = answer.status.iter_mut().flatten();
     if let Some(status) =

@@ -50,9 +50,9 @@ pub fn commit<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 }
 
 impl PendingCommit {
-    /// Removes the partitions that do not exist from an OffsetCommit request, and returns their
-    /// errors. Fills in both the name and the id of each remaining topic. `by_id` says that the
-    /// request names topics by id.
+    /// Removes the partitions that do not exist from an OffsetCommit request. Returns a pending
+    /// commit that keeps their errors for the response. `by_id` says that the request names topics
+    /// by id; each remaining topic gets both its name and its id.
     pub fn without_unknown<S: LogStore>(
         env: &Env<'_, '_, S>,
         by_id: bool,
@@ -83,7 +83,8 @@ impl PendingCommit {
         partial
     }
 
-    /// Records an error result for each partition of the topic for which `error` returns one.
+    /// Rejects partitions of `topic` in an OffsetCommit request. `error` maps a partition index to
+    /// its error code, or to `None` if the partition is not rejected.
     fn refuse(&mut self, topic: &OffsetCommitRequestTopic, error: &dyn Fn(i32) -> Option<ErrorCode>) {
         let partitions: Vec<_> = topic
             .partitions
@@ -106,8 +107,9 @@ impl PendingCommit {
         Outcome::Reply(request.respond(&response, []))
     }
 
-    /// Returns the broker's own refusals followed by the coordinator's results, as Apache Kafka
-    /// orders them.
+    /// Builds the topics of an OffsetCommit response. Partitions that the broker rejected before
+    /// asking the coordinator come first, as in Apache Kafka, followed by the coordinator's results
+    /// in `response`.
     pub fn merged(self, response: GroupResponse) -> Vec<OffsetCommitResponseTopic> {
         let GroupResponse::OffsetCommit(answer) = response else { return self.refused };
         if self.refused.is_empty() {
@@ -122,8 +124,8 @@ impl PendingCommit {
     }
 }
 
-/// The partitions of an OffsetDelete that the broker refused itself, kept until the coordinator
-/// responds for the rest.
+/// An OffsetDelete request that awaits the coordinator's response. It holds the errors of the
+/// partitions that the broker has already refused, to merge into that response.
 #[derive(Clone, Debug)]
 pub struct DeleteJoin {
     refused: Vec<OffsetDeleteResponseTopic>,
@@ -196,13 +198,13 @@ impl DeleteJoin {
     }
 }
 
-/// The error entries for unknown topics of an OffsetFetch, each with its group's index in the
-/// request.
+/// The error results for the unknown topics in an OffsetFetch request. Each is paired with the
+/// index of the requested group whose response it belongs in.
 #[derive(Clone, Debug, Default)]
 pub struct Refused(Vec<(usize, OffsetFetchResponseTopics)>);
 
-/// Fills in the names of topics requested by id. Removes those with an unknown id, and returns
-/// their error entries.
+/// Resolves the topic ids in an OffsetFetch request to names. Topics with an unknown id are removed
+/// from `groups`, and returned as error entries for the response.
 pub fn resolve_fetch<S: LogStore>(
     env: &Env<'_, '_, S>,
     version: i16,
@@ -251,8 +253,8 @@ pub fn add_topic_ids<S: LogStore>(env: &Env<'_, '_, S>, group: &mut OffsetFetchR
 }
 
 impl Refused {
-    /// Adds the error entries of the topics that were removed from an OffsetFetch request to their
-    /// groups in the response. Skips groups that failed as a whole.
+    /// Merges the errors for an OffsetFetch request's unknown topics into `groups`, the
+    /// coordinators' results. Skips groups that failed as a whole.
     pub fn put_back(self, mut groups: Vec<OffsetFetchResponseGroup>) -> Vec<OffsetFetchResponseGroup> {
         for (place, topic) in self.0 {
             if let Some(group) = groups.get_mut(place).filter(|group| group.error_code == 0) {

@@ -27,6 +27,7 @@ const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 /// A ListOffsets response that waits for shards.
 pub type PendingOffsets = super::partial_answer::PartialAnswer<ListOffsetsResponse>;
 
+/// Handles a ListOffsets request by asking the shards that hold its partitions.
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: ListOffsetsRequest = request.decode(body)?;
     let mut partial = PendingOffsets::new();

@@ -31,9 +31,9 @@ pub(super) const CREATE_TOPICS_VERSION: i16 = 7;
 /// The first version that reports LISTENER_NOT_FOUND when the leader lacks the client's listener.
 const LISTENER_VERSION: i16 = 6;
 
-/// A Metadata request that is delayed until new leaders are elected, after this node has lost
-/// contact with a broker. The election takes about 100 ms. An immediate response would name the
-/// lost leader, and the client would take up to a second to ask again.
+/// A Metadata request whose response is held back while the partitions of an unreachable broker get
+/// new leaders, which takes about 100 ms. An immediate response would name the lost leader, and the
+/// client would take up to a second to ask again.
 #[derive(Clone, Debug)]
 pub struct PendingMetadata {
     /// The undecoded request body, which is handled again after the wait.
@@ -134,9 +134,9 @@ pub fn answer<S: LogStore>(
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// Returns the unfenced brokers on a listener. For librdkafka clients it also lists a broker that
-/// has just died. If one response both replaced a leader and dropped it from the list, librdkafka
-/// would forget the new leader for up to a second.
+/// Lists the unfenced brokers for a Metadata response, with their addresses on `listener`. For
+/// librdkafka, a broker that has just died stays listed briefly. That client forgets a new leader
+/// for up to a second if the old leader vanishes in the same response.
 fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataResponseBroker> {
     let (software, now) = (&env.telemetry.software.0, env.cx.now.monotonic);
     let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka");
@@ -151,9 +151,9 @@ fn brokers<S: LogStore>(env: &Env<'_, '_, S>, listener: &str) -> Vec<MetadataRes
     described.collect()
 }
 
-/// Returns the time until which a Metadata response may be delayed to await the election of new
-/// leaders. Returns `None` unless this node has lost contact with the leader of a partition in
-/// `topics`.
+/// Returns until when to hold back a Metadata response that would name an unreachable leader, so
+/// that a new leader can be elected first. Returns `None` if this node has not lost contact with
+/// any leader in `topics`.
 fn leader_wait_deadline(published: &Published, topics: &[MetadataResponseTopic]) -> Option<Instant> {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions.filter(|partition| partition.error_code == 0);
@@ -235,16 +235,16 @@ fn topic_error_entry(name: Option<Str>, topic_id: Uuid, error: ErrorCode) -> Met
     MetadataResponseTopic { error_code: error.code(), name, topic_id, is_internal, ..Default::default() }
 }
 
-/// Asks the controller to create an internal topic as this broker, so that no client's quota on new
-/// partitions counts it.
+/// Asks the controller to create the internal topic `topic`. The request is not made in the
+/// client's name, so it does not count against the client's controller mutation quota.
 pub fn create_internal<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, topic: &str) {
     let RequestContext { listener, host, .. } = request.context.clone();
     auto_create(env, RequestContext::anonymous(listener, host), None, &[topic.into()]);
 }
 
-/// Asks the controller to create missing topics, without waiting for the result, since the client
-/// retries. If a CreateTopics `version` is given, the request is made as the principal of
-/// `context`. Otherwise it is made as this broker.
+/// Asks the controller to create missing topics. It does not wait, since the client will retry.
+/// `version` is a CreateTopics version to act on behalf of the client in `context`, or `None` to
+/// act as the broker itself.
 fn auto_create<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     context: RequestContext,
@@ -276,7 +276,8 @@ fn auto_create<S: LogStore>(
     }));
 }
 
-/// Reports the failures of [`auto_create`] to the operator, since no client waits for the result.
+/// Reports the topics that [`auto_create`] failed to create to the operator, since no client waits
+/// for the result.
 pub fn created(traces: &mut Traces, request: u64, response: &ControllerResponse) {
     if let (NOBODY, ControllerResponse::CreateTopics(response)) = (request, response) {
         report_creation_failures(traces, response);

@@ -194,6 +194,8 @@ impl<S: LogStore> Pending<S> {
 }
 
 impl<S: LogStore> Env<'_, '_, S> {
+    /// Returns which of this broker's shards serves the partition. Each shard is a state machine
+    /// that owns a subset of the partitions.
     fn shard_of(&self, id: TopicIdPartition) -> ShardId {
         self.config.shard_map.shard_of(id, self.shards)
     }

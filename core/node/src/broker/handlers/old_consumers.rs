@@ -19,9 +19,10 @@ const TIMESTAMPS_VERSION: i16 = 2;
 /// (KIP-74).
 const WHOLE_VERSION: i16 = 3;
 
-/// Converts the records of a Fetch response, including its log `slices`, to v0 or v1 message sets
-/// within `bytes_max` in total. Before Fetch version 3, a message beyond its partition's limit is
-/// truncated, and the consumer reports it as too large.
+/// Down-converts a Fetch response's records to v0 or v1 message sets for an old consumer, within
+/// `bytes_max` in total. `slices` supplies the records that are not yet read from the log. Before
+/// Fetch v3, a message over its partition's limit is truncated, so that the consumer reports it as
+/// too large.
 pub fn down_convert_all<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     version: i16,
@@ -61,9 +62,9 @@ fn truncate_message_set(set: Bytes, limit: usize) -> Bytes {
     if set.len() > limit { Bytes::copy_from_slice(&set.slice(..limit)) } else { set }
 }
 
-/// Converts the batches in `log`, from `offset` on, into a message set of the legacy format
-/// `magic`. Its target size is the smaller of the partition's `limit` and its `share` of the
-/// response. A large first record may exceed that.
+/// Down-converts the batches in `log`, from `offset` on, to a message set of the legacy format
+/// `magic`. `limit` is the partition's fetch size, and `share` is its equal part of the response's
+/// byte budget. Only a large first record may exceed the smaller of the two.
 fn message_set<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     log: Chunk<S::Slice>,

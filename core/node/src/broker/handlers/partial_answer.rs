@@ -21,8 +21,8 @@ pub struct PartialAnswer<R, P = (usize, usize)> {
     waiting: usize,
 }
 
-/// A table that maps the index of each partition sent to a shard to the position of its result in
-/// the response.
+/// The position in the response at which each partition's result belongs, for a request that is
+/// split among shards. Shards identify a result by its index in this list.
 #[derive(Clone, Debug)]
 pub struct Places<P>(Vec<P>);
 
@@ -41,9 +41,9 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         Self { response: R::default(), places: Places(Vec::new()), waiting: 0 }
     }
 
-    /// Fans a client's request out to the shards that hold its partitions; `ask` builds each
-    /// shard's request. `wait` builds the pending state in which the client's request awaits their
-    /// replies. Responds at once if no shard is involved.
+    /// Fans a client's request out to the shards that hold its partitions, or responds at once if
+    /// there are none. The closure `ask` builds each shard's request. The closure `wait` wraps this
+    /// unfinished response so that it can be parked until the shards reply.
     pub fn ask<S: LogStore, Part>(
         mut self,
         env: &mut Env<'_, '_, S>,
@@ -57,9 +57,8 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         self.respond_or_wait(request, wait)
     }
 
-    /// Sends each shard the parts of a request that `fan_out` has grouped for it. `event` turns one
-    /// shard's parts into a message. The response then waits for one reply from each of those
-    /// shards.
+    /// Sends each shard its share of a request, as grouped in `fan_out`. `event` wraps one shard's
+    /// share in a message. This response then awaits one reply from each of those shards.
     pub fn tell<S: LogStore, Part>(
         &mut self,
         env: &mut Env<'_, '_, S>,
@@ -72,8 +71,9 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         }
     }
 
-    /// Puts one shard's results into the response with `fill`, and replies if all shards have
-    /// answered. Otherwise `wait` turns this partial response into a pending request.
+    /// Merges one shard's results, `parts`, into a response gathered from several shards. `fill`
+    /// writes each result at its position. Replies once every shard has answered; until then,
+    /// `wait` wraps `self` as a request that keeps waiting.
     pub fn answered<S: LogStore, A>(
         mut self,
         request: &Request,
@@ -96,7 +96,7 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         self.waiting = self.waiting.saturating_sub(1);
     }
 
-    /// Tells whether every shard has responded.
+    /// Tells whether every shard has supplied its part of the response.
     pub fn is_whole(&self) -> bool {
         self.waiting == 0
     }

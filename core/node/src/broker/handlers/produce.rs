@@ -42,7 +42,8 @@ const PRODUCER_ID_END: usize = 51;
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// A Produce response that waits for shards.
+/// A Produce response under construction, waiting for results from the shards that own the
+/// request's partitions.
 #[derive(Clone, Debug)]
 pub struct PendingProduce {
     partial: PartialAnswer<ProduceResponse>,
@@ -149,7 +150,8 @@ fn records_in(records: &Bytes) -> u64 {
 }
 
 impl PendingProduce {
-    /// Reports how many records the client wrote to each topic, for the producer metrics.
+    /// Reports to the metrics how many records this Produce request wrote to each topic. `parts`
+    /// pairs each partition's index in the request with its result; failures are not counted.
     pub(super) fn count<S: LogStore>(
         &self,
         env: &mut Env<'_, '_, S>,
@@ -178,8 +180,8 @@ impl ResponseIndexes {
         })
     }
 
-    /// Returns the position of partition `index` in `topic`, adding an entry if there is none. `at`
-    /// is the topic's own position in the Produce response.
+    /// Finds or adds the Produce response's entry for partition number `index`, and returns its
+    /// position within `topic`. `at` is the position of `topic` within the response.
     fn partition(&mut self, topic: &mut TopicProduceResponse, at: usize, index: i32) -> usize {
         *self.partitions.entry((at, index)).or_insert_with(|| {
             topic.partition_responses.push(PartitionProduceResponse { index, ..Default::default() });
@@ -234,7 +236,9 @@ fn is_shutting_down<S: LogStore>(env: &Env<'_, '_, S>) -> bool {
     env.image().broker(env.config.node_id).is_some_and(|broker| broker.in_controlled_shutdown)
 }
 
-/// Validates one partition of the request, checking for errors in Kafka's order.
+/// Validates one partition of a Produce request, checking for errors in Kafka's order. With
+/// `may_pass_on`, this broker need not be the leader, since it can forward the records during its
+/// shutdown.
 fn validate_partition<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

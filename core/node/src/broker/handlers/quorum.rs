@@ -27,7 +27,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(Outcome::Wait(Box::new(Pending::Controller)))
 }
 
-/// Encodes the quorum's response for the requester.
+/// Completes a `request` that was waiting for the Raft quorum, by encoding the quorum's `response`
+/// as its reply.
 pub fn resume<S: LogStore>(request: &Request, response: rpc::Response) -> Handled<S> {
     Ok(Outcome::Reply(match response {
         rpc::Response::Vote(answer) => request.respond(&answer, []),
@@ -45,8 +46,8 @@ pub fn resume<S: LogStore>(request: &Request, response: rpc::Response) -> Handle
     }))
 }
 
-/// Clears the nodes and the replicas' directory ids for versions before 2, which cannot encode them
-/// (KIP-853).
+/// Adapts a DescribeQuorum response to `version`. Versions before 2 cannot encode the node list or
+/// the replicas' directory ids (KIP-853), so both are cleared.
 fn quorum_at_version(mut answer: DescribeQuorumResponse, version: i16) -> DescribeQuorumResponse {
     if version < 2 {
         answer.nodes.clear();

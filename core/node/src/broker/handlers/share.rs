@@ -45,7 +45,8 @@ impl<S: LogStore> Waiting<S> {
         if let Self::Delivery(delivery) = self { delivery.deadline() } else { None }
     }
 
-    /// Returns the handler outcome that suspends the request in this state.
+    /// Wraps a share group request's progress in the outcome that tells the broker to resume the
+    /// request later.
     fn wait(self) -> Outcome<S> {
         Outcome::Wait(Box::new(Pending::Share(Box::new(self))))
     }
@@ -132,7 +133,7 @@ fn handle_state_request<R: StateApi, S: LogStore>(
     })
 }
 
-/// Sends a shard a share request on behalf of the client's request.
+/// Sends the share group operation `asked` to `shard`, as part of handling the client's `request`.
 fn send_to_shard<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,

@@ -16,7 +16,8 @@ use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 
-/// A request that waits for transaction coordinators, with their responses so far.
+/// The responses collected so far for a request that was split among transaction coordinators, such
+/// as one that lists or describes transactions.
 #[derive(Clone, Debug)]
 pub struct Gathered {
     /// The undecoded request body, which gives the order of descriptions and the filters of lists.
@@ -128,7 +129,8 @@ impl Gathered {
     }
 }
 
-/// Returns an error's code for this client: those from before KIP-588 do not know PRODUCER_FENCED.
+/// Returns the error's code for the request's API version. `PRODUCER_FENCED` becomes
+/// `INVALID_PRODUCER_EPOCH` for clients from before KIP-588, which do not know it.
 fn code_for(request: &Request, error: ErrorCode) -> i16 {
     let known_from = if request.api == ApiKey::InitProducerId { 4 } else { 2 };
     match error {

@@ -84,7 +84,8 @@ fn as_commit(asked: TxnOffsetCommitRequest) -> OffsetCommitRequest {
     }
 }
 
-/// Responds with the coordinator's results merged with the partitions that the broker rejected.
+/// Sends the TxnOffsetCommit response. It combines the group coordinator's `response` with
+/// `partial`, the errors of partitions that the broker rejected beforehand.
 pub fn finish<S: LogStore>(request: &Request, partial: PendingCommit, response: GroupResponse) -> Outcome<S> {
     let code = |code| match ErrorCode::from_code(code) {
         Some(ErrorCode::CoordinatorLoadInProgress) if request.version < LOADING_VERSION => {

@@ -34,8 +34,8 @@ struct ResponseIndexes {
 }
 
 impl ResponseIndexes {
-    /// Returns the marker, topic and partition indexes of a result in the response, adding entries
-    /// as necessary.
+    /// Locates the result for one producer and partition in a WriteTxnMarkers response, adding it
+    /// if missing. Returns its indexes in the nested lists of markers, topics and partitions.
     fn find_or_insert(
         &mut self,
         response: &mut WriteTxnMarkersResponse,
@@ -69,7 +69,8 @@ impl ResponseIndexes {
     }
 }
 
-/// Sets the error code of one partition's result in the response.
+/// Sets one partition's error code in the response. The tuple holds the indexes of its marker,
+/// topic and partition entries.
 fn set_partition_error(
     response: &mut WriteTxnMarkersResponse,
     (marker, topic, place): (usize, usize, usize),
@@ -133,8 +134,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(partial.ask(env, request, fan_out, ask, Pending::WriteTxnMarkers))
 }
 
-/// Tells whether a marker for an existing partition lacks a producer id or epoch. Kafka throws on
-/// it and fails the whole request.
+/// Tells whether a transaction marker names an existing partition but lacks a producer id or epoch.
+/// Apache Kafka fails the whole WriteTxnMarkers request for such a marker.
 fn cannot_be_built(image: &MetadataImage, marker: &WritableTxnMarker) -> bool {
     let is_there = |topic: &WritableTxnMarkerTopic| {
         image.topic(&topic.name).is_some_and(|known| {
@@ -145,7 +146,8 @@ fn cannot_be_built(image: &MetadataImage, marker: &WritableTxnMarker) -> bool {
         && marker.topics.iter().any(is_there)
 }
 
-/// Adds one shard's results to the response, and responds once all are in.
+/// Adds one shard's results to a pending WriteTxnMarkers response, and responds once every shard
+/// has answered.
 pub fn resume<S: LogStore>(
     request: &Request,
     partial: PendingMarkers,

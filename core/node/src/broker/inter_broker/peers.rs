@@ -13,8 +13,9 @@ use crate::replication::fetcher::{FETCH_VERSIONS, PEER_REPLICA_ID};
 
 const READ_COMMITTED: i8 = 1;
 
-/// A Fetch that one replica sends to another replica of the same partition. Apache Kafka and
-/// earlier Ottla releases serve it as if it came from a consumer.
+/// A Fetch with which a replica reads another replica of its partition without following it, as for
+/// repairing damaged records. Apache Kafka and earlier Ottla releases treat it as a consumer's
+/// Fetch.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct PeerFetch {
     pub partition: TopicIdPartition,

@@ -64,7 +64,8 @@ impl Call for MarkerCall {
     }
 }
 
-/// A leader's call that adds its partitions to a transaction, or verifies that they are in it.
+/// A partition leader's AddPartitionsToTxn request to the transaction coordinator. It adds
+/// partitions to a transaction, or only verifies that they are in it.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct AddPartitionsCall {
     pub transactional_id: Str,

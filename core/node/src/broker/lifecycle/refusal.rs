@@ -69,8 +69,8 @@ fn reason(config: &BrokerConfig, image: &MetadataImage, error: ErrorCode) -> Opt
     Some(format!("{cause} ({})", error.name()))
 }
 
-/// Returns an address that the metadata has for this broker's id but that is not among its
-/// advertised listeners, if there is one.
+/// Looks for a sign that another process uses this broker's id. Returns a `host:port` that is
+/// registered under the id but that this broker does not advertise.
 fn other_address(config: &BrokerConfig, image: &MetadataImage) -> Option<String> {
     let own = &config.advertised_listeners;
     let mut endpoints = image.broker(config.node_id)?.endpoints.iter();

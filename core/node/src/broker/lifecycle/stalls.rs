@@ -65,9 +65,9 @@ impl Stalls {
 }
 
 impl StalledDirectory {
-    /// Decides whether broker `me`'s replica on a stalled disk leaves or rejoins its ISR. Returns
-    /// the directory id to report to the controller: `DIRECTORY_LOST` to leave, the real one to
-    /// rejoin, or `None` for no change.
+    /// Decides whether broker `me`'s replica on a stalled disk should leave or rejoin the ISR. The
+    /// controller is told by reporting the replica's directory, so the result is `DIRECTORY_LOST`
+    /// to leave, the real directory id to rejoin, or `None` for no change.
     fn decide_isr_change(
         &mut self,
         now: Instant,
@@ -123,8 +123,9 @@ impl Lifecycle {
         }
     }
 
-    /// Marks log directories as recovered once their disks have not been reported as stalled for a
-    /// while. For those still stalled, decides which replicas leave or rejoin their ISRs.
+    /// Periodically re-examines the log directories whose disk I/O has stalled. A directory with no
+    /// recent stall report counts as recovered. For the other directories, it decides which
+    /// replicas leave or rejoin their ISRs.
     pub(super) fn review_stalls<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         if self.stalls.due.is_none_or(|due| due > now) {

@@ -11,8 +11,9 @@ use super::Checkpoints;
 use crate::config::BrokerConfig;
 use crate::quorum::{LOST_KEY, is_given_up};
 
-/// The replicas whose folders were missing at startup. They are known from their lines in
-/// checkpoint files, or from leftover `-stray` folders.
+/// The replicas whose folders were missing at startup, although there is evidence that they
+/// existed. The evidence is an entry in a checkpoint file, or a folder renamed with the suffix
+/// `-stray`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MissingReplicas {
     /// The partitions that a directory's checkpoints show to have records, with their topic's id
@@ -45,14 +46,15 @@ impl ReplicaLoss {
 }
 
 impl Checkpoints {
-    /// Tells whether a directory's checkpoints name a partition that has no folder.
+    /// Tells whether the partition is listed in a log directory's checkpoint files although its own
+    /// directory is missing from the disk.
     pub(in crate::broker) fn is_checkpointed_only(&self, name: &TopicPartition) -> bool {
         self.absent.checkpointed.contains_key(name)
     }
 
-    /// Explains why a replica has no folder: its log directory is missing, it was renamed to
-    /// `-stray`, or its files are gone. Returns `None` if there is no trace of it, which means that
-    /// it is new on this broker.
+    /// Explains why a replica assigned to this broker has no folder on disk. Either the log
+    /// directory is missing, the folder was renamed to `-stray`, or the files are gone. Returns
+    /// `None` if nothing shows that the replica was ever here, so it is new.
     pub(in crate::broker) fn explain_loss(
         &self,
         config: &BrokerConfig,

@@ -51,7 +51,8 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Checks full directories for free space, and writes the outdated checkpoints that are due.
+    /// Runs the log directories' periodic work. Checks whether a full directory has free space
+    /// again, and rewrites the checkpoint files that are due and whose offsets have changed.
     pub(super) fn tick(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         for index in 0..self.directories.len() {
@@ -170,9 +171,9 @@ impl<S: LogStore> LogDirs<S> {
         cx.effects.push(Effect::Sync { targets, then: SyncCompletion { waiter: Waiter::LogDirs, token } });
     }
 
-    /// Continues writing a log directory's checkpoint files after a sync. Synced temporary files
-    /// are renamed into place, and the directory is then synced too. It also handles the syncs of a
-    /// journal replay.
+    /// Resumes the work that was waiting for the disk sync `token`: a checkpoint write, or the
+    /// replay of a write-ahead journal. For a checkpoint write, the synced temporary files are
+    /// renamed into place, and their directory is then synced.
     pub(super) fn handle_sync_outcome(&mut self, cx: &mut Cx<'_, S>, token: u64, outcome: SyncOutcome) {
         if let Some(replay) = self.replays.remove(&token) {
             return self.handle_replay_sync(cx, replay, outcome);

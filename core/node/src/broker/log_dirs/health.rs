@@ -36,8 +36,8 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Marks a log directory as full and deletes its file of reserved space, so that work which
-    /// frees space can run.
+    /// Marks the log directory at `index` as out of disk space. Deletes the placeholder file that
+    /// reserves emergency space, so that cleanup work has room to run.
     pub(super) fn mark_full(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {
@@ -53,9 +53,9 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Checks a log directory for free space by trying to create the file that reserves disk space
-    /// in it. Marks the directory as online on success, as full if space is lacking, and as failed
-    /// on any other error.
+    /// Tests whether log directory `index` has free space, by trying to create its reserve file,
+    /// which sets disk space aside. Marks the directory as online on success, as full if space is
+    /// lacking, and as failed on any other error.
     pub(super) fn look_for_room(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {

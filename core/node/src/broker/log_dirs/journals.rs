@@ -7,8 +7,8 @@ use super::LogDirs;
 use crate::incidents::IncidentKind;
 use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 
-/// The state of a log directory whose journal was replayed at startup, while the result is being
-/// synced to disk.
+/// The progress of finishing a log directory's recovery from its journal (write-ahead log) at
+/// startup. The restored segments are synced first, and then the journal's removal.
 #[derive(Clone, Debug)]
 pub(super) struct Replay {
     directory: usize,
@@ -18,8 +18,9 @@ pub(super) struct Replay {
     kept_path: Option<String>,
 }
 
-/// Restores the batches in a log directory's journal to their segments. If the disk is full,
-/// deletes the file of reserved space and tries once more.
+/// Restores batches to their segments from a log directory's journal, the write-ahead log that its
+/// partitions share. If the disk is full, it frees the directory's reserved space and tries once
+/// more.
 pub(super) fn replay<S: LogStore>(
     store: &mut S,
     dir: &str,
@@ -42,14 +43,15 @@ pub(crate) fn remove_journal<S: LogStore>(store: &mut S, dir: &str) -> Result<()
 }
 
 impl<S: LogStore> LogDirs<S> {
-    /// Tells whether the startup replay of any log directory's journal is unfinished. No log may
-    /// change until that journal has been removed.
+    /// Tells whether any log directory is still restoring appends from its write-ahead journal at
+    /// startup. No log may change until the replay has ended and removed the journal file.
     pub(crate) fn is_replaying(&self) -> bool {
         !self.replays.is_empty()
     }
 
-    /// Reports how many bytes were restored from a log directory's journal, and whether records may
-    /// be missing. Then starts syncing the restored segment files.
+    /// Follows up the replay of a log directory's write-ahead journal by starting to sync the
+    /// restored segments. It reports how many bytes were restored, and whether records may be
+    /// missing.
     pub(super) fn handle_replay_outcome(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -69,8 +71,8 @@ impl<S: LogStore> LogDirs<S> {
         self.sync_replay(cx, targets, Replay { directory, is_removed: false, kept_path });
     }
 
-    /// Requests an fsync of `targets`, as a step in replaying a log directory's journal. `replay`
-    /// is kept so that the replay can continue when the sync completes.
+    /// Starts an fsync of `targets` during recovery from a log directory's write-ahead journal. The
+    /// recovery resumes from `replay` when the fsync completes.
     fn sync_replay(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, replay: Replay) {
         let token = self.next_token;
         self.next_token = token.wrapping_add(1);
@@ -78,8 +80,9 @@ impl<S: LogStore> LogDirs<S> {
         cx.effects.push(Effect::Sync { targets, then: SyncCompletion { waiter: Waiter::LogDirs, token } });
     }
 
-    /// Handles a finished sync after a log directory's write journal was replayed. Once the
-    /// restored segments are durable, removes or renames the journal, and then syncs the directory.
+    /// Continues the crash recovery from a log directory's write-ahead journal, after a disk sync
+    /// has finished. Once the restored segments are durable, removes the journal or sets it aside,
+    /// and then syncs the directory.
     pub(super) fn handle_replay_sync(&mut self, cx: &mut Cx<'_, S>, replay: Replay, outcome: SyncOutcome) {
         let Some(path) = self.directories.get(replay.directory).map(|directory| directory.path.clone())
         else {
@@ -106,7 +109,8 @@ impl<S: LogStore> LogDirs<S> {
         self.distribute_checkpoints(cx);
     }
 
-    /// Removes, at shutdown, the journal of each log directory whose logs have all been synced.
+    /// Deletes the write-ahead journals that are no longer needed at shutdown: those of log
+    /// directories whose logs have all been synced.
     pub(super) fn remove_journals(&mut self, cx: &mut Cx<'_, S>) {
         let is_needed = self.held.is_some();
         for directory in self.directories.iter_mut().filter(|directory| directory.is_online() && !is_needed) {

@@ -51,14 +51,15 @@ impl Checkpoints {
         self.moves.get(partition).copied()
     }
 
-    /// Tells whether this partition was found on disk at startup, either with this topic id or with
-    /// none.
+    /// Tells whether the partition's log was found on disk at startup. A log that records a
+    /// different topic id does not count.
     pub fn has(&self, partition: &TopicPartition, topic_id: Uuid) -> bool {
         let found = self.partitions.get(partition);
         found.is_some_and(|(found, _)| found.is_none_or(|found| found == topic_id))
     }
 
-    /// Forgets a partition that was found at startup and has since been removed.
+    /// Discards what was read from disk about a partition at start-up, because the partition has
+    /// since been removed.
     pub fn forget(&mut self, partition: &TopicPartition) {
         self.partitions.remove(partition);
         self.moves.remove(partition);
@@ -75,9 +76,9 @@ impl Checkpoints {
         self.partitions.iter().map(|(partition, (topic_id, _))| (partition, *topic_id))
     }
 
-    /// Chooses the log directory for a new replica. It uses `assigned`, the directory id in the
-    /// metadata, if that is online, and returns `None` if it may be offline. Otherwise a topic's
-    /// partitions are spread over the directories in turn.
+    /// Chooses the log directory for a new replica. Prefers `assigned`, the directory that the
+    /// metadata names. If that is not found while some directory is offline, returns `None`, since
+    /// the replica may be there. In other cases partitions are spread round-robin.
     fn choose_log_dir(&self, partition: TopicIdPartition, assigned: Option<Uuid>) -> Option<LogDirId> {
         let online = || (0..).zip(&self.directories).filter_map(|(id, found)| Some((id, (*found)?)));
         if let Some((id, _)) = online().find(|(_, found)| assigned.is_some() && found.id == assigned) {

@@ -233,15 +233,16 @@ impl<S: LogStore> LogDirs<S> {
         Ok(())
     }
 
-    /// Stores the checkpoints found at startup, and withholds them from the shards until the
-    /// metadata shows the broker's new registration. Older metadata may assume that the broker
+    /// Keeps the checkpoints read at startup from the shards, which open the partitions, until the
+    /// metadata shows this broker's new registration. Older metadata may assume that the broker
     /// still has data that it lost in the restart.
     pub fn hold(&mut self, checkpoints: Checkpoints, rng: Rng, is_broker: bool) {
         self.held = Some(HeldCheckpoints { checkpoints, rng, is_broker, published: None });
     }
 
-    /// Stores new cluster metadata during startup. Once the metadata includes this broker's
-    /// registration, sends the shards the checkpoints that were found on disk.
+    /// Handles new cluster metadata during startup. The offset checkpoints read from disk are held
+    /// back until the metadata includes this broker's registration, and are then sent to the
+    /// shards.
     pub(super) fn apply_metadata(&mut self, cx: &mut Cx<'_, S>, published: &Arc<Published>) {
         if let Some(held) = &mut self.held {
             held.published = Some(Arc::clone(published));
@@ -249,9 +250,9 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// Sends the checkpoints read at startup to all shards, after setting stray replicas aside.
-    /// Does nothing while a journal is being replayed, or until the metadata has the broker's
-    /// current registration.
+    /// Tells all shards which partitions and checkpointed offsets were found on disk at startup.
+    /// Replicas that no longer belong here are first renamed to `-stray`. Does nothing until the
+    /// write-ahead journals are replayed and the metadata shows the broker's current registration.
     pub(super) fn distribute_checkpoints(&mut self, cx: &mut Cx<'_, S>) {
         if self.is_replaying() {
             return;

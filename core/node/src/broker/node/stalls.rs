@@ -24,7 +24,8 @@ pub(super) struct StalledShard {
 }
 
 impl StalledShard {
-    /// Returns the time at which the shard's stall ends or is next reported, whichever is earlier.
+    /// Returns when a shard's simulated disk stall next needs attention: either to end it, or to
+    /// report again that the shard is stuck.
     pub(super) fn deadline(&self) -> Instant {
         self.until.min(self.next_report)
     }
@@ -57,7 +58,7 @@ impl<S: LogStore> Node<S> {
     }
 
     /// Queues an event for a shard that is blocked on a simulated slow disk. Once the stall has
-    /// been reported, requests that may be refused get an error instead.
+    /// been reported, client requests such as Produce fail at once instead of waiting.
     pub(super) fn queue_or_refuse(&mut self, cx: &mut Cx<'_, S>, id: ShardId, event: ShardEvent) {
         let Some(stalled) = self.stalled.get_mut(&id) else { return };
         match stalled.reported.filter(|_| is_refusable(&event)) {
@@ -66,8 +67,9 @@ impl<S: LogStore> Node<S> {
         }
     }
 
-    /// Advances the simulated disk stalls, and returns the messages to deliver. A stall that is
-    /// over releases its shard's queued events. One that continues is reported periodically.
+    /// Advances the simulated disk stalls, and returns the messages to deliver. Those are the
+    /// held-back events of shards whose stall has ended, and periodic reports of stalls that
+    /// continue.
     pub(super) fn tick_stalls(&mut self, now: Instant) -> VecDeque<Message<S>> {
         let mut messages = VecDeque::new();
         for (id, stalled) in self.stalled.take_if(|_, stalled| stalled.until <= now) {

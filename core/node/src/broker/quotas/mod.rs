@@ -119,7 +119,8 @@ impl Quotas {
         throttle_ms
     }
 
-    /// Counts usage against a quota, and returns the throttle time in milliseconds.
+    /// Counts `amount` against the `kind` quota of the client that `used` identifies. Returns the
+    /// throttle time in milliseconds, which is 0 if `amount` is `None`.
     fn record(&mut self, now: Instant, used: &Use, kind: QuotaKind, amount: Option<f64>) -> i64 {
         let Some(amount) = amount else { return 0 };
         let throttle = self.with_counter(now, used, kind, |rate, windows, limit| {
@@ -129,9 +130,9 @@ impl Quotas {
         throttle.unwrap_or(0)
     }
 
-    /// Calls `act` with a client's rate tracker, the rate's sampling windows and the client's limit
-    /// for this kind of quota. `used` identifies the client. Returns `None` without calling `act`
-    /// if no client has a quota of that kind.
+    /// Runs `act` on the measured rate of the client that `used` identifies, for quotas of this
+    /// `kind`. `act` also gets the sampling windows and the client's limit, if any. Returns `None`,
+    /// without running `act`, if no quota of that kind is configured at all.
     fn with_counter<T>(
         &mut self,
         now: Instant,

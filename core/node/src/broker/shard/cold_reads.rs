@@ -30,7 +30,8 @@ struct ColdRead {
 }
 
 impl ColdReads {
-    /// Returns when the first of the reads that wait for the disk is due, if there is one.
+    /// Returns when to check again whether a deferred read's data has been loaded from disk into
+    /// the page cache. Returns `None` if no read is deferred.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.0.front().map(|read| read.due)
     }

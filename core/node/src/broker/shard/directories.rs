@@ -17,9 +17,10 @@ use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 use crate::quorum::is_given_up;
 
 impl<S: LogStore> Shard<S> {
-    /// Tells whether a replica that was not found on disk may be created empty. If it had records,
-    /// that is allowed only when another broker leads or the operator has accepted their loss.
-    /// Otherwise its offsets would be reused, and its followers would truncate their logs.
+    /// Decides whether a replica that is missing from disk may be created empty, and reports any
+    /// loss of records. A replica that had records may be recreated only if another broker leads
+    /// the partition or the operator has accepted the loss. An empty leader would reuse offsets and
+    /// make its followers truncate their logs.
     pub(super) fn may_create(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -122,7 +123,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Reports a replica's log directory to the controller, if the newest metadata differs.
+    /// Tells the controller which log directory holds a replica, unless the cluster metadata
+    /// already names that directory.
     pub(super) fn report_directory_of(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let published = self.published.clone();
         let registration = published.image.partition(id.topic_id, id.partition);
@@ -131,8 +133,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Tells the controller which log directory holds each replica, if the metadata says otherwise.
-    /// It covers the replicas in `log_dir` and all that are still opening.
+    /// Corrects the metadata's assignment of replicas to log directories, by reporting mismatches
+    /// to the controller. Checks the replicas in `log_dir`, and every replica whose log is still
+    /// being opened.
     pub(super) fn report_directories_in(&mut self, cx: &mut Cx<'_, S>, log_dir: LogDirId) {
         let open = self.partitions.iter().filter(|(_, partition)| partition.log_dir() == log_dir);
         let ids: Vec<_> = open.map(|(id, _)| *id).chain(self.openings.ids()).collect();

@@ -44,8 +44,8 @@ pub fn published(topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Publishe
     published_as(PARTITION.topic_id, topic, partitions, replicas)
 }
 
-/// Builds test metadata in which broker 1 leads all partitions of a topic with the id `topic_id`,
-/// and no other of the `replicas` is in sync.
+/// Builds cluster metadata with one topic, for tests. Every partition has the given `replicas`,
+/// with broker 1 as its leader and only in-sync replica.
 pub fn published_as(topic_id: Uuid, topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Published> {
     let mut image = MetadataImage::default();
     for &broker_id in replicas.iter().filter(|id| **id != 1) {

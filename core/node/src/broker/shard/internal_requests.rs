@@ -36,8 +36,9 @@ pub(super) struct InternalRequests {
     next: u64,
 }
 
-/// The purpose of a request made by a shard rather than a client, with the context needed to handle
-/// the response. A `coordinator` field is a partition of `__transaction_state`.
+/// A pending request that a shard made itself, such as for writing transaction markers, with what
+/// is needed to handle its response. Transaction coordinators are identified by their partition of
+/// `__transaction_state`.
 #[derive(Clone, Debug)]
 pub(super) enum InternalRequest {
     Markers {
@@ -77,6 +78,7 @@ enum Leader {
 }
 
 impl InternalRequests {
+    /// Creates an empty tracker for the requests that `shard` makes on its own behalf.
     pub fn new(shard: ShardId) -> Self {
         Self { shard, open: BTreeMap::new(), next: 0 }
     }
@@ -90,9 +92,9 @@ impl InternalRequests {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Queues the internal request `call` for another broker, in the queues that `calls` selects.
-    /// If the broker's address is unknown, answers `token` with `COORDINATOR_NOT_AVAILABLE`
-    /// instead.
+    /// Queues the request `call` for another broker. `calls` picks the queues for this type of
+    /// request, and `token` identifies who awaits the response. An unknown broker address is
+    /// answered at once with `COORDINATOR_NOT_AVAILABLE`.
     pub(super) fn call<C: Call>(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -231,7 +233,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Routes the response to an internal request back to the part of the shard that made it.
+    /// Handles the response to a request that this shard made itself, such as for writing
+    /// transaction markers. `number` identifies that request.
     pub(super) fn handle_internal_response(&mut self, cx: &mut Cx<'_, S>, number: u64, answer: Answer) {
         let Some(internal_request) = self.internal_requests.open.remove(&number) else { return };
         match (internal_request, answer) {

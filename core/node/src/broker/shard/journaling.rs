@@ -11,8 +11,9 @@ use crate::machine::Cx;
 use crate::partition::Partition;
 
 impl<S: LogStore> Shard<S> {
-    /// Queues a request for the log directory's journal to make `append` durable. If `append` is
-    /// `None`, the request invalidates the partition's earlier journal entries instead.
+    /// Queues `append` to be made durable in the journal, the write-ahead log that a log
+    /// directory's partitions share. Passing `None` instead invalidates the partition's earlier
+    /// journal entries, so that its segments may be truncated or rewritten.
     pub(super) fn journal(
         &mut self,
         log_dir: LogDirId,
@@ -51,7 +52,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Tells whether a sync is still running for a removed replica of this partition.
+    /// Tells whether a disk sync is still running for a replica of partition `id` that this shard
+    /// has since removed.
     pub(super) fn has_abandoned_syncs(&self, id: TopicIdPartition) -> bool {
         self.syncs
             .values()

@@ -51,6 +51,7 @@ struct OldDirectory {
 }
 
 impl<S: LogStore> Moves<S> {
+    /// Creates an empty tracker of a shard's replica moves between log directories.
     pub(super) fn new() -> Self {
         Self { under_way: SmallMap::new(), left: SmallMap::new() }
     }
@@ -170,8 +171,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Handles the outcome of syncing a replica's copy in the log directory that it is moving to.
-    /// The move continues on success, and is abandoned on failure.
+    /// Handles a finished fsync of a replica that is being copied to another log directory. A
+    /// failure abandons the move. `reached` is the offset and log generation that the fsync covers.
     pub(super) fn handle_copy_sync(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -194,8 +195,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Removes a moved replica's old directory once the move is durable, or fails the replica if
-    /// the sync failed.
+    /// Finishes a replica's move between log directories, once its sync to disk has ended. On
+    /// success, schedules the old copy's removal. On failure, marks the replica as failed.
     pub(super) fn finish_move(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, outcome: &SyncOutcome) {
         let Some(OldDirectory { name, log_dir, dir }) = self.moves.left.remove(&id) else { return };
         match outcome {
@@ -214,7 +215,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Renames an unused directory and schedules its removal.
+    /// Marks `dir`, a replica directory that the partition no longer uses, for deletion by renaming
+    /// it, and schedules its removal.
     fn remove_later(&mut self, cx: &mut Cx<'_, S>, name: &TopicPartition, log_dir: LogDirId, dir: &str) {
         match partition::rename_for_deletion(cx, dir, name, self.rng.uuid()) {
             Ok(path) => self.doomed.push((cx.now.monotonic, log_dir, path)),

@@ -9,9 +9,9 @@ use crate::broker::openings::{OpenContext, OpenProgress, STEP_BYTES, STEP_PARTIT
 use crate::machine::Cx;
 
 impl<S: LogStore> Shard<S> {
-    /// Moves the partitions that a client asks for to the front of the queue of partitions to open.
-    /// Any that were shut down cleanly are opened at once, until a budget of `STEP_BYTES` is used
-    /// up.
+    /// Moves the partitions that a client has asked for to the front of the queue of logs to open.
+    /// Logs that were shut down cleanly are opened right away, until `STEP_BYTES` bytes have been
+    /// read.
     pub(super) fn prioritize_opening(&mut self, cx: &mut Cx<'_, S>, asked: &[TopicIdPartition]) {
         let mut budget = STEP_BYTES;
         for id in asked {

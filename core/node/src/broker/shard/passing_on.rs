@@ -56,12 +56,13 @@ impl ForwardedBatches {
         self.batches.is_empty()
     }
 
-    /// Returns the time at which the next batch is due to be sent.
+    /// Returns when a stopping broker must next forward a Produce batch to its partition's new
+    /// leader.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.batches.values().filter_map(|batches| batches.front()?.due).min()
     }
 
-    /// Removes and returns the partition's oldest batch queued for forwarding.
+    /// Takes the oldest produced batch that waits to be forwarded to the partition's new leader.
     fn take_front(&mut self, id: TopicIdPartition) -> Option<Batch> {
         let batches = self.batches.get_mut(&id)?;
         let batch = batches.pop_front();
@@ -73,14 +74,16 @@ impl ForwardedBatches {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Returns the address of a partition's new leader if this broker is in controlled shutdown.
-    /// Returns `None` for internal topics.
+    /// Returns the address of the partition's new leader, to which this broker forwards late
+    /// batches during its controlled shutdown. Returns `None` at other times, and for internal
+    /// topics.
     pub(super) fn next_leader(&self, id: TopicIdPartition) -> Option<Target> {
         self.next_leader_in(&self.published.image, id)
     }
 
-    /// Returns the address of the new leader to forward batches to; `None` outside a controlled
-    /// shutdown, for an internal topic or without such a leader.
+    /// Returns the address of the partition's new leader, to which this broker forwards produced
+    /// batches during its controlled shutdown. Returns `None` if the broker is not shutting down,
+    /// no other broker leads, or the topic is internal.
     fn next_leader_in(&self, image: &MetadataImage, id: TopicIdPartition) -> Option<Target> {
         let config = &self.config;
         image.broker(config.node_id).filter(|broker| broker.in_controlled_shutdown)?;
@@ -110,8 +113,8 @@ impl<S: LogStore> Shard<S> {
         AwaitedPartition { partition, until: AckCondition::PassedOn, up_to: number, index }
     }
 
-    /// Forwards the produced batches that are due to their partitions' new leaders, or fails those
-    /// that have no such leader.
+    /// Forwards produced batches that reached this stopping broker after it handed over leadership.
+    /// Each batch that is due goes to its partition's new leader, or fails if there is none.
     pub(super) fn send_passed_on(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         let is_due = |batches: &VecDeque<Batch>| {
@@ -128,7 +131,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Forwards the partition's first queued batch to the new leader.
+    /// Forwards a partition's oldest queued Produce batch to the new leader at `target`. A stopping
+    /// broker queues the batches that arrive after it has handed over leadership.
     fn send_batch(&mut self, now: Instant, id: TopicIdPartition, target: &Target) {
         let Some(topic) = self.published.image.topic_by_id(id.topic_id) else { return };
         let passed_on = &mut self.replicas.passed_on;
@@ -151,8 +155,8 @@ impl<S: LogStore> Shard<S> {
         self.replicas.passed_on.asked.insert(asked, id);
     }
 
-    /// Handles the new leader's response to a record batch that this stopping broker has forwarded
-    /// to it. Returns false if `reply` belongs to another request.
+    /// Handles the new leader's response to a batch that this broker forwarded while shutting down.
+    /// Returns false if `reply` belongs to another request.
     pub(super) fn was_passed_on(&mut self, cx: &mut Cx<'_, S>, reply: &Reply) -> bool {
         let Some(id) = self.replicas.passed_on.asked.remove(&reply.id) else { return false };
         let outcome = outcome(reply);
@@ -167,9 +171,9 @@ impl<S: LogStore> Shard<S> {
         true
     }
 
-    /// Records `outcome` for the oldest produced batch that this broker has forwarded to the
-    /// partition's leader, so that the next can be sent. Responds to the producer if that completes
-    /// its request.
+    /// Completes a produced batch that this broker forwarded to the partition's leader. Batches are
+    /// forwarded one at a time, so `outcome` is that of the oldest. Responds to the producer if its
+    /// request has nothing else pending.
     fn complete_forwarded(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -201,10 +205,10 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Responds to the appends that still wait for a commit after this broker has become a
-    /// follower. Committed appends succeed, and truncated ones fail. Appends below the log start
-    /// offset fail too, since the new leader may never have had them: this log may have been reset
-    /// to that leader's log start offset.
+    /// Responds to appends that this broker accepted as leader and that still await a commit, now
+    /// that it is a follower. Committed appends succeed, and truncated appends fail. So do appends
+    /// below the log start offset, since the log may have been reset past records that the new
+    /// leader never had.
     pub(super) fn acknowledge_handed_over(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if !self.acknowledgements.awaits(id, AckCondition::Committed) {
             return;
@@ -234,8 +238,8 @@ fn is_leader_unready(outcome: &Result<Produced, ProduceError>) -> bool {
     outcome.as_ref().is_err_and(|error| codes.contains(&error.code))
 }
 
-/// Decodes the new leader's result for a forwarded batch. A missing response becomes an error that
-/// the client retries.
+/// Decodes the Produce response for a batch that this stopping broker forwarded to the partition's
+/// new leader. A missing response becomes an error that the client retries.
 fn outcome(reply: &Reply) -> Result<Produced, ProduceError> {
     let unheard = || ProduceError::of(ErrorCode::NotLeaderOrFollower);
     let answer = match reply.decode::<ProduceResponse>() {

@@ -44,7 +44,8 @@ impl<S: LogStore> Shard<S> {
         self.report_directory_of(cx, id);
     }
 
-    /// Passes another replica's Fetch response to the partition's repair.
+    /// Handles the records fetched from `broker` to repair a damaged range of this broker's
+    /// replica.
     pub(super) fn handle_repair_fetch(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -82,8 +83,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Asks the other replicas of a compacted partition how far they have compacted, if that is
-    /// due.
+    /// Asks the partition's other replicas up to which offset they have compacted their logs. Does
+    /// nothing until the next such check is due.
     pub(super) fn maybe_ask_cleaners(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         for (broker, offset) in partition.peers_to_ask(cx.now.monotonic, self.in_force.log_cleaner_backoff_ms)

@@ -254,7 +254,8 @@ impl<S: LogStore> Shard<S> {
         self.reapply_metadata(cx, due.map(|(id, _)| *id).collect());
     }
 
-    /// Applies the current metadata to the partitions again, and reports their log directories.
+    /// Brings the given partitions in line with the current cluster metadata again, and reports
+    /// which log directory holds each.
     fn reapply_metadata(&mut self, cx: &mut Cx<'_, S>, ids: Vec<TopicIdPartition>) {
         for id in ids {
             let published = self.published.clone();

@@ -40,9 +40,9 @@ struct FetchSource {
 }
 
 impl FetchSource {
-    /// Identifies the leader to fetch a partition from, and the leader's log directory that holds
-    /// it. `is_bulk` selects the separate fetcher for replicas with large responses. Returns `None`
-    /// if the partition has no leader.
+    /// Returns the key that selects a partition's replica fetcher: the leader's id, the leader's
+    /// log directory, and `is_bulk`. Replicas with large responses set `is_bulk` to get a separate
+    /// fetcher. Returns `None` if there is no leader.
     fn of(image: &MetadataImage, partition: &PartitionRegistration, is_bulk: bool) -> Option<Self> {
         let broker = Some(partition.leader).filter(|leader| *leader >= 0)?;
         let mut all = image.broker(broker).into_iter().flat_map(|leader| &leader.directories);
@@ -53,16 +53,16 @@ impl FetchSource {
         })
     }
 
-    /// Returns the index of the connection on which this source is fetched from the leader. There
-    /// are two connections per log directory of the leader: a normal one, and one for partitions
-    /// with large fetch responses.
+    /// Returns which of the follower's connections to the leader carries these fetches. Each log
+    /// directory of the leader gets two: a normal one, and one for partitions with large fetch
+    /// responses.
     fn link(self) -> usize {
         2 * self.directory + usize::from(self.is_bulk)
     }
 }
 
-/// A shard's state for talking to other brokers: fetchers, forwarded batches, calls and ISR
-/// proposals.
+/// A shard's state for talking to other nodes: its replica fetchers, produced batches being
+/// forwarded to new leaders, other inter-broker requests and proposed ISR changes.
 #[derive(Clone, Debug)]
 pub(super) struct ReplicationState {
     fetchers: SmallMap<FetchSource, Fetcher>,
@@ -80,6 +80,7 @@ pub(super) struct ReplicationState {
 }
 
 impl ReplicationState {
+    /// Creates one shard's replication state, with no fetchers or connections to other brokers yet.
     pub(super) fn new(node_id: i32, shard: u16) -> Self {
         Self {
             fetchers: SmallMap::new(),
@@ -95,7 +96,8 @@ impl ReplicationState {
         }
     }
 
-    /// Returns the earliest deadline of the fetchers, the network, forwarding and the ISR check.
+    /// Returns when the shard's replication next has timed work: for a replica fetcher, a
+    /// connection, a batch forwarded to a new leader, or the check for lagging ISR members.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let fetchers = self.fetchers.values().filter_map(Fetcher::deadline);
         fetchers.chain(self.network.deadline()).chain(self.passed_on.deadline()).chain(self.shrink_at).min()
@@ -117,9 +119,8 @@ impl ReplicationState {
         }
     }
 
-    /// Records that `bytes` were fetched for a partition. Depending on the size of its responses,
-    /// the partition then moves to the leader's separate fetcher for bulk data, or back to the
-    /// normal one.
+    /// Assigns a follower partition to the normal replica fetcher or to the separate fetcher for
+    /// bulk data, by the size of its fetch responses. `bytes` is the size of the latest response.
     fn sort_by_size(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) {
         if self.bulk.record(now, id, bytes) {
             let is_bulk = self.bulk.contains(id);
@@ -132,7 +133,8 @@ impl ReplicationState {
         self.fetchers.get_mut(self.sources.get(&id)?)
     }
 
-    /// Tells a follower's fetcher that its fetch position has changed, or that it may fetch again.
+    /// Tells the replica fetcher of partition `id` that the fetch position has changed, or that
+    /// fetching may resume.
     pub(super) fn changed(&mut self, id: TopicIdPartition) {
         if let Some(fetcher) = self.fetcher_of(id) {
             fetcher.changed(id);
@@ -187,9 +189,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Returns the lowest log start offset of the replicas that are alive or may be elected. Unlike
-    /// Apache Kafka, it counts fenced eligible leader replicas too, since electing one would bring
-    /// deleted records back.
+    /// Returns the partition's low watermark for DeleteRecords: the lowest log start offset among
+    /// its live or electable replicas. Unlike in Apache Kafka, a fenced but electable replica
+    /// counts, since electing it would bring deleted records back.
     pub(super) fn low_watermark(&self, id: TopicIdPartition) -> i64 {
         let image = &self.published.image;
         let registration = image.partition(id.topic_id, id.partition);
@@ -274,7 +276,8 @@ impl<S: LogStore> Shard<S> {
         self.assign_as_of(cx, &published.image, id, registration);
     }
 
-    /// Makes the replica a leader or a follower, according to the given metadata.
+    /// Makes this broker's replica of the partition `id` the leader or a follower, as
+    /// `registration` says.
     pub(super) fn assign_as_of(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -603,8 +606,9 @@ impl<S: LogStore> Shard<S> {
         self.mark_changed(id);
     }
 
-    /// Handles the leader's ListOffsets response for a follower that is out of range. Truncates a
-    /// log that is longer than the leader's, and restarts one that ends before the leader's begins.
+    /// Realigns a follower whose fetch was out of range, using the offset from the leader's
+    /// ListOffsets response. A log longer than the leader's is truncated. A log that ends before
+    /// the leader's start is restarted there.
     fn take_leader_end(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, end: Option<LeaderEnd>) {
         let (now, pause_ms) = (cx.now.monotonic, i64::from(self.config.replica_fetch_backoff_ms));
         let (Some(partition), Some(fetcher)) = (self.partitions.get_mut(&id), self.replicas.fetcher_of(id))

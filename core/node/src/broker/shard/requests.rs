@@ -177,9 +177,10 @@ impl<S: LogStore> Shard<S> {
         DataResponse::Read(read)
     }
 
-    /// Appends this shard's batches of a Produce request, and responds once `acks` is satisfied.
-    /// `answers` holds the results for partitions that were refused earlier. For each of `parts`,
-    /// `written` yields a result if the batch was already appended in a combined write.
+    /// Appends this shard's `parts` of a Produce request, and responds once `acks` is satisfied.
+    /// `answers` holds the results of partitions already refused. `written` has one item per part:
+    /// `None` if the part is still to be appended, or its result if it was already written together
+    /// with other requests.
     pub(super) fn produce(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -301,8 +302,9 @@ impl<S: LogStore> Shard<S> {
         self.acknowledgements.add(token, response, awaited, deadline);
     }
 
-    /// Returns the condition that an append's acknowledgement waits for, or `None` if it need not
-    /// wait. Fails if the append is committed but the ISR has become too small.
+    /// Returns what the response to an append must wait for on one partition: a commit or an fsync.
+    /// Returns `None` if it need not wait. `index` is the partition's position in the response.
+    /// Fails if the append is committed but the ISR has become too small.
     fn ack_condition(
         &self,
         id: TopicIdPartition,
@@ -345,9 +347,9 @@ impl<S: LogStore> Shard<S> {
         self.notify_waiters(cx, id, false);
     }
 
-    /// Wakes the requests that wait on a partition, and starts a disk sync if one is due. Share
-    /// fetches are woken only if more records were committed (`has_committed`), or if the partition
-    /// has no uncommitted records.
+    /// Wakes the requests that wait on a changed partition, and starts a disk sync if one is due.
+    /// `has_committed` says that the high watermark advanced. Share fetches read only committed
+    /// records, so they are woken only then, or if the whole log is committed.
     fn notify_waiters(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, has_committed: bool) {
         let Some(partition) = self.partitions.get(&id) else { return };
         let has_committed = has_committed || partition.uncommitted().is_none();
@@ -405,9 +407,9 @@ impl<S: LogStore> Shard<S> {
     }
 }
 
-/// Converts `response` into the result of a request that a shard, rather than a client, has made.
-/// Only the first partition's result is used, since such a request names one partition unless it
-/// writes transaction markers. Returns `None` for a kind of response that shards never ask for.
+/// Extracts the result of an internal request, which a shard made rather than a client. A write of
+/// transaction markers has a result for each partition; any other such request names a single
+/// partition. Returns `None` for response types that shards never request.
 fn answer_to_shard<S: LogStore>(cx: &mut Cx<'_, S>, response: &DataResponse<S>) -> Option<Answer> {
     Some(match response {
         DataResponse::Marked(parts) => {

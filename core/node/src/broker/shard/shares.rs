@@ -128,7 +128,7 @@ impl Shares {
             .min()
     }
 
-    /// Iterates over all groups' share-partitions of one partition.
+    /// Iterates over the state that each share group has for `partition`.
     fn for_partition(
         &mut self,
         partition: TopicIdPartition,
@@ -171,18 +171,18 @@ impl Shares {
 }
 
 impl SharePartition {
-    /// Tells whether the share-partition must stay in memory. It must while it has members or
-    /// pending dead letters, or while its start offset is unsaved and the group has share sessions.
-    /// Dropping an unsaved start offset would make the next member resolve `latest` again and skip
-    /// the records written in between.
+    /// Tells whether the share-partition must stay in memory. Members and pending dead letters keep
+    /// it there. So does an unsaved start offset while the group has share sessions: without that
+    /// offset, the next member would resolve `latest` again and skip records.
     fn is_needed(&self) -> bool {
         !self.members.is_empty()
             || self.is_archiving()
             || (self.has_sessions && self.window.iter().flatten().any(InFlight::is_new))
     }
 
-    /// Tells whether the share coordinator has the share-partition's whole delivery state, with no
-    /// lock, write or dead letter pending.
+    /// Tells whether this share-partition's delivery state is fully persisted by the share
+    /// coordinator. It is not while records are locked by consumers, or a state write or dead
+    /// letter write is pending.
     fn is_stored(&self) -> bool {
         let is_at_rest = |window: &InFlight| !window.is_new() && window.deadline().is_none();
         self.asked.is_none() && !self.is_archiving() && self.window.iter().flatten().any(is_at_rest)
@@ -209,7 +209,8 @@ impl SharePartition {
         }
     }
 
-    /// Releases the acquired records that `has_ended` selects by member and lock deadline.
+    /// Releases the acquired records whose acquisition lock has ended. `has_ended` decides this
+    /// from the id of the member that holds the lock, and the lock's deadline.
     fn release(&mut self, has_ended: impl Fn(&Str, Instant) -> bool) {
         if let Some(Ok(window)) = &mut self.window {
             window.release(&self.config, has_ended);
@@ -332,8 +333,9 @@ impl<S: LogStore> Shard<S> {
         Ok(acquired)
     }
 
-    /// Applies a share group member's record acknowledgements, `words`. Responds once they are
-    /// saved, or at once if they are refused.
+    /// Applies a share group member's acknowledgements to the share-partition `key`. `words` says
+    /// which records it accepts, releases or rejects. The request `token` is answered once the new
+    /// state is saved, or at once on an error.
     fn acknowledge_share(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -464,8 +466,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Records that a share group has no share sessions left on this broker. Delivery state that
-    /// was kept in memory only in case another member fetched is then dropped.
+    /// Handles the closing of a share group's last session on this broker. Delivery state that was
+    /// cached only for the group's future fetches is dropped.
     fn end_share_group(&mut self, cx: &mut Cx<'_, S>, group: &Str) {
         let mut changed = Vec::new();
         for (key, share) in self.shares.partitions.iter_mut().filter(|(key, _)| key.group == *group) {

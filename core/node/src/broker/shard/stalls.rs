@@ -29,8 +29,8 @@ impl<S: LogStore> Shard<S> {
         self.paused_us += (paused_ms - PAUSE_MIN_MS / 2).max(0).unsigned_abs() * 1_000;
     }
 
-    /// Fails all fetches waiting on this shard with NOT_LEADER_OR_FOLLOWER. A fetch's wait normally
-    /// ends with a read, but that read may have been refused during a disk stall.
+    /// Fails all fetches waiting on this shard with `NOT_LEADER_OR_FOLLOWER`, after a disk stall.
+    /// The reads that would have ended their waits may have been refused during the stall.
     pub(super) fn end_watches(&mut self, cx: &mut Cx<'_, S>) {
         for watcher in std::mem::take(&mut self.watches).into_all() {
             let errors =
@@ -39,8 +39,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Stores which log directories have stalled disks, and reports to the controller each replica
-    /// whose directory assignment changes as a result.
+    /// Records which log directories now have stalled disks. Then reports each replica's log
+    /// directory to the controller again, where the controller's record of it is out of date.
     pub(super) fn stalled_directories_changed(&mut self, cx: &mut Cx<'_, S>, stalled: Vec<LogDirId>) {
         self.stalled = stalled;
         for id in Vec::from_iter(self.partitions.keys().copied().chain(self.openings.ids())) {

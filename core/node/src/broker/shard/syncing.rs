@@ -25,8 +25,9 @@ pub(super) struct Flush {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Starts syncing a partition's `targets` to disk. `reached` holds the recovery point that the
-    /// sync will establish, and the log's generation.
+    /// Starts syncing a partition's files and directories, `targets`, to disk. `reached` pairs the
+    /// recovery point that the sync will establish with the log's truncation counter, since a
+    /// truncation during the sync voids that point.
     pub(super) fn begin_flush(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -87,7 +88,8 @@ impl<S: LogStore> Shard<S> {
         self.stopped_when_synced(cx);
     }
 
-    /// Reports the shard as stopped to `LogDirs` if it is stopping and no sync is pending.
+    /// Completes the shard's shutdown by reporting its final offsets to the log directory manager.
+    /// Does nothing unless the shard is stopping and all its disk syncs have finished.
     pub(super) fn stopped_when_synced(&mut self, cx: &mut Cx<'_, S>) {
         if self.stopping && self.syncs.is_empty() {
             let failed = self.partitions().filter(|partition| partition.failure().is_some());
@@ -156,9 +158,9 @@ impl<S: LogStore> Shard<S> {
         self.stopped_when_synced(cx);
     }
 
-    /// Handles the outcome of syncing a partition's records, and responds to the requests that
-    /// waited for it. On success it calls `record`, which updates the partition and returns whether
-    /// the high watermark advanced.
+    /// Handles a finished fsync of a partition's log, and responds to the requests that waited for
+    /// it. On success, the callback `record` marks the data as durable in the partition, and
+    /// returns whether the high watermark advanced.
     fn handle_records_sync(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -216,7 +218,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Starts the syncs that recovered partitions wait for before they are served.
+    /// Starts syncing the logs of newly recovered partitions to disk. A partition is not served
+    /// until its sync completes.
     pub(super) fn sync_opened(&mut self, cx: &mut Cx<'_, S>) {
         for (log_dir, targets) in self.openings.take_syncs(&self.config.log_dirs) {
             self.sync(cx, targets, SyncPurpose::Opening(log_dir));

@@ -67,8 +67,8 @@ impl<S: LogStore> Tiering<S> {
         self.round_at.into_iter().chain(self.retry_at).min()
     }
 
-    /// Iterates over the remote store's current error messages. There are at most two: one from the
-    /// last check of the store, and one from a running job.
+    /// Iterates over the current error messages of tiered storage. There are at most two: one from
+    /// the remote store's last health check, and one from a background job such as an upload.
     pub fn failures(&self) -> impl Iterator<Item = &String> {
         self.failed_check.iter().chain(self.jobs.failure())
     }
@@ -86,16 +86,17 @@ impl<S: LogStore> Tiering<S> {
         self.retry_by(now);
     }
 
-    /// Records that tiered storage was enabled for a replica, by a change after offset
-    /// `metadata_offset` of the metadata log. Also schedules the replica's tiering work.
+    /// Records that tiered storage was enabled for partition `id`, and schedules its tiering work.
+    /// `metadata_offset` is the last metadata log offset at which tiering was off. Remote segments
+    /// from before then are not relied on, since they may be under deletion.
     pub fn enable(&mut self, now: Instant, id: TopicIdPartition, metadata_offset: i64) {
         self.logs.entry(id).or_default().enabled_after = Some(metadata_offset);
         self.schedule(now, id);
     }
 
-    /// Applies new cluster metadata. If `__remote_log_metadata` is a different topic now, all
-    /// remote segments and jobs are forgotten. If the change may affect tiering, the next periodic
-    /// round runs sooner.
+    /// Updates the shard's tiered storage state for new cluster metadata. If the
+    /// `__remote_log_metadata` topic was deleted or recreated, all remote segments and jobs are
+    /// forgotten. A change that may affect tiering also brings the next periodic check forward.
     pub fn metadata_changed(&mut self, now: Instant, Published { image, delta, .. }: &Published) {
         let topic = image.topic(METADATA_TOPIC).map(|topic| (topic.id, topic.partitions.size() as i32));
         if self.metadata.set_topic(topic) {
@@ -137,8 +138,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Starts the periodic work of tiered storage. It drops unused cached data, and queues the
-    /// tiered partitions, whose work continues once the remote log metadata has been read.
+    /// Starts a periodic round of tiered storage work. Evicts idle cached data, and schedules each
+    /// tiered partition to be processed once the remote log metadata has been read.
     fn begin_tiering_round(&mut self, cx: &mut Cx<'_, S>) {
         let (now, image, tiering) = (cx.now.monotonic, &self.published.image, &mut self.tiering);
         tiering.cache.drop_idle(now);
@@ -158,7 +159,7 @@ impl<S: LogStore> Shard<S> {
     }
 
     /// Resumes a partition's tiered storage once its remote log metadata has been read to the end.
-    /// Applies retention, and queues the partition for further tiered storage work.
+    /// Applies retention, and queues the partition for segment uploads and deletions.
     fn remote_log_read(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let log = self.tiering.logs.entry(id).or_default();
         log.note_unfinished(cx.now.monotonic);
@@ -179,7 +180,8 @@ impl<S: LogStore> Shard<S> {
         self.tiering.jobs.queue(id);
     }
 
-    /// Handles a response from the remote store: a finished job, a check or a download.
+    /// Handles a response from tiered storage: the outcome of a background job such as an upload,
+    /// of a health check, or of a download.
     pub(super) fn handle_store_response(&mut self, cx: &mut Cx<'_, S>, response: StoreResponse) {
         match response {
             StoreResponse::Done { job, outcome } => self.handle_job_store_response(cx, job, outcome),

@@ -38,8 +38,8 @@ pub struct TransactionalWrite {
     pub content: Content,
 }
 
-/// A client's level of support for the KIP-890 transaction protocol, as its request version shows.
-/// It may know the `TRANSACTION_ABORTABLE` error, and may also leave it to the leaders to add
+/// A client's level of support for KIP-890 transactions, inferred from its request version. The
+/// levels are none, knowing `TRANSACTION_ABORTABLE`, and also letting partition leaders add their
 /// partitions to its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
@@ -72,7 +72,8 @@ pub(super) struct Verifications {
     first_sequences: BTreeMap<(Producer, TopicIdPartition), i32>,
 }
 
-/// One producer's waiting transactional writes, in order of arrival.
+/// One producer's transactional writes that await the transaction coordinator's verification of
+/// their partitions, in order of arrival.
 #[derive(Clone, Debug, Default)]
 struct Queue {
     writes: VecDeque<TransactionalWrite>,
@@ -81,10 +82,9 @@ struct Queue {
 }
 
 impl Verifications {
-    /// Notes that a transaction marker was appended to `partition`. This invalidates the producer's
-    /// verification in flight for that partition, which may concern the transaction that has just
-    /// ended. That is unnecessary if the marker bumped the producer's epoch, since the log then
-    /// refuses late writes itself.
+    /// Invalidates a producer's in-flight transaction verification for `partition`, because a
+    /// marker has just ended the transaction there. A marker that bumps the producer epoch needs no
+    /// invalidation, since the log itself then refuses late writes.
     pub(super) fn record_marker(&mut self, partition: TopicIdPartition, end: TxnEnd) {
         // The log knows the producer now. Once it has forgotten it, any sequence is a first one.
         let producer = Producer { id: end.producer_id, epoch: end.producer_epoch };
@@ -97,7 +97,8 @@ impl Verifications {
         }
     }
 
-    /// Drops a closed connection's queued writes, except those being verified.
+    /// Drops a closed connection's writes that are queued for verification by the transaction
+    /// coordinator. A write whose verification has begun is kept.
     pub(super) fn connection_closed(&mut self, connection: ConnectionId) {
         for queue in self.queues.values_mut() {
             let first = queue.writes.front().map(|write| write.token);
@@ -117,8 +118,8 @@ impl TransactionalWrite {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Starts to process a transactional write, or queues it behind its producer's pending
-    /// verification.
+    /// Starts to process a transactional write. To keep the producer's writes in order, it is
+    /// queued if an earlier write is still being verified with the transaction coordinator.
     pub(super) fn write_transactional(&mut self, cx: &mut Cx<'_, S>, write: TransactionalWrite) {
         if !self.openings.is_empty() {
             self.prioritize_opening(cx, &write.partitions());
@@ -206,8 +207,9 @@ impl<S: LogStore> Shard<S> {
         write.partitions().into_iter().filter_map(opens).collect()
     }
 
-    /// Carries out a transactional write after verification, and refuses the partitions that have
-    /// an error in `errors`.
+    /// Writes a transaction's records or offset commit once the transaction coordinator has
+    /// verified its partitions. A partition that failed verification, according to `errors`, gets
+    /// an error response instead.
     fn append_transactional(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -251,9 +253,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Returns the error with which to refuse a transactional batch, if any; an existing `refusal`
-    /// takes precedence. A batch is refused if its producer epoch is fenced. It is also refused if
-    /// it would be appended ahead of its producer's first batch for the partition.
+    /// Returns an error if a transactional batch has a fenced producer epoch, or would overtake its
+    /// producer's first batch for the partition. `refusal` is any error from earlier checks, and
+    /// takes precedence.
     fn check_batch_order(
         &mut self,
         producer: Producer,
@@ -289,8 +291,9 @@ impl<S: LogStore> Shard<S> {
 }
 
 impl Dialect {
-    /// Returns the level of KIP-890 support that a request's `version` implies. `abortable` is the
-    /// first version of that API with the TRANSACTION_ABORTABLE error.
+    /// Infers from a request's `version` how much of KIP-890's transaction protocol the client
+    /// supports. `abortable` is the version of that API which introduced `TRANSACTION_ABORTABLE`.
+    /// Later versions also add partitions to a transaction implicitly.
     pub fn of(version: i16, abortable: i16) -> Self {
         match version.cmp(&abortable) {
             std::cmp::Ordering::Less => Self::Original,
@@ -312,8 +315,9 @@ impl Dialect {
         }
     }
 
-    /// Builds the produce error for a failed verification. A coordinator's temporary errors become
-    /// NOT_ENOUGH_REPLICAS, which all producers retry.
+    /// Builds the Produce error for a failure to verify that the partition is part of the
+    /// producer's transaction. The coordinator's temporary errors become `NOT_ENOUGH_REPLICAS`,
+    /// which all producers retry.
     fn produce_error(self, error: ErrorCode) -> ProduceError {
         let explained =
             |code, message: String| ProduceError { message: Some(message.into()), ..ProduceError::of(code) };

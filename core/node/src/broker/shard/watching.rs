@@ -50,8 +50,8 @@ impl<S: LogStore> Shard<S> {
         );
     }
 
-    /// Tells each waiting fetch, in one message per connection, how much it can now read from the
-    /// partitions that the current event has changed.
+    /// Notifies the fetches that are waiting on partitions which have just changed. Each fetch gets
+    /// one message that says how much it can now read from them.
     pub(super) fn report_changes(&mut self, cx: &mut Cx<'_, S>) {
         let mut reports = SmallMap::<Token, Vec<_>>::new();
         while let Some(id) = self.watches.pop_changed() {
@@ -69,8 +69,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Records how much a waiting fetch can read from the partition. If `seen` is an error, the
-    /// fetch stops waiting on that partition.
+    /// Keeps a Fetch waiting for new records in a partition, noting in `seen` the data that it
+    /// already knows of. If `seen` is an error, the Fetch stops waiting on that partition.
     fn update_watch(
         &mut self,
         token: Token,

@@ -33,7 +33,8 @@ pub(super) struct PlannerInput<'a> {
     pub disks: &'a SmallMap<i32, Disk>,
 }
 
-/// The planner's output: the records to write, the load of each broker and figures on progress.
+/// The balancer's plan for moving replicas between brokers: the metadata records to write, each
+/// broker's load and progress figures.
 #[derive(Default)]
 pub(super) struct Plan {
     pub records: Vec<MetadataRecord>,
@@ -83,8 +84,8 @@ pub(super) struct Broker {
     pub total_bytes: i64,
 }
 
-/// A partition as the balancer sees it: its current state, and where its planned replicas are
-/// stored in `Layout::slots`.
+/// A partition as the balancer sees it: its current metadata, and a reference to the replicas
+/// planned for it.
 pub(super) struct Partition<'a> {
     pub topic: &'a TopicImage,
     pub index: i32,
@@ -107,8 +108,9 @@ pub(super) struct Layout<'a> {
 }
 
 impl Plan {
-    /// Counts one more partition, topic or broker as affected by `cause`, for the balancer's
-    /// report. `subject` returns its name, which is kept only for the first.
+    /// Counts one more partition, topic or broker under `cause`, a reason why the balancer is busy
+    /// or blocked. `subject` gives that item's name. Only the first name is kept, as an example for
+    /// the balancer's report.
     pub(super) fn record_cause(&mut self, cause: Cause, subject: impl FnOnce() -> String) {
         self.causes.or_insert_with(cause, || (0, subject())).0 += 1;
     }
@@ -156,8 +158,8 @@ impl<'a> Layout<'a> {
         layout
     }
 
-    /// Adds a partition to the layout, and counts its replicas and its moves under way towards the
-    /// brokers' load.
+    /// Adds a partition to the balancer's model of replica placement. Its replicas, including those
+    /// that a reassignment is adding, count towards their brokers' load.
     fn add(&mut self, topic: &'a TopicImage, index: i32, state: &'a PartitionRegistration) {
         let (start, at) = (self.slots.len() as u32, self.partitions.len());
         let is_blind =
@@ -195,8 +197,8 @@ impl<'a> Layout<'a> {
         self.facts.disks.get(&broker).is_some_and(|disk| disk.stuck.contains(&(topic.id, index)))
     }
 
-    /// Adds one to the number of replicas being copied to `broker`, for the partition at index
-    /// `at`. Returns false if that exceeds the broker's limit of concurrent copies.
+    /// Counts the partition at index `at` as being copied to `broker`. Returns whether the broker
+    /// is still within its limit of concurrent copies.
     fn count_incoming_copy(&mut self, at: usize, broker: usize) -> bool {
         let Broker { incoming, incoming_tiered, .. } = &mut self.plan.brokers[broker];
         let tiered = incoming_tiered
@@ -207,9 +209,8 @@ impl<'a> Layout<'a> {
         *count <= INCOMING_MAX
     }
 
-    /// Returns the index of broker `id` in the balancer plan's list of brokers, adding an entry if
-    /// there is none. That happens for an unregistered broker that a partition still lists as a
-    /// replica.
+    /// Returns the index of broker `id` in the plan's list of brokers. An unregistered broker that
+    /// still has replicas is added to the list on first use.
     pub(super) fn position(&mut self, id: i32) -> usize {
         let brokers = &mut self.plan.brokers;
         let guess = brokers.first().map_or(0, |first| first.id.abs_diff(id) as usize);
@@ -228,8 +229,9 @@ impl<'a> Layout<'a> {
         })
     }
 
-    /// Adds the replicas of partition `at` to their brokers' totals, or subtracts them if `sign` is
-    /// -1.
+    /// Adds the partition at index `at` to its brokers' totals of replicas, preferred leaders and
+    /// disk usage. `bytes` is the size of one replica. A `sign` of -1 subtracts the partition
+    /// instead.
     fn adjust_totals(&mut self, at: usize, sign: i64, bytes: i64) {
         for (rank, slot) in self.partitions[at].slots.clone().enumerate() {
             let broker = &mut self.plan.brokers[self.slots[slot as usize]];
@@ -245,7 +247,7 @@ impl<'a> Layout<'a> {
         &self.slots[start as usize..end as usize]
     }
 
-    /// Returns the size of a partition's largest replica, in bytes.
+    /// Returns the size in bytes of the largest replica of the layout's partition at index `at`.
     pub(super) fn size(&self, at: usize) -> i64 {
         self.partitions[at].state.replicas.iter().map(|id| self.size_at(at, *id)).max().unwrap_or(0)
     }
@@ -278,17 +280,17 @@ impl<'a> Layout<'a> {
         !self.shares_rack(at, to, Some(from)) || self.shares_rack(at, from, None)
     }
 
-    /// Adds the partition at index `at` to the balancer's status report, which counts partitions by
-    /// the `cause` for which they need attention.
+    /// Notes in the balancer's status report that a partition needs attention because of `cause`.
+    /// `at` is the partition's position in this layout's list.
     pub(super) fn record_cause(&mut self, cause: Cause, at: usize) {
         let Partition { topic, index, .. } = self.partitions[at];
         self.plan.record_cause(cause, || format!("{}-{index}", topic.name));
     }
 
-    /// Plans to move a replica of the partition at index `at` from the broker `from` to the broker
-    /// `to`. A `from` of `None` only adds a replica, and a `to` of `None` only drops one. If both
-    /// brokers already hold replicas, they swap places in the replica list. The move begins now,
-    /// unless `to` is already copying too many replicas.
+    /// Plans to move a replica of the partition at index `at` between two brokers. Without `from` a
+    /// replica is only added, and without `to` only dropped. If both brokers already hold replicas,
+    /// they swap places in the replica list. The move is deferred if `to` is already copying too
+    /// many replicas.
     pub(super) fn shift(&mut self, cause: Cause, at: usize, from: Option<usize>, to: Option<usize>) {
         let (bytes, added) = (self.size(at), to.filter(|broker| !self.replicas(at).contains(broker)));
         let swapped = |broker: &usize| {
@@ -330,8 +332,9 @@ impl<'a> Layout<'a> {
         });
     }
 
-    /// Adds to the plan the record that applies `edit` to partition `at`, unless the plan is at its
-    /// limit of records. The partition gets no other change in this balancer run.
+    /// Plans a change to the partition at index `at`: `edit` describes it, and it is added to the
+    /// plan as a metadata record unless the plan is full. Either way, this balancer run leaves the
+    /// partition alone afterwards.
     pub(super) fn change(&mut self, at: usize, edit: impl FnOnce(&mut PartitionChange<'_>)) {
         let (Partition { topic, index, state, .. }, cluster) = (&self.partitions[at], self.facts.cluster);
         if self.plan.records.len() < RECORDS_MAX {
@@ -344,7 +347,8 @@ impl<'a> Layout<'a> {
     }
 }
 
-/// Returns the registered brokers, and the number of racks with a broker that is up.
+/// Builds the balancer's view of each registered broker: its status, rack and disk usage. Also
+/// returns the number of racks in which at least one broker is up.
 fn brokers(
     PlannerInput { cluster: Cluster { image, .. }, goals, lost, disks }: &PlannerInput<'_>,
 ) -> (Vec<Broker>, usize) {

@@ -44,7 +44,8 @@ struct Move {
 }
 
 impl Counts {
-    /// Recounts one topic's replicas or preferred leaders per broker.
+    /// Recounts how many of a topic's replicas each broker has, or only preferred leaders if
+    /// `is_of_leaders`. `topic` is the index range of the topic's partitions in `layout`.
     fn recount(&mut self, layout: &Layout<'_>, topic: Range<usize>, is_of_leaders: bool) {
         self.by_broker.clear();
         self.by_broker.resize(layout.plan.brokers.len(), 0);
@@ -56,9 +57,9 @@ impl Counts {
         self.topic = topic;
     }
 
-    /// Returns each broker's number of replicas of the topic that owns the partition at index `at`
-    /// in `layout`. The counts are updated incrementally, so the caller may reassign only that
-    /// partition before the next call.
+    /// Returns how many replicas of one topic each broker has. The topic is that of the partition
+    /// at index `at` in `layout`. Until the next call, the caller may reassign only that partition,
+    /// since the counts are updated incrementally.
     pub(super) fn of_topic_with(&mut self, layout: &Layout<'_>, at: usize) -> &[i64] {
         let (last, before) = std::mem::replace(&mut self.last, (at, layout.replicas(at).to_vec()));
         if self.topic.contains(&at) {
@@ -82,16 +83,16 @@ fn counted_replicas(replicas: &[usize], is_of_leaders: bool) -> &[usize] {
 }
 
 impl Stage {
-    /// Returns the broker's count of whatever this stage of balancing evens out: its preferred
-    /// leaderships or its replicas.
+    /// Returns the broker's number of preferred leaderships if this stage balances leaders, and
+    /// otherwise its number of replicas.
     fn total(self, broker: &Broker) -> i64 {
         if self.is_of_leaders { broker.preferred } else { broker.replicas }
     }
 }
 
 impl Layout<'_> {
-    /// Plans moves that even out the brokers' numbers of replicas, and then of preferred leaders.
-    /// It works in stages, and skips the remaining ones once any move is planned.
+    /// Plans reassignments that even out the number of replicas per broker. The numbers of
+    /// preferred leaders are evened out only once no replica moves are planned or under way.
     pub(super) fn level(&mut self) {
         let (mut topics, mut counts, mut budget) = (self.topics.clone(), Counts::default(), REREAD_MAX);
         for (is_of_leaders, is_of_topic) in [(false, true), (false, false), (true, true), (true, false)] {
@@ -114,15 +115,16 @@ impl Layout<'_> {
     }
 
     /// Returns the smallest difference between two brokers' replica or leader counts that justifies
-    /// a move. It is 2, unless a test has injected a bug.
+    /// a move. It is 2, since a move at a difference of 1 would only swap the counts. A bug planted
+    /// by a test may lower it.
     fn least_gap(&self, stage: Stage) -> i64 {
         2 - i64::from(stage.is_of_leaders && self.facts.cluster.planted.is(Mutation::LevelsGapOfOne))
     }
 
-    /// Plans moves that even out the brokers' numbers of replicas or of preferred leaders, as
-    /// `stage` selects, within `topics`. Each move is between the two brokers whose numbers differ
-    /// most. The search for that pair ends early once it finds a difference of `enough`. Planning
-    /// stops when no move helps, or `budget` partitions have been examined.
+    /// Plans moves that even out the replicas or preferred leaders of `topics` among the brokers;
+    /// `stage` says which. Each move narrows the widest gap found between two brokers' counts. A
+    /// gap of `enough` ends the search for a wider gap. Planning stops when no move helps, or after
+    /// examining `budget` partitions.
     fn plan_levelling_moves(
         &mut self,
         stage: Stage,
@@ -152,9 +154,9 @@ impl Layout<'_> {
         }
     }
 
-    /// Searches one topic for a replica or leadership move that evens out the brokers' load more
-    /// than `best` does, and stores it in `best`. `counts` gives the topic and its load on each
-    /// broker.
+    /// Replaces `best` if one topic offers a move that evens out the brokers' load more. `counts`
+    /// gives that topic's load on each broker. `stage` says whether to move replicas or leaders,
+    /// and whether to level the topic's load or the total.
     fn find_better_move(&self, stage: Stage, counts: &Counts, best: &mut Option<Move>) {
         let (brokers, least) = (&self.plan.brokers, self.least_gap(stage));
         let load = |broker: usize| {
@@ -223,9 +225,9 @@ impl Layout<'_> {
                 .all(|broker| self.plan.brokers[*broker].is_up() && !self.shares_rack(at, *broker, None))
     }
 
-    /// Tells whether a replica move keeps the partition's spread over racks and fits on the target
-    /// broker's disks. The target's disk usage may exceed `FULL_PERCENT` only if the source
-    /// broker's is about as high. That exception is for nodes on one machine, which share a disk.
+    /// Tells whether a replica move preserves rack diversity and fits on the target broker's disks.
+    /// The move may not fill the target beyond `FULL_PERCENT`, unless the source broker is about as
+    /// full. That exception keeps moves possible between brokers that share one disk.
     fn allows_move(&self, &Move { at, from, to, .. }: &Move) -> bool {
         let (source, target) = (self.plan.brokers[from].usage_percent(0), &self.plan.brokers[to]);
         let are_alike = source + 1 >= FULL_PERCENT.max(target.usage_percent(0));

@@ -13,9 +13,9 @@ use crate::metadata::goals::{self, COPIES, ENABLE, LIST_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::quorum::raft::Quorum;
 
-/// Turns a command to the balancer, such as adding or removing a node, into its stored goals.
-/// Returns the records to write and the message of the response, or an error if the command cannot
-/// succeed.
+/// Updates the balancer's goals for an operator's command, such as adding or removing a node.
+/// Returns the metadata records that store the new goals, and a message for the operator. Fails if
+/// the command cannot succeed.
 pub(super) fn apply_command<S: LogStore>(
     mut facts: PlannerInput<'_>,
     quorum: &Quorum<S>,
@@ -130,8 +130,8 @@ fn remove<S: LogStore>(
         .unwrap_or_default())
 }
 
-/// Adds a topic's new replication factor to the balancer's goals. Returns an empty message on
-/// success. The error says why the factor is refused.
+/// Asks the balancer to bring the topic `name` to `factor` replicas. Both outcomes carry a message
+/// for the user: empty on success, and otherwise the reason for the refusal.
 fn set_replication_factor(facts: &mut PlannerInput<'_>, name: &str, factor: i32) -> Result<String, String> {
     let PlannerInput { cluster, goals, .. } = facts;
     let topic = cluster.image.topic(name).ok_or_else(|| format!("There is no topic {name}."))?;
@@ -153,8 +153,9 @@ fn set_replication_factor(facts: &mut PlannerInput<'_>, name: &str, factor: i32)
     Ok(String::new())
 }
 
-/// Checks that all replicas can be moved off the brokers that are leaving the cluster. It plans
-/// those moves as if no broker had been lost. The error describes the obstacle.
+/// Checks that all replicas can be moved off the brokers that are being decommissioned. The trial
+/// plan leaves out the repair of lost brokers. The error describes the obstacle, such as lack of
+/// space.
 fn check_drainable(facts: &PlannerInput<'_>) -> Result<(), String> {
     let plan = planner::plan(&PlannerInput { lost: Vec::new(), ..facts.clone() });
     let obstacle = plan

@@ -43,15 +43,16 @@ pub(super) fn plan(facts: &PlannerInput<'_>) -> Plan {
 }
 
 impl Layout<'_> {
-    /// Calls `plan` with the index of each partition. All calls share one `Counts`, which caches
-    /// how many replicas of a topic each broker has.
+    /// Runs the planning step `plan` for each partition's index. The calls share one `Counts`, a
+    /// cache of how many replicas of a topic each broker has.
     fn each_partition(&mut self, mut plan: impl FnMut(&mut Self, usize, &mut Counts)) {
         let mut counts = Counts::default();
         (0..self.partitions.len()).for_each(|at| plan(self, at, &mut counts));
     }
 
-    /// Records for the balancer's report why partition `at` is not fully in sync, and cancels its
-    /// reassignment if that can never complete.
+    /// Diagnoses why the partition at index `at` has replicas out of sync, for the balancer's
+    /// report. If its reassignment waits for a broker that must itself be emptied, the reassignment
+    /// is cancelled instead.
     fn check_sync_progress(&mut self, at: usize) {
         let Partition { state, is_free, .. } = self.partitions[at];
         if is_free && state.isr.len() == state.replicas.len() {
@@ -92,8 +93,9 @@ impl Layout<'_> {
         }
     }
 
-    /// Plans to replace or drop one replica of the partition at index `at`, because its broker is
-    /// lost or leaving. `standing` says which of these two broker statuses to look for.
+    /// Plans to move a replica off a broker whose status is `standing`, which is either lost or
+    /// leaving. `at` is the partition's index. The replica is dropped instead if the replication
+    /// factor is to shrink.
     fn evacuate(&mut self, at: usize, counts: &mut Counts, standing: BrokerStatus, cause: Cause) {
         let Some(&from) =
             self.replicas(at).iter().find(|broker| self.plan.brokers[**broker].standing == standing)
@@ -123,9 +125,9 @@ impl Layout<'_> {
         }
     }
 
-    /// Plans adding or dropping replicas of one topic's `partitions` to reach its requested
-    /// replication factor. In automatic mode, an internal topic gains replicas without such a
-    /// request.
+    /// Plans which replicas to add or drop so that one topic's `partitions` reach the requested
+    /// replication factor. With automatic balancing on, an internal topic with too few replicas
+    /// gains more even without a request.
     fn adjust_replication_factor(&mut self, partitions: Range<usize>, counts: &mut Counts) {
         let (topic, PlannerInput { cluster, goals, .. }) =
             (self.partitions[partitions.start].topic, self.facts);
@@ -183,7 +185,8 @@ impl Layout<'_> {
         }
     }
 
-    /// Counts the distinct racks among the target replicas of partition `at`.
+    /// Counts the distinct racks that will hold the partition at index `at`, once its replica moves
+    /// have finished.
     fn rack_count(&self, at: usize) -> usize {
         let racks = || self.replicas(at).iter().map(|broker| self.plan.brokers[*broker].rack);
         racks()
@@ -255,8 +258,8 @@ impl Layout<'_> {
         }
     }
 
-    /// Plans a new replica of partition `at`, in place of `from` if given, or records why no broker
-    /// can take it.
+    /// Plans a new replica for the partition at index `at`, or records why no broker can take one.
+    /// If `from` is given, the new replica replaces the replica on that broker.
     fn add_replica(&mut self, cause: Cause, at: usize, from: Option<usize>, counts: &mut Counts) {
         match self.destination(at, from, counts) {
             Ok(to) if self.partitions[at].is_free => self.shift(cause, at, from, Some(to)),

@@ -38,8 +38,9 @@ pub(super) enum Cause {
 }
 
 impl Cause {
-    /// Returns the cause's keyword and message for the balancer's report. The message names the
-    /// `first` of the `count` affected partitions, topics or brokers.
+    /// Describes why the balancer is busy or blocked, as a keyword such as `no_room` and a sentence
+    /// for the operator. `count` is how many partitions, topics or brokers are affected, and
+    /// `first` names one of them.
     #[rustfmt::skip]
     pub(super) fn reason(self, (count, first): &(usize, String)) -> (String, String) {
         let (word, sentence) = match self {
@@ -74,7 +75,9 @@ impl Cause {
     }
 }
 
-/// Builds the balancer's status report from a plan and the pending voter change.
+/// Builds the balancer's status report, which says whether the cluster is balanced, moving or
+/// blocked, and why. `voter_change` is the next change to the quorum's voters, if any, or the
+/// reason why it is blocked.
 pub(super) fn build<S: LogStore>(
     facts: &PlannerInput<'_>,
     plan: &Plan,
@@ -136,8 +139,8 @@ pub(super) fn build<S: LogStore>(
     }
 }
 
-/// Marks the report as blocked if automatic balancing is disabled but would move replicas or
-/// leaders if it were enabled.
+/// Changes the report from balanced to blocked if replicas or leaders should move but automatic
+/// balancing is off.
 pub(super) fn block_if_disabled(facts: &PlannerInput<'_>, mut report: Report) -> Report {
     let goals = Goals { is_automatic: true, ..facts.goals.clone() };
     if !facts.goals.is_automatic
@@ -166,7 +169,8 @@ pub(super) fn versions(image: &MetadataImage) -> NodeVersions {
     versions
 }
 
-/// Builds one node's entry in the report; `broker` is `None` for a node that is only a controller.
+/// Describes one node for the balancer's report: its state, addresses, and replica and leader
+/// counts. `broker` is `None` for a node that is only a controller.
 fn node<S: LogStore>(
     PlannerInput { cluster, goals, .. }: &PlannerInput<'_>,
     quorum: &Quorum<S>,

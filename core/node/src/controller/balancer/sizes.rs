@@ -60,8 +60,9 @@ impl Default for DiskUsageTracker {
 }
 
 impl DiskUsageTracker {
-    /// Sends DescribeLogDirs to each broker that is due for it, and notes which brokers are
-    /// connected.
+    /// Polls the brokers' disk usage, sending DescribeLogDirs to each whose interval has passed.
+    /// The interval is shorter while replicas are being moved (`is_moving`). Also notes which
+    /// brokers are reachable.
     pub(super) fn send_due_requests(
         &mut self,
         now: Instant,

@@ -37,8 +37,9 @@ pub(crate) fn fault_tolerance_warning<S: LogStore>(
     })
 }
 
-/// Returns the next voter change as a request to the quorum, which may refuse it for now; `None` if
-/// none is needed. The error says why one of the `leaving` nodes has to keep its vote.
+/// Chooses the next voter for the balancer to add to or remove from the controller quorum, or
+/// `None` if no change is needed. The quorum may still refuse the change for now. Fails with the
+/// reason if one of the `leaving` nodes must remain a voter.
 pub(crate) fn next_change<S: LogStore>(
     quorum: &Quorum<S>,
     now: Now,

@@ -186,6 +186,7 @@ impl ClassicGroup {
         self.members.len()
     }
 
+    /// Returns the current member id of the static member with this `group.instance.id`.
     pub fn static_member_id(&self, group_instance_id: &str) -> Option<&Str> {
         self.static_members.get(group_instance_id)
     }
@@ -225,6 +226,7 @@ impl ClassicGroup {
         self.members.len() == self.awaiting_join_count && self.pending_join.is_empty()
     }
 
+    /// Tells whether every member has sent its SyncGroup request for the current generation.
     pub fn has_received_sync_from_all(&self) -> bool {
         self.pending_sync.is_empty()
     }
@@ -458,7 +460,8 @@ impl ClassicGroup {
 
     // ---- topics ----
 
-    /// Tells whether this classic group's protocol type is `consumer`.
+    /// Tells whether this classic group's members are consumers rather than, say, Connect workers:
+    /// its protocol type is `consumer`. This is unrelated to the KIP-848 protocol.
     pub fn uses_consumer_group_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }

@@ -31,6 +31,8 @@ const STATES: [&str; 8] = [
 ];
 
 impl GroupCoordinator {
+    /// Answers a DescribeGroups request from the groups' committed state. `token` identifies the
+    /// request to reply to.
     pub(super) fn describe_groups(
         &self,
         cx: &Cx<'_>,
@@ -80,9 +82,9 @@ impl GroupCoordinator {
     }
 }
 
-/// Reduces a ListGroups request's state and type filters to distinct, known names without changing
-/// its result. This bounds the work: every coordinator compares each of its groups with the
-/// filters.
+/// Removes duplicate and unknown names from a ListGroups request's state and type filters, without
+/// changing which groups match. Every group is compared with the filters, so an oversized filter
+/// would be expensive.
 pub(crate) fn with_short_filters(mut request: ListGroupsRequest) -> ListGroupsRequest {
     let shorten = |filter: &mut Vec<Str>, known: &[&str]| {
         let is_known = |name: &&Str| known.iter().any(|known| known.eq_ignore_ascii_case(name.trim()));

@@ -39,10 +39,9 @@ impl GroupCoordinator {
         }
     }
 
-    /// Schedules a clean-up if any group has state for a topic that was deleted while no
-    /// coordinator was active. The metadata that made this broker the coordinator is at least as
-    /// new as the groups' log. A topic missing from it has therefore been deleted, and is not
-    /// merely too new.
+    /// Schedules a clean-up of groups' state for topics that were deleted while no coordinator was
+    /// active. A topic missing from this broker's metadata counts as deleted. It cannot just be too
+    /// new, since that metadata is at least as recent as the groups' log.
     pub(super) fn find_missed_deletions(&mut self, now: Instant, state: &GroupState) {
         let published = &self.cluster.published;
         let groups =
@@ -129,8 +128,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Tells the coordinator's runtime to append `records`, the tombstones from a scan for expired
-    /// or obsolete offsets. If the append fails, the scan starts again.
+    /// Builds the coordinator's decision to append `records`, the tombstones from a sweep for
+    /// expired or obsolete offsets. Also arranges for the sweep to restart if the append fails.
     fn sweep_decision(&mut self, records: Vec<GroupRecord>) -> GroupDecision {
         if !records.is_empty() {
             self.undo = Some(Undo::Sweep);
@@ -138,8 +137,9 @@ impl GroupCoordinator {
         GroupDecision::records(records)
     }
 
-    /// Adds tombstones for a group's expired offsets, and for the group if it is left unused.
-    /// Returns false if `records` reaches the limit of one write before the group is finished.
+    /// Appends tombstones to `records` for a group's expired offsets, and for the group itself if
+    /// it has no members or offsets left. Returns `false` if it stopped early because `records` is
+    /// as large as one write allows.
     fn expire_group(&mut self, cx: &Cx<'_>, id: &Str, records: &mut Vec<GroupRecord>) -> bool {
         if let Some(group) = cx.tip.modern_group(id) {
             return self.expire_modern_group(cx, id, group, records);
@@ -163,9 +163,10 @@ impl GroupCoordinator {
         true
     }
 
-    /// Adds tombstones for the expired offsets of a consumer, share or streams group; returns false
-    /// if `records` reaches the limit of one write first. A share group itself stays until it is
-    /// deleted, since its progress is not in offsets.
+    /// Appends tombstones to `records` for the expired offsets of a consumer, share or streams
+    /// group. An empty group with no offsets left is removed too, except for a share group, whose
+    /// progress is stored elsewhere. Returns false if it stopped early at the size limit of one
+    /// write.
     fn expire_modern_group(
         &self,
         cx: &Cx<'_>,
@@ -182,9 +183,10 @@ impl GroupCoordinator {
         all_expired.is_some()
     }
 
-    /// Adds tombstones for a group's expired offsets, skipping the topics for which `is_read` is
-    /// true. Returns whether the group is left without offsets, or `None` if `records` reaches the
-    /// limit of one write first.
+    /// Appends to `records` a tombstone for each of a group's expired offsets. `is_read` selects
+    /// the topics that the group still consumes, whose offsets do not expire. Returns whether no
+    /// offsets remain, or `None` if it stopped early because `records` reached the limit for one
+    /// write.
     fn expire_offsets(
         &self,
         cx: &Cx<'_>,
@@ -254,9 +256,9 @@ impl RetentionStart {
     }
 }
 
-/// Adds tombstones for a group's offsets of deleted topics. An offset stored without a topic id is
-/// deleted if `topics` names its topic. Returns false if `records` reaches the limit of one write
-/// before the group is finished.
+/// Appends to `records` the tombstones that remove a group's offsets for deleted topics. `topics`
+/// names the deleted topics, for offsets that were stored without a topic id. Returns false if the
+/// limit of one write is reached with offsets still to remove.
 fn delete_topic_offsets(
     state: &GroupState,
     published: &Published,

@@ -132,7 +132,7 @@ impl GroupCoordinator {
 }
 
 impl Turn<'_> {
-    /// Tells whether `group.max.size` leaves room for this member.
+    /// Tells whether this member may join without the group exceeding `group.max.size`.
     fn accepts(&self, member_id: &Str) -> bool {
         let max = usize::try_from(self.config.max_size).unwrap_or(0);
         match self.group.state() {
@@ -289,7 +289,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Fails a replaced member's parked requests with FENCED_INSTANCE_ID.
+    /// Fails the waiting JoinGroup and SyncGroup requests of a replaced static member with
+    /// `FENCED_INSTANCE_ID`.
     fn fence(&mut self, old: &ClassicGroupMember) {
         if let Some(waiting) = old.awaiting_join {
             self.refuse_join(waiting, old.member_id.clone(), ErrorCode::FencedInstanceId);
@@ -300,6 +301,7 @@ impl Turn<'_> {
         }
     }
 
+    /// Answers the pending JoinGroup request `waiting` with `error`.
     fn refuse_join(&mut self, waiting: ParkedRequest, member_id: Str, error: ErrorCode) {
         let response = error_response(waiting.version, member_id, error);
         self.reply(waiting.token, GroupResponse::JoinGroup(response));
@@ -326,7 +328,8 @@ pub(super) fn error_response(version: i16, member_id: Str, error: ErrorCode) -> 
     JoinGroupResponse { error_code: error.code(), member_id, protocol_name, ..JoinGroupResponse::default() }
 }
 
-/// Builds the UNKNOWN_MEMBER_ID response for the parked join of a removed member.
+/// Builds the UNKNOWN_MEMBER_ID response for a member that was removed from the group while its
+/// JoinGroup request was waiting.
 pub(super) fn unknown_member_response(version: i16) -> JoinGroupResponse {
     error_response(version, Str::default(), ErrorCode::UnknownMemberId)
 }

@@ -15,6 +15,8 @@ use crate::coordinator::Token;
 const BATCH_VERSION: i16 = 3;
 
 impl GroupCoordinator {
+    /// Handles a LeaveGroup request: removes the named members, and rebalances the group if any
+    /// have left. `token` identifies where to reply.
     pub(super) fn leave_group(
         &mut self,
         cx: &Cx<'_>,

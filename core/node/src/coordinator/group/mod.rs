@@ -132,7 +132,8 @@ enum Undo {
 }
 
 impl GroupCoordinator {
-    /// Creates a coordinator without groups; see [`Coordinator::loaded`].
+    /// Creates a group coordinator with no groups and empty cluster metadata.
+    /// [`Coordinator::loaded`] later gives it the groups replayed from the log.
     pub fn new(config: GroupConfig) -> Self {
         Self::in_cluster(
             config,
@@ -141,8 +142,8 @@ impl GroupCoordinator {
         )
     }
 
-    /// Creates a coordinator with the broker settings and metadata that consumer, share and streams
-    /// groups need.
+    /// Creates a group coordinator with no groups yet. Consumer, share and streams groups use the
+    /// settings in `broker` and the cluster metadata in `published`.
     pub fn in_cluster(config: GroupConfig, broker: BrokerConfig, published: Arc<Published>) -> Self {
         Self {
             config,
@@ -183,8 +184,8 @@ impl GroupCoordinator {
         std::mem::take(&mut self.traces)
     }
 
-    /// Drops all soft state after leadership is lost. Returns NOT_COORDINATOR responses for all
-    /// parked requests.
+    /// Drops all groups from memory once this broker is no longer their coordinator. Returns a
+    /// NOT_COORDINATOR response for each request that was still waiting.
     pub fn unloaded(&mut self) -> Vec<(Token, GroupResponse)> {
         let mut replies = Vec::new();
         for (_, mut group) in std::mem::take(&mut self.groups) {
@@ -218,9 +219,9 @@ impl GroupCoordinator {
         if cx.committed.has_group(id) { self.view(cx.committed, id) } else { None }
     }
 
-    /// Borrows a classic group and its timers to handle one event, or returns `None` if there is no
-    /// such group. A group that is not in memory yet is restored from `tip`, the state after the
-    /// newest record of the coordinator's log.
+    /// Returns the context for handling one event of the classic group `id`, or `None` if there is
+    /// no such group. A group that is not in memory yet is restored from `tip`, the state at the
+    /// end of the coordinator's log.
     fn turn<'a>(&'a mut self, tip: &GroupState, now: Now, id: &'a Str) -> Option<Turn<'a>> {
         if !self.groups.contains_key(id) {
             if !tip.has_group(id) || tip.is_other_group(id) {
@@ -256,8 +257,9 @@ impl GroupCoordinator {
         Some(group)
     }
 
-    /// Prepares to handle the next request or timer by discarding the previous one's undo
-    /// information. Also drops the uncollected trace events if there are too many.
+    /// Prepares the group coordinator for the next request or timer. The previous event's changes
+    /// can no longer be rolled back after this. Uncollected trace events are dropped if they exceed
+    /// `TRACES_MAX`.
     fn begin_event(&mut self) {
         self.undo = None;
         if self.traces.len() > TRACES_MAX {

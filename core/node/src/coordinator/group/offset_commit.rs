@@ -30,8 +30,9 @@ pub struct Committer<'a> {
 }
 
 impl Committer<'_> {
-    /// Tells whether the request's version has GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-848,
-    /// KIP-1319).
+    /// Tells whether the offset commit request is new enough to be answered with
+    /// `GROUP_ID_NOT_FOUND` or `STALE_MEMBER_EPOCH`. That needs OffsetCommit v9 (KIP-848) or
+    /// TxnOffsetCommit v6 (KIP-1319).
     pub(crate) fn supports_epoch_errors(&self, is_transactional: bool) -> bool {
         self.version >= if is_transactional { 6 } else { 9 }
     }

@@ -17,6 +17,8 @@ use super::{Cx, GroupCoordinator, GroupDecision, GroupKind};
 use crate::coordinator::Token;
 
 impl GroupCoordinator {
+    /// Handles OffsetDelete, which removes a group's committed offsets. Topics to which the group
+    /// is still subscribed are refused.
     pub(super) fn offset_delete(
         &self,
         cx: &Cx<'_>,

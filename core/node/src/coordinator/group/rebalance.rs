@@ -167,8 +167,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Sends each waiting member its assignment and restarts its session, which was suspended
-    /// meanwhile.
+    /// Answers each waiting SyncGroup request with the member's assignment. Restarts the member's
+    /// session timeout, which was suspended during the wait.
     pub fn propagate_assignment(&mut self) {
         for member_id in self.group.member_ids() {
             let Some(waiting) = self.group.take_awaiting_sync(&member_id) else { continue };

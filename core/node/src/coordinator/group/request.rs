@@ -168,8 +168,8 @@ pub enum GroupResponse {
 }
 
 impl GroupRequest {
-    /// Returns the error for a request that is invalid whatever the group's state, such as one with
-    /// an empty group id. An offset commit may use the empty group id.
+    /// Returns the error for a request that is invalid whatever the group's state, such as a
+    /// JoinGroup with an empty group id. An offset commit may use the empty group id.
     pub fn fault(&self) -> Option<ErrorCode> {
         let group_id = match self {
             Self::SyncGroup { version, request }

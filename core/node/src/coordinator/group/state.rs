@@ -47,8 +47,8 @@ impl GroupState {
         self.modern.iter()
     }
 
-    /// Returns the tombstones that delete an empty consumer or streams group, but not its offsets;
-    /// `None` for any other group.
+    /// Returns the tombstones that delete `group`, if it is a consumer or streams group without
+    /// members. They do not delete its committed offsets.
     pub fn end_of_empty(&self, group: &str) -> Option<Vec<GroupRecord>> {
         let (id, group) = self.modern.get_key_value(group)?;
         (group.kind != GroupKind::Share && group.members.is_empty()).then(|| group.tombstones(id))
@@ -81,7 +81,8 @@ impl GroupState {
         &self.offsets
     }
 
-    /// Tells whether an open transaction holds an offset of this partition.
+    /// Tells whether the group has an offset commit for this partition in a transaction that has
+    /// not ended yet.
     pub fn has_pending_transactional_offset(&self, group: &str, topic: &str, partition: i32) -> bool {
         self.transactional.values().any(|offsets| offsets.get(group, topic, partition).is_some())
     }
@@ -107,7 +108,7 @@ impl GroupState {
         self.transactional.values().any(|offsets| offsets.of_group(group).is_some())
     }
 
-    /// Applies one record.
+    /// Applies one `__consumer_offsets` record to the groups and their committed offsets.
     pub fn replay(&mut self, at: ReplayAt, record: &GroupRecord) {
         match record {
             GroupRecord::OffsetCommit { key, value } => self.replay_offset_commit(at, key, value.as_ref()),
@@ -170,7 +171,8 @@ impl GroupState {
         }
     }
 
-    /// Removes an offset from all open transactions; an emptied transaction stays open.
+    /// Removes the group's pending offset commit for a partition from every open transaction. A
+    /// transaction that is left without offsets stays open.
     fn remove_transactional(&mut self, group: &Str, topic: &Str, partition: i32) {
         let holders: Vec<i64> = self
             .transactional

@@ -3,8 +3,8 @@
 use ottla_base::tree::BTreeSet;
 use ottla_protocol::Str;
 
-/// Returns the topics of a consumer's subscription (`ConsumerProtocolSubscription`, any version:
-/// all begin like version 0); `None` when the bytes are not one.
+/// Decodes the topic names from a group member's `ConsumerProtocolSubscription`. Any version works,
+/// since all begin with the topics. Returns `None` if `metadata` is malformed.
 pub(super) fn subscribed_topics(metadata: &[u8]) -> Option<BTreeSet<Str>> {
     let mut rest = metadata;
     let version = take_i16(&mut rest)?;

@@ -132,7 +132,7 @@ impl Turn<'_> {
     }
 }
 
-/// Builds the response with a member's assignment in the current generation.
+/// Builds the SyncGroup response that gives a member its assignment for the current generation.
 pub(super) fn assigned(group: &ClassicGroup, member_id: &Str) -> SyncGroupResponse {
     SyncGroupResponse {
         protocol_type: group.protocol_type.clone(),

@@ -15,7 +15,7 @@ use super::{GroupDecision, Undo};
 use crate::coordinator::Token;
 
 /// The context for handling one request or timer of a classic group. It borrows the group and its
-/// timers, and collects the resulting records and responses in `decided`.
+/// timers, and collects the records to write and the responses to send.
 pub(super) struct Turn<'a> {
     pub id: &'a Str,
     pub group: &'a mut ClassicGroup,
@@ -78,8 +78,9 @@ impl Turn<'_> {
         self.timers.cancel(&Timer::Session { group: self.id.clone(), member: member_id.clone() });
     }
 
-    /// Sets the rebalance's join phase to time out in `in_ms`. `phase` says whether it then
-    /// completes or may be extended for new members.
+    /// Sets the timer that ends a rebalance's JoinGroup phase to fire in `in_ms`. The argument
+    /// `phase` is the action on expiry: completing the join, or possibly waiting longer for new
+    /// members.
     pub fn set_join_deadline(&mut self, phase: JoinTimeoutAction, in_ms: i32) {
         self.group.join_phase = phase;
         self.timers.set(Timer::Join { group: self.id.clone() }, self.now.monotonic.plus_ms(i64::from(in_ms)));

@@ -98,7 +98,9 @@ impl ShareCoordinator {
         self.published.image.partition(key.partition.topic_id, key.partition.partition).is_some()
     }
 
-    /// Validates a request's partition and epochs against the stored state and the metadata.
+    /// Validates a request to initialise, read or write a share-partition's state. The partition
+    /// must exist, and the request's epochs must not be older than those in the stored state
+    /// `known`.
     fn check(&self, request: &StateRequest, known: Option<&ShareState>) -> Result<(), ApiError> {
         use Operation::{Initialize, Read, Write};
         let invalid = |sentence: &str| Err(ApiError::new(ErrorCode::InvalidRequest, sentence));

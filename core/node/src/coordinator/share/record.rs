@@ -42,7 +42,8 @@ impl ShareRecord {
         Self { key, value: Some(value.into()) }
     }
 
-    /// Builds a ShareUpdate record with a change on top of the current snapshot.
+    /// Builds a ShareUpdate record for `__share_group_state`, which stores `change` as a delta to
+    /// the share-partition's last snapshot. `before` is the stored state so far.
     pub(super) fn update(key: ShareKey, before: &Stored, change: &ShareState) -> Self {
         let value = ShareUpdateValue {
             snapshot_epoch: before.snapshot_epoch,

@@ -10,7 +10,8 @@ use crate::request::ApiError;
 /// A request type of the share coordinator's APIs, with the conversions between its wire messages
 /// and per-partition requests and results. Both the sending and the answering broker use it.
 pub(crate) trait StateApi: Request + Send + Sync + 'static {
-    /// Adds one partition's entry to this request.
+    /// Appends `request`, a share coordinator operation on one partition, to this batched protocol
+    /// request.
     fn add(&mut self, request: &StateRequest);
     /// Splits this request into one request per partition.
     fn parts(&self) -> Vec<StateRequest>;

@@ -99,8 +99,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Returns NOT_COORDINATOR responses for all waiting producer requests, after leadership is
-    /// lost.
+    /// Fails all waiting producer requests with `NOT_COORDINATOR` after leadership is lost, and
+    /// returns the responses to send.
     pub fn unloaded(&mut self) -> Vec<(Token, TransactionResponse)> {
         let refusals = std::mem::take(&mut self.sessions).into_iter().flat_map(|(id, session)| {
             let waiting = session.waiting.into_iter();
@@ -139,9 +139,9 @@ impl TransactionCoordinator {
         advanced.unwrap_or_else(|_| TransactionDecision::none())
     }
 
-    /// Handles the oldest waiting producer request of a transactional id. While transaction markers
-    /// are being written, the request waits briefly. Apache Kafka refuses it at once instead, which
-    /// delays most transactions by the client's retry backoff.
+    /// Handles the oldest queued request for a transactional id. If the previous transaction's
+    /// markers are still being written, the request is held briefly. Apache Kafka instead returns
+    /// `CONCURRENT_TRANSACTIONS` at once, which costs most transactions a client retry backoff.
     fn handle_next_request(&mut self, now: Instant, turn: &mut Turn<'_>) -> AdvanceResult {
         let first = turn.session.waiting.pop_front().ok_or(None)?;
         let (wait_ms, error, obstacle) = match turn.take(&first.step, first.token.connection) {
@@ -225,7 +225,8 @@ impl TransactionCoordinator {
         Ok(TransactionDecision::records(vec![self.record(turn, Some(known.completed(turn.now)))]))
     }
 
-    /// Builds the log record for a transactional id's new state, or a tombstone for `None`.
+    /// Builds the `__transaction_state` record that stores `transaction`, or a tombstone for
+    /// `None`. `turn` supplies the transactional id and its previous state.
     fn record(&mut self, turn: &Turn<'_>, transaction: Option<Transaction>) -> TransactionRecord {
         if let Some(known) = turn.transaction.filter(|known| known.producer.id >= self.first_producer_id) {
             known.debug_assert_followed_by(transaction.as_ref());
@@ -242,7 +243,8 @@ impl TransactionCoordinator {
     }
 }
 
-/// Requests a new producer id, unless a request is in flight or backing off.
+/// Returns the decision to allocate a new producer id. An `Err` means to wait: until the given time
+/// during a backoff, or, with `None`, for the allocation already in flight.
 fn request_producer_id(now: Instant, turn: &mut Turn<'_>) -> AdvanceResult {
     if turn.session.retry_at > now {
         return Err(Some(turn.session.retry_at));
@@ -253,8 +255,8 @@ fn request_producer_id(now: Instant, turn: &mut Turn<'_>) -> AdvanceResult {
     }
 }
 
-/// Returns `Ok` if `span_ms` milliseconds have passed since the wall-clock time `since`. Otherwise
-/// returns `Err(Some(at))`, where `at` is the time to check again.
+/// Checks that `span_ms` milliseconds have passed since the wall-clock time `since`. The error is
+/// the time at which to check again, and is never `None`.
 fn check_elapsed(now: Now, since: i64, span_ms: i64) -> Result<(), Option<Instant>> {
     match since.saturating_add(span_ms).saturating_sub(now.wall) {
         ..=0 => Ok(()),

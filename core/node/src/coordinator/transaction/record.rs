@@ -66,7 +66,8 @@ fn read(value: &TransactionLogValue) -> Option<Transaction> {
     })
 }
 
-/// Converts a transaction to its record value, with the tagged fields only if `is_flexible`.
+/// Converts a transaction to its record value in `__transaction_state`. The tagged fields are set
+/// only if `is_flexible`.
 fn write(transaction: &Transaction, is_flexible: bool) -> TransactionLogValue {
     let topics = by_topic(&transaction.partitions)
         .map(|(topic, partition_ids)| PartitionsSchema { topic, partition_ids });

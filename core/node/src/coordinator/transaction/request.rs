@@ -9,8 +9,9 @@ use ottla_protocol::{ErrorCode, Str};
 use super::{Transaction, Transactions};
 use crate::coordinator::Producer;
 
-/// A request to the transaction coordinator, or the outcome of one of its actions. The broker has
-/// already checked that its partitions exist and its timeout is allowed.
+/// An input of the transaction coordinator: a client's request, or the result of writing markers or
+/// allocating a producer id. The broker has already checked that a request's partitions exist and
+/// its timeout is allowed.
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
     /// A producer takes a step under a transactional id.
@@ -115,7 +116,8 @@ impl AddPartitions {
 }
 
 impl TransactionResponse {
-    /// Turns the response into an error response, because its record was not committed.
+    /// Converts the response to one that reports `error`, for when the coordinator's write to
+    /// `__transaction_state` was not committed.
     #[must_use]
     pub fn failed(self, error: ErrorCode) -> Self {
         match self {

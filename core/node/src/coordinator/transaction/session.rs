@@ -44,8 +44,8 @@ pub(super) struct MarkerRound {
 }
 
 impl MarkerRound {
-    /// Records the partition leaders' responses to a transaction's end markers. The markers that
-    /// failed are queued to be sent again.
+    /// Records the partition leaders' results of writing a transaction's commit or abort markers.
+    /// The markers that failed are queued to be sent again.
     pub fn answered(&mut self, errors: PartitionErrors) {
         for (partition, error) in errors {
             // A partition that knows a newer epoch of the producer has ended this transaction.
@@ -80,8 +80,9 @@ impl ProducerConnection {
     }
 
     /// Checks that an EndTxn is not a delayed request from an earlier transaction. It is refused if
-    /// the producer has since used a newer connection. If the transaction began at another
-    /// coordinator, the producer must repeat the request once on the same connection.
+    /// the producer has since used a newer connection. After a coordinator change, the first
+    /// attempt on a connection gets a retriable error, since only a producer that is still waiting
+    /// will retry.
     pub fn may_end(&mut self, producer: Producer, connection: ConnectionId) -> Result<(), ErrorCode> {
         match self {
             // A producer that waits for the answer asks again; an abandoned connection does not.

@@ -121,9 +121,9 @@ impl Transaction {
         self.next_producer_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
-    /// Returns a copy of the transaction in the new `state`, with `version` as its transaction
-    /// version and `now` as its update time. If the transaction was not open, its start time
-    /// becomes `now` too.
+    /// Returns a copy of the transaction that has moved to `state` at the time `now`. `version` is
+    /// the transaction protocol version. Unless the transaction was already open, `now` also
+    /// becomes its start time.
     pub(super) fn step(&self, state: TransactionState, version: i16, now: Timestamp) -> Self {
         Self {
             previous_producer_id: self.producer.id,

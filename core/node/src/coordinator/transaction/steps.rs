@@ -45,8 +45,9 @@ const UNKNOWN_PRODUCER: StepError = StepError::Refused(ErrorCode::InvalidProduce
 const INVALID_STATE: StepError = StepError::Refused(ErrorCode::InvalidTxnState);
 
 impl Turn<'_> {
-    /// Handles a producer's InitProducerId, AddPartitionsToTxn or EndTxn. Returns any new state to
-    /// write and the response, or why the request is refused or has to wait.
+    /// Handles a producer's InitProducerId, AddPartitionsToTxn or EndTxn. On success, returns the
+    /// response and any new transaction state to persist. Otherwise says why the request is refused
+    /// or must wait.
     pub fn take(&mut self, step: &Step, connection: ConnectionId) -> StepResult {
         match *step {
             Step::Init { timeout_ms, current } => {
@@ -60,8 +61,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Tells whether a request carries the transaction's producer id with an older epoch. Such a
-    /// request can never become valid.
+    /// Tells whether the request `step` comes from an older epoch of the transaction's producer id.
+    /// Such a request can never become valid.
     pub fn is_outdated(&self, step: &Step) -> bool {
         let producer = match step {
             Step::Init { current, .. } => *current,
@@ -169,9 +170,9 @@ impl Turn<'_> {
         succeed_with(self.prepare(known, is_commit, EPOCH_BUMP_VERSION)?)
     }
 
-    /// Handles EndTxn from a producer that predates KIP-890. Such a producer keeps its epoch across
-    /// transactions, so the epoch cannot reveal a delayed request from the previous one. The
-    /// request's connection is checked instead.
+    /// Handles EndTxn from a producer that predates KIP-890, and so keeps its epoch across
+    /// transactions. The epoch cannot reveal a delayed EndTxn from the previous transaction, so the
+    /// `connection` on which the request arrived is used to detect that.
     fn end_within_epoch(
         &mut self,
         producer: Producer,
@@ -220,8 +221,8 @@ impl Turn<'_> {
         Ok(next)
     }
 
-    /// Takes the producer id that was allocated in advance. Fails with `NeedsProducerId` if one has
-    /// yet to be allocated.
+    /// Takes the unused producer id that is reserved for this transactional id. If there is none,
+    /// fails with `NeedsProducerId`, so that one gets allocated first.
     fn new_producer_id(&mut self) -> Result<i64, StepError> {
         self.session.spare_producer_id.take().ok_or(StepError::NeedsProducerId)
     }

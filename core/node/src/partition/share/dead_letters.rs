@@ -28,9 +28,9 @@ pub(crate) struct DeadLetterFormat<'a> {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Builds a batch for the dead-letter topic from the first undeliverable records, and returns
-    /// it with their offsets. If an original record is gone, unreadable or too large for the topic,
-    /// only the headers are written.
+    /// Builds the next batch for a share group's dead-letter topic from the undeliverable records
+    /// in `window`. Returns it with their original offsets. If a record is gone, unreadable or too
+    /// large for that topic, its dead letter has only headers.
     pub(crate) fn dead_letters(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,

@@ -59,8 +59,8 @@ pub(super) enum DeadLetterCause {
 pub type Acknowledgements = Vec<(Range<i64>, AcknowledgeType)>;
 
 impl InFlight {
-    /// Builds a share-partition's in-flight records from the state that the share coordinator
-    /// stored. Starts at `reset_offset` if that has no start offset.
+    /// Restores a share-partition's in-flight records from the `state` saved by the share
+    /// coordinator. If `state` has no start offset yet, delivery starts at `reset_offset`.
     pub fn new(state: &ShareState, reset_offset: i64) -> Self {
         let is_new = state.start_offset < 0;
         let start_offset = if is_new { reset_offset } else { state.start_offset };
@@ -80,8 +80,8 @@ impl InFlight {
         window
     }
 
-    /// Tells whether the start offset has yet to be written to the share coordinator, because no
-    /// record was delivered yet.
+    /// Tells whether the share coordinator has yet to store a start offset for this
+    /// share-partition. The start offset is first written once a record has been delivered.
     pub(crate) fn is_new(&self) -> bool {
         self.is_new
     }
@@ -92,9 +92,9 @@ impl InFlight {
         self.runs.last().map_or(self.start_offset, |run| run.offsets.end)
     }
 
-    /// Returns the first range of offsets at or after `from` that may be acquired, and its delivery
-    /// count so far. Records that were never delivered are available only within
-    /// `share.partition.max.record.locks` offsets of the start offset.
+    /// Returns the next offset range at or after `from` that a share consumer may acquire, with the
+    /// number of times that it has been delivered. New records are offered only up to
+    /// `share.partition.max.record.locks` offsets past the share-partition's start offset.
     pub(super) fn available(&self, from: i64, config: &ShareGroupConfig) -> Option<(Range<i64>, i16)> {
         let later = self.runs.iter().skip(self.runs.partition_point(|run| run.offsets.end <= from));
         let again = later
@@ -195,9 +195,9 @@ impl InFlight {
         }
     }
 
-    /// Lists the offset, delivery count and cause of each record that waits to be written to the
-    /// dead-letter topic. A record is listed only once its `Archiving` state is stored by the share
-    /// coordinator, or is in a state write in flight.
+    /// Lists the offset, delivery count and cause of each record that is ready to be written to the
+    /// dead-letter topic. A record is ready once its `Archiving` state has been sent to the share
+    /// coordinator.
     pub(super) fn archiving(&self) -> impl Iterator<Item = (i64, i16, Option<DeadLetterCause>)> {
         self.runs.iter().flat_map(|run| {
             let (offsets, cause) = match run.state {
@@ -214,7 +214,9 @@ impl InFlight {
         self.archiving().map(|(offset, ..)| offset)
     }
 
-    /// Archives records whose dead letters have been written or dropped.
+    /// Marks the share-partition's records at `offsets` as `Archived`, so that they are never
+    /// delivered again. Call it once writing them to the dead-letter topic has succeeded or been
+    /// given up.
     pub(crate) fn archive(&mut self, offsets: &[i64]) {
         for &offset in offsets {
             for run in self.runs_of(offset..offset + 1) {
@@ -231,10 +233,10 @@ impl InFlight {
         self.runs.iter().filter_map(until).min()
     }
 
-    /// Takes the changes to the records' delivery states since the last call, to be written to the
-    /// share coordinator. Returns `None` if there are none. The caller fills in the result's
-    /// epochs. The first acquisition of records counts as a change, so that the start offset gets
-    /// stored; otherwise the next leader could start at the log end and skip records.
+    /// Takes the delivery state changes that have yet to be saved to the share coordinator, or
+    /// `None` if there are none. The caller must fill in the epochs. The very first acquisition
+    /// also counts as a change, to save the start offset. Without that offset, a new leader could
+    /// start at the log end and skip records.
     pub fn take_changes(&mut self) -> Option<ShareState> {
         self.runs.dedup_by(|next, run| {
             let is_alike = (&run.state, run.deliveries, run.is_changed)
@@ -264,16 +266,17 @@ impl InFlight {
         })
     }
 
-    /// Advances the share-partition's start offset past completed records. Call it once the share
-    /// coordinator has stored all state changes that were collected for writing.
+    /// Advances the share-partition's start offset past the records whose delivery is finished.
+    /// Call it only after the share coordinator has persisted all the state changes sent to it.
     pub fn saved(&mut self) {
         let done = self.runs.iter().take_while(|run| run.is_complete() && !run.is_changed).count();
         self.start_offset =
             self.runs.drain(..done).next_back().map_or(self.start_offset, |run| run.offsets.end);
     }
 
-    /// Returns the runs of records with equal delivery state that cover exactly `offsets`,
-    /// splitting or adding runs as needed. Offsets below the start offset are left out.
+    /// Returns the delivery state of exactly `offsets`, for modification. The state is stored as
+    /// runs of consecutive records in the same state, which are split or added to fit the range.
+    /// Offsets below the share partition's start offset are left out.
     fn runs_of(&mut self, offsets: Range<i64>) -> &mut [Run] {
         if offsets.is_empty() {
             return &mut [];

@@ -45,7 +45,7 @@ pub(crate) struct CheckOutcome {
 }
 
 impl CheckOutcome {
-    /// Returns the outcome of a check of the node's log directories that found nothing wrong.
+    /// Creates the outcome of a log directory check that found nothing wrong.
     pub fn sound(metadata_log_dir: &str) -> Self {
         let metadata_log_dir = metadata_log_dir.to_owned();
         Self { metadata_log_dir, lacks_replicas: false, committed_end: 0, doubts: Vec::new() }
@@ -72,7 +72,8 @@ struct Replica {
     is_sole: bool,
 }
 
-/// Checks a node's directories without writing. The error tells the operator how to go on.
+/// Checks, without writing, that a node's log directories agree with its configuration and its
+/// stored cluster metadata. The error tells the operator what to do.
 pub(crate) fn check<S: LogStore>(
     store: &mut S,
     config: &BrokerConfig,
@@ -98,8 +99,9 @@ pub(crate) fn check<S: LogStore>(
 }
 
 impl<'a> Directories<'a> {
-    /// Lists the contents of each configured log directory. One with an I/O error is only counted
-    /// as unreadable, unless it is the metadata log's directory.
+    /// Lists the contents of each configured log directory. A directory with an I/O error is
+    /// skipped and counted as unreadable. Such an error in the metadata log's directory fails the
+    /// call.
     fn read<S: LogStore>(
         store: &mut S,
         config: &'a BrokerConfig,
@@ -148,9 +150,9 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// Finds the directory that holds the metadata log. It may be another entry of `log.dirs` than
-    /// expected, since their order and mount points may change. A move to or from a dedicated
-    /// `metadata.log.dir` is refused.
+    /// Finds the directory that really holds the metadata log, since the order and mount points of
+    /// `log.dirs` may change. Fails if two directories hold a metadata log. If `metadata.log.dir`
+    /// is set, the log may be elsewhere only if that setting names a formatted entry of `log.dirs`.
     fn metadata_directory<S: LogStore>(&self, store: &mut S) -> Result<&Listing, String> {
         let wanted = &self.config.metadata_log_dir;
         let configured = self.listings.iter().find(|listing| listing.path == *wanted);
@@ -183,9 +185,9 @@ impl<'a> Directories<'a> {
         Ok(home)
     }
 
-    /// Checks that the node's metadata log is neither missing nor older than the partition data in
-    /// its log directories. This applies only to a quorum's sole voter: any other node fetches its
-    /// metadata again.
+    /// Checks that the node can start from its metadata directory `home`. On a quorum's sole voter,
+    /// the metadata log must be neither missing nor older than the partition data, since there is
+    /// no peer to fetch it from.
     fn check_metadata<S: LogStore>(
         &self,
         store: &mut S,
@@ -235,9 +237,9 @@ impl<'a> Directories<'a> {
         }
     }
 
-    /// Returns an offset up to which the stored metadata log is known to be committed. A broker
-    /// creates folders only for committed topics, so a replica's folder proves that its topic's
-    /// record was committed.
+    /// Returns an offset below which the local metadata log is certainly committed, judging by the
+    /// partition folders on disk. A broker creates a topic's folders only after the record that
+    /// creates the topic is committed.
     fn committed_end<S: LogStore>(&self, store: &mut S, stored: &StoredMetadata) -> i64 {
         let newest = stored.created.iter().rev().find(|(_, topic_id)| {
             stored.image.topic_by_id(*topic_id).is_some_and(|topic| {
@@ -340,9 +342,9 @@ impl<'a> Directories<'a> {
         }
     }
 
-    /// Checks the log directories that were absent at the last start and are back. Fails if one
-    /// holds a partition's only replica, which has since been recreated in another directory. Only
-    /// the operator knows which of the two logs is wanted.
+    /// Checks for conflicting logs in log directories that were missing at the last start and have
+    /// reappeared. Fails if a single-replica partition has records both there and in a directory
+    /// where it was recreated meanwhile. Only the operator knows which log to keep.
     fn check_returned<S: LogStore>(
         &self,
         store: &mut S,
@@ -373,9 +375,9 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// Fails if a log directory that holds a partition's only replica is an outdated copy, made
-    /// before the broker's last run. Otherwise returns the path and reason for each directory that
-    /// might be such a copy. Those cause no error, since a power loss, a failed partition or a run
+    /// Detects log directories that were replaced by an old copy, such as a backup, and that hold a
+    /// partition's only replica. Fails if one certainly predates the broker's last run. Mere
+    /// suspects are returned as `(path, reason)`, since a power loss, a failed partition or a run
     /// without the directory leaves the same signs.
     fn check_stale_copies(
         &self,

@@ -44,11 +44,13 @@ impl Listing {
         self.properties.as_ref()?.directory_id
     }
 
+    /// Tells whether the listed log directory has a subdirectory called `name`.
     pub fn has_folder(&self, name: &str) -> bool {
         self.folders.binary_search_by(|folder| folder.as_str().cmp(name)).is_ok()
     }
 
-    /// Tells whether a replica's folder is there, and not that of another topic of the same name.
+    /// Tells whether this log directory holds the partition folder `name` for the topic `topic_id`.
+    /// A folder left by an earlier topic of the same name does not count.
     pub fn has_replica<S: LogStore>(&self, store: &mut S, name: &str, topic_id: Uuid) -> bool {
         self.has_folder(name)
             && match partition_metadata::read(store, &join(&self.path, name)) {
@@ -67,7 +69,8 @@ impl Listing {
             })
     }
 
-    /// Returns the first partition with records, other than the metadata log.
+    /// Returns the name of the first partition folder in this log directory that holds records,
+    /// ignoring the metadata log.
     pub fn first_with_records<S: LogStore>(&self, store: &mut S) -> Option<&str> {
         let mut names = self.folders.iter().map(String::as_str);
         names.find(|name| *name != METADATA_DIR && self.has_records(store, name))

@@ -73,9 +73,9 @@ impl<S: LogStore> Quorum<S> {
     }
 
     /// Tells whether this replica may stand for election. A voter may, and so may a removed voter
-    /// until it knows that its removal is committed. Otherwise the quorum could be stuck: if only
-    /// this replica's log has the removal record, the others may still need its vote, which it
-    /// refuses to shorter logs.
+    /// until it knows that its removal is committed. The exception prevents deadlock: voters that
+    /// lack the removal record may still need this replica's vote, but their logs are too short to
+    /// get it.
     pub(super) fn may_stand(&self) -> bool {
         if self.is_voter() {
             return true;
@@ -158,8 +158,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Tells whether a stopping replica may stop now: it has nothing to hand over, or the remaining
-    /// voters are too few to elect a leader.
+    /// Tells whether a Raft replica that is shutting down can stop without waiting for a new
+    /// leader. It can if it is a follower or not a voter, or if the other reachable voters are too
+    /// few to elect a leader.
     pub(super) fn may_stop(&self) -> bool {
         let voters = self.voters();
         let is_left = |id: &i32| *id != self.config.node_id && !self.unreached.contains(id);
@@ -208,6 +209,8 @@ impl<S: LogStore> Quorum<S> {
         self.set_role(cx, Role::Unattached(Unattached { leader_id, election_at }));
     }
 
+    /// Makes this Raft replica follow `leader_id` in `epoch`. `endpoints` are the leader's
+    /// addresses.
     pub(super) fn become_follower(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -257,7 +260,8 @@ impl<S: LogStore> Quorum<S> {
         self.set_role(cx, Role::Candidate(Candidate { election, timeout_at }));
     }
 
-    /// Returns to the previous leader after a lost pre-vote, or becomes unattached without one.
+    /// Handles a lost pre-vote. The replica follows its previous leader again if it knows that
+    /// leader's address, and otherwise enters the `Unattached` state.
     fn lose_pre_vote(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Prospective(role) = &self.role else { return };
         match role.leader.clone() {
@@ -327,6 +331,8 @@ impl<S: LogStore> Quorum<S> {
 
     // Requests.
 
+    /// Sends Vote requests to the voters that have not yet answered in this election. Does nothing
+    /// unless this replica is a candidate or a prospective candidate.
     fn ask_for_votes(&mut self, cx: &mut QuorumCx<'_, S>, pre_vote: bool) {
         let unrecorded = match &self.role {
             Role::Prospective(role) => role.election.unrecorded(),
@@ -352,7 +358,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Sends BeginQuorumEpoch, when due, to the voters that have not fetched lately.
+    /// Periodically reminds the voters that have not fetched lately that this replica is the
+    /// leader, by sending BeginQuorumEpoch.
     fn say_that_it_leads(&mut self, cx: &mut QuorumCx<'_, S>) {
         let (now, pause) = (cx.now.monotonic, self.config.fetch_timeout_ms.saturating_div(2));
         let Role::Leader(leader) = &mut self.role else { return };
@@ -372,7 +379,7 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Sends EndQuorumEpoch to the voters that have not acknowledged the resignation.
+    /// Sends EndQuorumEpoch to the voters that have not yet acknowledged this leader's resignation.
     fn say_that_it_resigned(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Resigned(role) = &self.role else { return };
         let preferred = role.preferred.clone();
@@ -463,7 +470,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(is_granted)
     }
 
-    /// Checks the epoch and the sender of a request from another voter.
+    /// Rejects a Raft request with a stale epoch or a negative sender id. If this node is the only
+    /// voter, it also rejects a sender that it does not know as a voter.
     fn check_voter_request(&self, remote_id: i32, epoch: i32) -> Result<(), ErrorCode> {
         if epoch < self.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
@@ -530,7 +538,7 @@ impl<S: LogStore> Quorum<S> {
         begin_quorum_epoch::response(&self.config, version, error, &self.leader_view())
     }
 
-    /// Adopts the leader and epoch of a BeginQuorumEpoch or EndQuorumEpoch request.
+    /// Adopts the leader and epoch announced in a BeginQuorumEpoch or EndQuorumEpoch request.
     fn hear_of_leader(
         &mut self,
         cx: &mut QuorumCx<'_, S>,

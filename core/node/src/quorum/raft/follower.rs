@@ -56,8 +56,9 @@ impl<S: LogStore> Quorum<S> {
         false
     }
 
-    /// Counts a failed connection to the leader. After the second in a row its process is presumed
-    /// gone, and the voters start their pre-votes in turn, in the order of their ids.
+    /// Counts a failed connection to `peer` if it is the leader, to start an election early. After
+    /// two failures in a row the leader is presumed dead, and this voter schedules its pre-vote.
+    /// Voters with higher ids wait longer, so that they do not compete.
     pub(super) fn record_connection_failure(&mut self, now: Instant, peer: i32) {
         let (is_enabled, is_voter) = (self.config.fast_election, self.is_voter());
         let (own, voters) = (self.config.node_id, self.voters().ids());
@@ -73,8 +74,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Returns a follower's earliest timer: its fetch timeout, the next update of its voter entry,
-    /// or its planned candidacy.
+    /// Returns when a follower must next act. That is the earliest of its fetch timeout, its turn
+    /// to stand for election, and its next check that its entry in the voter set is current.
     pub(super) fn follower_deadline(&self, role: &Follower, now: Instant) -> Option<Instant> {
         let fetch = self.may_stand().then_some(role.fetch_timeout_at);
         let update = (role.update_voter_at > now).then_some(role.update_voter_at);
@@ -145,8 +146,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Tells whether a fetch may be sent. The log must be synced first, because the leader counts
-    /// the fetch offset as durable, and no snapshot may be about to replace it.
+    /// Tells whether this follower may send its next Fetch. It must wait until its log is synced,
+    /// because the leader counts the fetch offset as durable. It must also wait while it is
+    /// installing a snapshot.
     fn may_fetch(&self, cx: &QuorumCx<'_, S>) -> bool {
         let is_synced = self.log.is_synced() || cx.planted.is(Mutation::FetchBeforeSync);
         is_synced && !self.is_installing()
@@ -238,8 +240,9 @@ impl<S: LogStore> Quorum<S> {
         Ok(true)
     }
 
-    /// Fails if `controller.quorum.voters` makes this replica a voter, but the leader's voter set
-    /// in `records` does not include it. Several such replicas could later elect a second leader.
+    /// Fails if this replica is a voter according to its own `controller.quorum.voters`, but not
+    /// according to the leader's fetched `records`. Several replicas that wrongly think themselves
+    /// voters could elect a second leader.
     fn check_is_counted(&self, records: &Bytes) -> Result<(), QuorumError> {
         if self.kraft_version() > 0 || !self.is_voter() {
             return Ok(());

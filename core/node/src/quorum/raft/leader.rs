@@ -164,8 +164,7 @@ impl Leader {
         }
     }
 
-    /// Iterates over the replication progress of all voters except this leader. A leader that is
-    /// removing itself is no longer among the voters anyway.
+    /// Iterates over the replication progress of all voters except this leader.
     fn other_voters(&self) -> impl Iterator<Item = &Progress> {
         self.voters.values().filter(|progress| progress.key.id != self.own_id)
     }
@@ -199,7 +198,8 @@ impl Leader {
         others.into_iter().map(|progress| progress.key).collect()
     }
 
-    /// Tells whether an observer has caught up at some time, and has fetched within the last hour.
+    /// Tells whether an observer is current enough to become a voter. It must have caught up with
+    /// the leader at least once, and have fetched within the last hour.
     pub fn is_caught_up(&self, key: ReplicaKey, now: Now) -> bool {
         const RECENTLY_MS: i64 = 3_600_000;
         self.observers.get(&key).is_some_and(|progress| {
@@ -280,8 +280,8 @@ impl Leader {
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// Sends the records that the leader has just appended to the waiting fetches. The leader's own
-    /// copy counts towards their commit only after it is synced.
+    /// Answers the waiting fetches after the Raft leader has appended records. The leader counts
+    /// itself towards their majority only once it has synced them to disk.
     pub(super) fn on_append(&mut self, cx: &mut QuorumCx<'_, S>) {
         let voters = self.log.voters().last().clone();
         if let Role::Leader(leader) = &mut self.role {
@@ -435,8 +435,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(Some(fetch::response(&self.config, version, self.log.start_offset(), fetched)))
     }
 
-    /// Records that a replica has synced its log up to its fetch offset, which may advance the high
-    /// watermark.
+    /// Records a replica's progress from its Fetch request, whose offset shows how much of the log
+    /// it has synced. This may advance the high watermark.
     fn follower_is_at(&mut self, cx: &mut QuorumCx<'_, S>, asked: &fetch::Fetch) {
         let (own, now) = (self.key(), cx.now);
         let is_valid = self.validate(asked) == Validity::Valid;

@@ -231,7 +231,8 @@ impl<S: LogStore> QuorumLog<S> {
         Ok(())
     }
 
-    /// Adds the control records of a batch that was just appended to the voter history.
+    /// Updates the history of the Raft voter set from the control records of a newly appended
+    /// batch.
     pub fn note_control(&mut self, batch: BatchView<'_>, base_offset: i64) -> Result<(), QuorumError> {
         note_control_at(&mut self.voters, batch, base_offset, i64::MIN)
     }
@@ -314,8 +315,8 @@ impl<S: LogStore> QuorumLog<S> {
         self.log.set_high_watermark(high_watermark);
     }
 
-    /// Adds a snapshot that is durable under its final name, and deletes the snapshots and segments
-    /// that are no longer needed.
+    /// Registers a finished Raft snapshot, and deletes the older snapshots and segments that are no
+    /// longer needed. Its file must already be synced and renamed into place.
     pub fn add_snapshot(&mut self, store: &mut S, now: Now, id: SnapshotId) -> Result<(), LogError> {
         if self.snapshots.last() < Some(&id) {
             self.snapshots.push(id);
@@ -395,8 +396,9 @@ fn list_snapshots<S: LogStore>(store: &mut S, dir: &str) -> Result<Vec<SnapshotI
     Ok(ids)
 }
 
-/// Replaces `voters` with a snapshot's voter set and `kraft.version`. Checks the whole file: one
-/// that a power loss has torn is [`QuorumError::Broken`].
+/// Loads the voter set and `kraft.version` from the snapshot at `path`, replacing the contents of
+/// `voters`. Fails with [`QuorumError::Broken`] if any part of the file is corrupt or missing, as
+/// after a power loss.
 fn read_control<S: LogStore>(
     store: &mut S,
     path: &str,

@@ -99,8 +99,9 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Continues adding a voter with its ApiVersions response, which is `None` if the request
-    /// failed. Appends the new voter set if the voter supports `kraft.version` and has caught up.
+    /// Continues an AddRaftVoter operation once the new voter, `peer`, has answered ApiVersions.
+    /// `response` is `None` if that request failed. Appends the new voter set if `peer` supports
+    /// the quorum's `kraft.version` and has caught up.
     pub(super) fn handle_api_versions(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -155,7 +156,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Starts removing a voter. Returns the refusal, or `None` while the change awaits its commit.
+    /// Starts removing a voter from the Raft quorum. Returns `Some` with an error if the request is
+    /// refused. `None` means that it was accepted, and the response waits for the change to commit.
     pub(super) fn handle_remove_voter(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -200,6 +202,8 @@ impl<S: LogStore> Quorum<S> {
         })
     }
 
+    /// Handles UpdateRaftVoter, by which a voter tells the leader its endpoints and supported
+    /// `kraft.version` range. From `kraft.version` 1 on, a change is appended to the log.
     pub(super) fn handle_update_voter(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -222,9 +226,9 @@ impl<S: LogStore> Quorum<S> {
         Ok(rpc::update_response(&self.config, error, &self.leader_view()))
     }
 
-    /// Stores a voter's updated details in the leader's memory only, where a later upgrade to
-    /// `kraft.version` 1 finds them. Returns an error code if this replica is not the leader or the
-    /// voter is unknown.
+    /// Keeps a voter's updated details in the leader's memory, since at `kraft.version` 0 the log
+    /// cannot store voters. A later upgrade to version 1 uses them. Returns an error code if this
+    /// replica is not the leader or the voter is unknown.
     fn remember_voter(&mut self, voter: Voter) -> ErrorCode {
         let Role::Leader(leader) = &mut self.role else { return ErrorCode::NotLeaderOrFollower };
         match leader.said.updated_by_id(voter) {
@@ -247,8 +251,9 @@ impl<S: LogStore> Quorum<S> {
         })
     }
 
-    /// Upgrades to a `kraft.version` if all voters support it. From then on the log names the
-    /// voters.
+    /// Raises `kraft.version` to `version`, and writes the voter set to the log, which defines the
+    /// voters from then on. Does nothing unless this replica leads, the version is newer and all
+    /// voters support it.
     pub fn upgrade(&mut self, cx: &mut QuorumCx<'_, S>, version: i16) -> Result<(), QuorumError> {
         let Role::Leader(leader) = &self.role else { return Ok(()) };
         if version <= self.kraft_version() || !leader.said.support(version) {
@@ -310,8 +315,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Checks that a voter change may begin: none is under way, this epoch has committed a record,
-    /// and the last change is committed. Two uncommitted changes could give disjoint majorities.
+    /// Checks that a voter change may begin. The leader must have committed a record in its epoch,
+    /// and the previous change must be finished and committed. Two uncommitted changes could give
+    /// disjoint majorities. `doing` names the operation in an error message.
     fn check_no_change(&self, cx: &QuorumCx<'_, S>, doing: &str) -> Result<(), (ErrorCode, Option<String>)> {
         let Role::Leader(leader) = &self.role else { return Err((ErrorCode::NotLeaderOrFollower, None)) };
         let timed_out = |sentence: String| Err((ErrorCode::RequestTimedOut, Some(sentence)));
@@ -365,7 +371,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Responds to the request that began a voter change.
+    /// Sends `outcome` as the response to the AddRaftVoter or RemoveRaftVoter request that began
+    /// `change`.
     pub(super) fn end_change(&mut self, change: &PendingVoterChange, outcome: Outcome) {
         let response = match change.kind {
             VoterChangeKind::Add { .. } => Response::AddRaftVoter(rpc::add_response(outcome)),

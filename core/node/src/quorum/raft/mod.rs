@@ -381,7 +381,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Tells whether this replica leads, and all records of earlier epochs are committed.
+    /// Tells whether this replica is the Raft leader and is ready to act as such, because all
+    /// records of earlier epochs are committed.
     pub fn has_claimed(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.has_claimed)
     }
@@ -396,8 +397,8 @@ impl<S: LogStore> Quorum<S> {
         self.high_watermark
     }
 
-    /// Records that the log was committed up to `end_offset` before this start. The replica fails
-    /// rather than truncate below that offset.
+    /// Tells the replica that its log was committed up to `end_offset` before the node restarted.
+    /// The replica then fails rather than truncate below that offset.
     pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
         self.committed_before = end_offset;
     }
@@ -493,6 +494,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
+    /// Dispatches an incoming Raft request to its handler, and responds to `from`. The response to
+    /// a Fetch or a voter change may be sent later.
     fn handle_request(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -585,10 +588,10 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Applies the error code, leader and epoch that every Raft response carries, which may change
-    /// this replica's role. Returns `None` if the caller must still handle the rest of the
-    /// response. Otherwise returns `Some(true)`, or `Some(false)` if the next request to the peer
-    /// needs a backoff.
+    /// Handles the error code, leader and epoch common to all Raft responses, which may change this
+    /// replica's role. Returns `None` if the caller must handle the rest of the response.
+    /// `Some(true)` means that it is fully handled. `Some(false)` means that it failed, so the next
+    /// request to the peer must back off.
     fn handle_common_response(&mut self, cx: &mut QuorumCx<'_, S>, answer: &Answer) -> Option<bool> {
         let Answer { error, leader } = answer;
         let mut leader = leader.clone();
@@ -618,8 +621,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Adopts the leader and epoch in a message if they are new. False if they contradict this
-    /// replica's state.
+    /// Updates this replica's Raft role if a message reveals a newer epoch or leader. Returns false
+    /// if `leader` contradicts what the replica knows, such as by naming a second leader for the
+    /// same epoch.
     fn maybe_transition(&mut self, cx: &mut QuorumCx<'_, S>, leader: &LeaderView) -> bool {
         let leader_id = Some(leader.leader_id).filter(|id| *id >= 0);
         let is_consistent = if leader_id == Some(self.config.node_id) {
@@ -670,8 +674,9 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Schedules a write of `quorum-state` if the epoch, the vote or the leader has changed, and
-    /// makes the new messages in the outbox wait for it.
+    /// Schedules a write of the `quorum-state` file if the epoch, the vote or the leader has
+    /// changed. Newly queued Raft messages are held until the write completes, so that peers only
+    /// learn of durable state.
     fn persist_state(&mut self) {
         let leader_id = self.leader_id().unwrap_or(-1);
         let voted = self.voted.unwrap_or(ReplicaKey { id: -1, ..ReplicaKey::default() });

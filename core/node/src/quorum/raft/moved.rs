@@ -10,9 +10,9 @@ use ottla_log::{LogStore, StoreError};
 use super::{Peer, QuorumConfig, QuorumError, VoterSet};
 use crate::quorum::join;
 
-/// The instructions that `ottla recover` leaves beside the metadata log. They give the voters' new
-/// addresses, and tell the first leader to raise epochs and producer ids and to change topic
-/// settings.
+/// The instructions that `ottla recover` leaves beside the metadata log for the recovered KRaft
+/// quorum. They give the voters' new addresses. They also tell the first elected leader to skip
+/// ahead in epochs and producer ids, and which topic settings to change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MovedVoters {
     /// The first leader lets epochs and producer ids jump, unless the ids have reached this one.
@@ -38,8 +38,9 @@ impl MovedVoters {
         }
     }
 
-    /// Reads the new voter addresses that `ottla recover` left beside the log. Once `voters` has
-    /// none of the old addresses, it deletes their file and returns an empty value.
+    /// Loads the file in which `ottla recover` lists the Raft voters whose addresses have changed.
+    /// If `voters` no longer uses any old address, the file is obsolete: it is deleted and the
+    /// result is empty.
     pub(super) fn open<S: LogStore>(
         store: &mut S,
         config: &QuorumConfig,
@@ -59,9 +60,9 @@ impl MovedVoters {
         self.moves.iter().find(|(old, _)| *old == peer).map_or(peer, |(_, new)| new.clone())
     }
 
-    /// Parses the file that `ottla recover` leaves, or returns `None` if it is malformed. The first
-    /// line is a minimum producer id. Each other line gives a voter's old and new address, or a
-    /// topic's setting.
+    /// Parses the file in which `ottla recover` leaves changes for the node's next start, or
+    /// returns `None` if it is malformed. The first line is the lowest producer id to allocate.
+    /// Each further line is a voter's change of address or a topic setting.
     fn parse(text: &str) -> Option<Self> {
         let peer = |id: &str, host: &str, port: &str| {
             Some(Peer { id: id.parse().ok()?, host: host.into(), port: port.parse().ok()? })
@@ -80,7 +81,7 @@ impl MovedVoters {
         Some(parsed)
     }
 
-    /// Formats each topic setting as a line `topic key value`.
+    /// Formats the topic settings to apply after a recovery, as one `topic key value` line each.
     pub fn lines_of(settings: &[[String; 3]]) -> String {
         settings.iter().map(|setting| setting.join(" ") + "\n").collect()
     }

@@ -18,7 +18,8 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Returns the peer at its endpoint for `listener`; `None` if it has no such endpoint.
+    /// Builds the address of replica `id` from its endpoint named `listener`; `None` if `endpoints`
+    /// has no such entry.
     pub fn at(id: i32, endpoints: &Endpoints, listener: &Str) -> Option<Self> {
         let (_, host, port) = endpoints.iter().find(|(name, ..)| name == listener)?;
         Some(Self { id, host: host.clone(), port: *port })
@@ -40,7 +41,8 @@ impl Peer {
     }
 }
 
-/// The request in flight to each peer, or the backoff after a failure.
+/// A Raft replica's tracker of its outgoing requests. For each peer, it holds the request in flight
+/// or the backoff after a failure.
 #[derive(Clone, Debug)]
 pub(super) struct Links {
     by_id: SmallMap<i32, Link>,
@@ -49,7 +51,7 @@ pub(super) struct Links {
     retry_backoff_ms: i64,
 }
 
-/// The state of a Raft peer that cannot be sent a request yet: it still owes a response, or a retry
+/// The reason why a Raft peer cannot be sent a request yet: it still owes a response, or a retry
 /// backoff is running.
 #[derive(Clone, Copy, Debug)]
 enum Link {
@@ -69,7 +71,8 @@ impl Links {
         self.by_id.clear();
     }
 
-    /// Forgets a peer's request in flight, or its backoff.
+    /// Resets the request state of the Raft peer `id`, so that neither an unanswered request nor a
+    /// retry backoff delays the next request.
     pub fn reset(&mut self, id: i32) {
         self.by_id.remove(&id);
     }
@@ -92,12 +95,14 @@ impl Links {
         matches!(self.by_id.get(&id), Some(Link::BackingOff { until }) if *until > now)
     }
 
-    /// Tells whether any request still awaits its response.
+    /// Tells whether any request to a Raft peer is still awaiting its response and has not timed
+    /// out.
     pub fn any_in_flight(&self, now: Instant) -> bool {
         self.by_id.values().any(|link| matches!(link, Link::Waiting { until, .. } if *until > now))
     }
 
-    /// Records a request as in flight, and returns its correlation id.
+    /// Records that a request to the peer `id` is in flight, and returns the correlation id to send
+    /// it with.
     pub fn sent(&mut self, id: i32, now: Instant) -> u64 {
         self.next_correlation = self.next_correlation.saturating_add(1);
         let until = now.plus_ms(self.request_timeout_ms);
@@ -123,7 +128,7 @@ impl Links {
         }
     }
 
-    /// Forgets backoffs that are over.
+    /// Clears the expired retry backoffs of Raft peers, so that they can be sent requests again.
     pub fn tick(&mut self, now: Instant) {
         self.by_id.retain(|_, link| !matches!(link, Link::BackingOff { until } if *until <= now));
     }

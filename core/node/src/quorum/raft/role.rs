@@ -171,6 +171,8 @@ impl Role {
         }
     }
 
+    /// Returns the endpoints of the Raft leader if this replica knows another node to be the
+    /// leader, as a follower or prospective candidate may.
     pub fn leader_endpoints(&self) -> Option<&Endpoints> {
         match self {
             Self::Prospective(role) => role.leader.as_ref().map(|(_, endpoints)| endpoints),

@@ -21,7 +21,8 @@ pub(super) struct PendingSnapshot<F> {
     step: Step,
 }
 
-/// The origin of a snapshot, which decides what happens once it is durable.
+/// The source of a Raft snapshot: made by this node, or fetched from the leader. A fetched snapshot
+/// replaces the log once it is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SnapshotOrigin {
     /// A snapshot that this node's state machine made.
@@ -30,8 +31,8 @@ pub(super) enum SnapshotOrigin {
     Fetched,
 }
 
-/// The disk sync that a new Raft snapshot needs next. Its file is synced first. After the file is
-/// renamed, its directory is synced.
+/// The next disk sync in saving a Raft snapshot: first of its file, and then, once that is renamed,
+/// of its directory.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     /// The file has to be synced. Holds the token once the sync is under way.
@@ -41,6 +42,8 @@ enum Step {
 }
 
 impl<F> PendingSnapshot<F> {
+    /// Starts tracking a Raft snapshot whose `file` has yet to be made durable. `purpose` tells
+    /// whether this node made the snapshot or fetched it from the leader.
     pub fn new(id: SnapshotId, file: F, purpose: SnapshotOrigin) -> Self {
         Self { id, file, purpose, step: Step::Bytes(None) }
     }
@@ -133,8 +136,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Handles a snapshot that has been synced to disk. One that this replica took is added to the
-    /// log. One fetched from the leader is installed, or deleted if it is no longer needed.
+    /// Starts using a snapshot once it is synced to disk. A snapshot that this replica took is
+    /// registered with the log. A snapshot from the leader replaces the log, or is deleted if it is
+    /// no longer needed.
     fn snapshot_is_durable(
         &mut self,
         cx: &mut QuorumCx<'_, S>,

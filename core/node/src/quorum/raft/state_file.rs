@@ -14,7 +14,8 @@ use crate::quorum::quorum_state::{FILE, QuorumState};
 
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
-/// The writer of `quorum-state`. It numbers the writes and tracks which are durable.
+/// The writer of the `quorum-state` file, which persists the Raft epoch, leader and vote. Writes
+/// are numbered, so that callers can tell when theirs is durable.
 #[derive(Clone, Debug)]
 pub(super) struct StateFile {
     path: String,
@@ -97,8 +98,9 @@ impl StateFile {
         self.static_voters = if voters.kraft_version() == 0 { voters.last().ids() } else { Vec::new() };
     }
 
-    /// Returns the sequence number of the latest write of `quorum-state`. A message that depends on
-    /// that write may be sent once [`StateFile::durable`] has reached this number.
+    /// Returns the sequence number of the latest write of the `quorum-state` file. A message that
+    /// depends on that write, such as a vote, must wait until [`StateFile::durable`] has reached
+    /// this number.
     pub fn number(&self) -> u64 {
         self.number
     }
@@ -120,9 +122,9 @@ impl StateFile {
         self.durable = self.number;
     }
 
-    /// Advances a pending write of the quorum state file, and returns the files or directories to
-    /// sync next, if any. The first stage writes a temporary file and returns that file. Once the
-    /// file has been renamed, the second stage returns the directories.
+    /// Takes the next step in atomically replacing the quorum state file, and returns what the
+    /// caller must sync, if anything. That is first the newly written temporary file and, after its
+    /// rename, the directories. `token` identifies the sync.
     pub fn plan_sync<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -153,8 +155,8 @@ impl StateFile {
         }
     }
 
-    /// Continues the state file's write after the sync identified by `token` has succeeded. Returns
-    /// false if this file was not waiting for that sync.
+    /// Advances the atomic replacement of the quorum state file, now that the disk sync `token` has
+    /// succeeded. Returns false if the file was not waiting for that sync.
     pub fn synced<S: LogStore>(&mut self, store: &mut S, token: u64) -> Result<bool, QuorumError> {
         match self.step {
             Step::Syncing { token: waiting, number } if waiting == token => {
@@ -174,10 +176,9 @@ impl StateFile {
     }
 }
 
-/// Tells whether the quorum state may change from `before` to `after`. The epoch must not fall, and
-/// within one epoch the vote and the leader must not switch to another node. They may switch in
-/// epoch `i32::MAX`, since any peer can force that epoch and no later one exists for a new
-/// election.
+/// Tells whether Raft allows the quorum state to change from `before` to `after`. The epoch must
+/// not fall, and within an epoch neither the vote nor the leader may switch nodes. Epoch `i32::MAX`
+/// allows switching, or a peer could prevent all further elections by jumping to it.
 fn is_valid_transition(before: &QuorumState, after: &QuorumState) -> bool {
     let is_kept = |old_id: i32, new_id: i32| old_id == new_id || old_id < 0 || new_id < 0;
     if before.leader_epoch != after.leader_epoch {

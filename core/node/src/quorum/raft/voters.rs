@@ -106,13 +106,13 @@ impl VoterSet {
         voters.insert(voter.id, voter).is_some().then_some(Self(voters))
     }
 
-    /// Returns the set with each voter supporting only `kraft.version` 0, as is assumed until the
-    /// voter reports its range.
+    /// Returns a copy in which every voter's supported `kraft.version` range is reset to just 0.
+    /// That is what is assumed until a voter reports its real range.
     pub fn unheard(&self) -> Self {
         Self::new(self.iter().map(|voter| Voter { kraft_versions: (0, 0), ..voter.clone() }))
     }
 
-    /// Tells whether all voters support a `kraft.version`.
+    /// Tells whether all voters support the `kraft.version` level `version`.
     pub fn support(&self, version: i16) -> bool {
         self.iter().all(|voter| (voter.kraft_versions.0..=voter.kraft_versions.1).contains(&version))
     }
@@ -125,13 +125,14 @@ impl VoterSet {
 }
 
 impl ReplicaKey {
-    /// Tells whether this key matches `other`. If this key has no directory id, the node id
-    /// decides.
+    /// Tells whether `other` identifies the same Raft replica: the same node id and directory id.
+    /// If `self` has no directory id, only the node ids are compared.
     pub fn stands_for(self, other: Self) -> bool {
         self.id == other.id && (self.directory_id.is_zero() || self.directory_id == other.directory_id)
     }
 }
 
+/// Returns a Raft voter's identity: its node id and directory id.
 pub fn key_of(voter: &Voter) -> ReplicaKey {
     ReplicaKey { id: voter.id, directory_id: voter.directory_id }
 }
@@ -217,7 +218,8 @@ impl VoterHistory {
         keep_from(&mut self.kraft_versions, start_offset);
     }
 
-    /// Drops all entries, before a snapshot replaces the log.
+    /// Forgets all recorded voter sets and `kraft.version` changes, before a snapshot replaces the
+    /// log.
     pub fn clear(&mut self) {
         self.voters.clear();
         self.kraft_versions.clear();

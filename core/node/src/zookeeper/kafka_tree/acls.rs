@@ -49,8 +49,8 @@ pub fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Change> {
     changed.iter().filter_map(|resource| resource.change(after)).collect()
 }
 
-/// Tells whether a path is an empty parent znode in Kafka's ACL tree: a root, or the znode of a
-/// resource type.
+/// Tells whether `path` is a znode that only groups Kafka's ACL znodes and holds no data, such as
+/// `/kafka-acl` or `/kafka-acl/Topic`.
 pub fn is_parent(path: &str) -> bool {
     path == EXTENDED_ROOT || STORES.iter().any(|(_, root)| path == *root) || types_of(path).is_some()
 }
@@ -118,8 +118,8 @@ impl Resource {
         .collect()
     }
 
-    /// Returns the change that makes the resource's znode match its ACLs; `None` if the resource
-    /// has no znode path.
+    /// Builds the znode write that mirrors the resource's Kafka ACLs in `image`, or a deletion if
+    /// it has no ACLs. Returns `None` if the resource has no znode path.
     fn change(&self, image: &MetadataImage) -> Option<Change> {
         let path = self.path()?;
         let entries: Vec<String> = self.entries(image).iter().map(Entry::json).collect();
@@ -157,8 +157,8 @@ impl Resource {
 }
 
 impl Entry {
-    /// Parses an ACL entry from JSON, or returns `None` if the controller would refuse it. It is
-    /// checked here because the controller would still create the valid entries of the same write.
+    /// Parses one entry of an ACL znode's JSON; `None` if it is invalid. Validating here lets a bad
+    /// write fail as a whole, whereas the controller would still create its valid entries.
     fn parse(json: &Json) -> Option<Self> {
         Some(Self {
             principal: json.text("principal").filter(|principal| principal.contains(':'))?.into(),

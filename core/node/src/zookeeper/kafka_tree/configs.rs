@@ -21,7 +21,8 @@ pub const DEFAULT: &str = "<default>";
 /// SCRAM's mechanisms by their numbers.
 pub const MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
 
-/// Returns all quotas and SCRAM credentials, by the path of their znode.
+/// Returns the client quotas and SCRAM credentials as key-value settings, grouped by the path of
+/// the znode in which Kafka would store them.
 pub fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut all: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for (entity, limits) in &image.client_quotas.entities {
@@ -37,7 +38,8 @@ pub fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, St
     all
 }
 
-/// Returns the path of the znode with an entity's quotas.
+/// Returns the path of the znode with an entity's quotas, such as `/config/users/alice`. Returns
+/// `None` if the entity names no user, client id or IP address.
 fn path(entity: &QuotaEntity) -> Option<String> {
     let part = |kind: &str| entity.get(kind).map(|name| escaped(name.as_ref()));
     match (part(USER), part(CLIENT_ID)) {
@@ -55,9 +57,9 @@ pub fn credential_text(credential: &ScramCredential) -> String {
     format!("salt={salt},stored_key={stored},server_key={server},iterations={}", credential.iterations)
 }
 
-/// Parses a SCRAM credential from a user's znode into an AlterUserScramCredentials upsertion. The
-/// salted password cannot be recovered, so its field carries the stored key and the server key. A
-/// negative iteration count signals this.
+/// Converts a SCRAM credential in a user's znode to an AlterUserScramCredentials upsertion. That
+/// request expects the salted password, which znodes do not hold. So `salted_password` carries the
+/// stored key and server key instead, which a negated iteration count signals to the controller.
 pub fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentialUpsertion> {
     let part = |name: &str| text.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
     let bytes = |name: &str| part(name).and_then(from_base64);

@@ -23,7 +23,8 @@ use super::{path, transaction};
 use crate::controller::ControllerRequest;
 use crate::metadata::Published;
 
-/// A change that brings one znode in line with the metadata.
+/// An update to the znodes that mirror Kafka's cluster metadata: setting, removing or moving a
+/// znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Create the znode or set its data. Missing parents are created without data.
@@ -89,34 +90,35 @@ const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 pub const NOTIFICATIONS: [&str; 3] = ["/config/changes", "/kafka-acl-changes", "/kafka-acl-extended-changes"];
 pub const NOTIFICATION_MS: i64 = 15 * 60_000;
 
-/// Tells whether the path is one of Kafka's own znodes. A client's write to one may be refused, or
-/// turned into a request to the controller.
+/// Tells whether `path` is one of the znodes that represent Kafka's metadata. A client's write to
+/// such a znode may be refused, or turned into a request to the controller.
 pub fn is_kafkas(path: &str) -> bool {
     let mut roots = MIRRORED.iter().chain(&unapplied::MIRRORED_LATER).chain(ASKING);
     roots.any(|root| is_below(path, root)) || is_of_brokers(path) || path == unapplied::MARK
 }
 
-/// Tells whether the path is a znode that ZooKeeper-based Kafka brokers wrote for internal use, and
-/// that is not generated from the metadata here.
+/// Tells whether `path` is a znode that only Kafka's brokers used to write, such as
+/// `/isr_change_notification`. Ottla does not fill such znodes from its metadata.
 fn is_of_brokers(path: &str) -> bool {
     OF_BROKERS.iter().any(|root| is_below(path, root)) || [FEATURE, PRODUCER_ID_BLOCK].contains(&path)
 }
 
-/// Tells whether the path is a znode that Kafka's tools create empty, only to add children to it or
-/// to set its ACL.
+/// Tells whether `path` is one of Kafka's directory-like znodes, such as
+/// `/delegation_token/tokens`. Kafka's tools create such a znode empty, only to add children or to
+/// set its ACL.
 fn is_parent(path: &str) -> bool {
     let others =
         [IPS, FEATURE, PRODUCER_ID_BLOCK, "/delegation_token/tokens", "/delegation_token/token_changes"];
     acls::is_parent(path) || OF_BROKERS.contains(&path) || others.contains(&path)
 }
 
-/// Returns whether the path is `root` or one of its descendants.
+/// Tells whether the znode at `path` is `root` or one of its descendants.
 fn is_below(path: &str, root: &str) -> bool {
     path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Returns the znode changes that make `tree` mirror the cluster metadata in `after`, whatever it
-/// held before. Stale znodes are removed.
+/// Returns the znode changes that make `tree` mirror the cluster metadata `after`, including the
+/// removal of stale znodes.
 pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
     let changes = changes(None, after);
     let mut wanted = BTreeSet::new();
@@ -133,8 +135,8 @@ pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
     unapplied::set_aside(tree).into_iter().chain(stale).chain(changes).collect()
 }
 
-/// Tells whether a change creates one of the znodes with which a client asks the Kafka controller
-/// to do something.
+/// Tells whether a change creates one of the znodes with which a ZooKeeper client asks the Kafka
+/// controller to act.
 pub fn is_left(change: &transaction::Change) -> bool {
     matches!(change, transaction::Change::Create { path, .. } if ASKING.iter().any(|root| is_below(path, root)))
 }
@@ -147,8 +149,8 @@ pub fn has_consumers(tree: &Tree) -> bool {
     tree.all_ephemerals().any(|(_, path)| is_one(path))
 }
 
-/// Returns the paths of the znodes by which clients have requested topic deletions or a preferred
-/// leader election. These are left for the controller to act on ([`Verdict::Leave`]).
+/// Returns the paths of the admin znodes that the controller has yet to act on. Clients create such
+/// znodes to request a topic's deletion or a preferred leader election.
 pub fn left(tree: &Tree) -> Vec<String> {
     let topics = tree.children(DELETE_TOPICS).map(|name| format!("{DELETE_TOPICS}/{name}"));
     let election = tree.get(PREFERRED_REPLICA_ELECTION).map(|_| PREFERRED_REPLICA_ELECTION.to_owned());

@@ -12,9 +12,9 @@ pub const MARK: &str = "/zookeeper/kafka_mirror";
 /// The subtrees that earlier releases did not mirror.
 pub const MIRRORED_LATER: [&str; 3] = [acls::LITERAL_ROOT, acls::EXTENDED_ROOT, IPS];
 
-/// Returns the changes that move never-applied znodes under the path `UNAPPLIED`. An earlier
-/// release stored znodes such as ACLs, IP quotas and tokens without acting on them. Applying them
-/// now could grant rights or lock clients out.
+/// Returns the changes that move obsolete znodes below the path `UNAPPLIED`, where they have no
+/// effect. They hold ACLs, IP quotas, tokens and the like, which an earlier Ottla release stored
+/// but ignored. Enforcing them after an upgrade could grant rights or lock clients out.
 pub fn set_aside(tree: &Tree) -> Vec<Change> {
     if tree.get(MARK).is_some() {
         return Vec::new();
@@ -27,10 +27,9 @@ pub fn set_aside(tree: &Tree) -> Vec<Change> {
     stored.map(|path| Change::Move { to: format!("{UNAPPLIED}{path}"), path }).collect()
 }
 
-/// Inserts the creation of the marker znode `MARK` at the front of `changes`, if they write ACL or
-/// IP quota znodes. The marker says that those znodes mirror the cluster metadata. Without the
-/// marker they would be moved away, as leftovers of an earlier release that stored them without
-/// applying them.
+/// Prepends a write of the marker znode `MARK` to `changes`, if they write ACL or IP quota znodes.
+/// The marker certifies that such znodes reflect the cluster metadata. An earlier release stored
+/// them without enforcing them, so they are moved aside if it is missing.
 pub fn mark(changes: &mut Vec<Change>) {
     let is_later = |path: &str| MIRRORED_LATER.iter().any(|root| is_below(path, root));
     if changes.iter().any(|change| matches!(change, Change::Put { path, .. } if is_later(path))) {

@@ -37,9 +37,9 @@ use crate::zookeeper::error::Code;
 /// How long the controller may take, in ms.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Decides how to handle a write to one of Kafka's znodes. `znode` returns the current data at a
-/// path. Creating a topic needs it, since clients write the topic's settings to another znode
-/// first.
+/// Decides what a ZooKeeper client's write to a Kafka znode should do, such as become a controller
+/// request or simply be stored. The `znode` callback reads other paths, such as the config that a
+/// client writes before it creates a topic.
 pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) -> Option<Bytes>) -> Verdict {
     let (path, data) = match *write {
         Write::Create { path, data } | Write::SetData { path, data } => (path, data),
@@ -103,8 +103,8 @@ fn decide_acls_write(image: &MetadataImage, resource: &acls::Resource, data: &[u
     }
 }
 
-/// Returns the decision to carry out a write to Kafka's znodes by sending this one request to the
-/// controller.
+/// Builds the decision that a client's write to one of Kafka's znodes is carried out by sending
+/// `request` to the controller.
 fn single_request_verdict(request: ControllerRequest) -> Verdict {
     Verdict::Ask(vec![request])
 }
@@ -137,7 +137,9 @@ fn ids(value: &Json) -> Option<Vec<i32>> {
     items(value)?.iter().map(number).collect()
 }
 
-/// Turns a write to a topic's znode into a request to create the topic or add partitions.
+/// Translates a ZooKeeper client's write of `data` to a topic's znode into a request to create the
+/// topic or add partitions. `znode` reads another znode by its path. Returns `None` if the write is
+/// malformed or unsupported.
 fn decide_topic_write(
     image: &MetadataImage,
     name: &str,
@@ -181,9 +183,9 @@ fn decide_topic_write(
     }
 }
 
-/// Translates `placed`, a topic's replica assignment as written to its znode, into a
-/// CreatePartitions request for the new partitions, if any. Returns `None` if an existing partition
-/// would change.
+/// Translates a write to a topic's znode into a CreatePartitions request, if the write adds
+/// partitions. `placed` is the replica assignment that was written. Returns `None` if it changes or
+/// omits an existing partition.
 fn decide_added_partitions(topic: &TopicImage, mut placed: BTreeMap<i32, Vec<i32>>) -> Option<Verdict> {
     let count = i32::try_from(placed.len()).ok()?;
     for (index, partition) in &topic.partitions {
@@ -201,16 +203,17 @@ fn decide_added_partitions(topic: &TopicImage, mut placed: BTreeMap<i32, Vec<i32
     Some(single_request_verdict(ControllerRequest::CreatePartitions(request)))
 }
 
-/// Parses the settings in `{"version":1,"config":{…}}`.
+/// Parses the key-value settings in the data of a Kafka config znode, which has the form
+/// `{"version":1,"config":{…}}`.
 fn parse_config(data: &[u8]) -> Option<Vec<(Str, Str)>> {
     let data = json(data)?;
     let Json::Object(members) = data.get("config")? else { return None };
     members.iter().map(|(key, value)| Some((key.as_str().into(), text(value)?))).collect()
 }
 
-/// Turns a write to a config znode into an AlterConfigs request that replaces all settings of the
-/// topic or broker: omitted keys are unset. Returns `None` for malformed data or encrypted
-/// passwords.
+/// Translates a write to a config znode into an AlterConfigs request for the controller. The
+/// request replaces all settings of the topic or broker, so omitted keys are unset. Returns `None`
+/// if the data is malformed or has encrypted passwords, which Ottla cannot decrypt.
 fn decide_config_write(kind: ConfigResourceType, name: &str, data: &[u8]) -> Option<Verdict> {
     let configs = parse_config(data)?;
     // Kafka's tool encodes a broker's passwords with `password.encoder.secret`, which is not here.
@@ -227,9 +230,10 @@ fn decide_config_write(kind: ConfigResourceType, name: &str, data: &[u8]) -> Opt
     Some(single_request_verdict(ControllerRequest::AlterConfigs(request)))
 }
 
-/// Turns a write to the config znode of a user, client id or IP address into controller requests.
-/// They replace all its quotas, and a user's SCRAM credentials. `parts` holds the entity's types
-/// and percent-encoded names.
+/// Translates a write to the config znode of a user, client id or IP address into controller
+/// requests. The requests replace that entity's quotas and, for a user, the SCRAM credentials.
+/// `parts` names the entity in pairs of type and percent-encoded name. Returns `None` if the write
+/// is malformed.
 fn decide_client_config_write<'a>(
     image: &MetadataImage,
     parts: impl Iterator<Item = (&'a str, &'a str)>,
@@ -260,9 +264,9 @@ fn decide_client_config_write<'a>(
     Some(Verdict::Ask(requests))
 }
 
-/// Removes the SCRAM credentials from the settings in `wanted`, and returns the requests that apply
-/// them. The controller requires a separate request for each changed credential. Returns `None` if
-/// a credential is malformed or is not for a user.
+/// Converts the SCRAM credentials in `wanted`, the new settings of `entity`, into controller
+/// requests, and removes them from `wanted`. The controller requires a separate request for each
+/// changed credential. Returns `None` if a credential is malformed or `entity` is not a user.
 fn take_credential_requests(
     image: &MetadataImage,
     entity: &QuotaEntity,

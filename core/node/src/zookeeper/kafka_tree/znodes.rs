@@ -99,8 +99,9 @@ fn put(path: impl Into<String>, data: String) -> Change {
     Change::Put { path: path.into(), data: data.into() }
 }
 
-/// Adds the changes to `/controller` and `/controller_epoch`. Old clients send controller requests
-/// to the broker named there: the active controller if it is a broker, else one that forwards them.
+/// Appends the updates that bring the znodes `/controller` and `/controller_epoch` in line with the
+/// metadata `after`. Old clients send controller requests to the broker in `/controller`. If the
+/// active controller is no broker, a broker that forwards those requests is named instead.
 fn controller_changes(after: &Published, changes: &mut Vec<Change>) {
     let image = &after.image;
     let is_broker = image.broker(after.leader_id).is_some_and(|broker| !broker.fenced);
@@ -209,7 +210,8 @@ fn config_text(values: &BTreeMap<String, String>) -> String {
     format!(r#"{{"version":1,"config":{{{}}}}}"#, values.collect::<Vec<_>>().join(","))
 }
 
-/// Adds the changes to the configuration znodes of users and clients between two metadata images.
+/// Appends to `changes` the updates that bring the configuration znodes of users and clients from
+/// the metadata image `before` to `after`.
 fn client_changes(before: &MetadataImage, after: &MetadataImage, changes: &mut Vec<Change>) {
     let (old, new) = (of_clients(before), of_clients(after));
     for path in old.keys().filter(|path| !new.contains_key(*path)) {

@@ -20,8 +20,8 @@ enum Token {
     Document(String),
 }
 
-/// Parses a command line into its pipelines, in order, using the shell syntax of an earlier
-/// release.
+/// Parses a command line into its pipelines as an earlier release of the playground did, so that
+/// sessions shared from that release replay unchanged.
 pub fn parse(line: &str, dialect: Dialect) -> Result<VecDeque<Pipeline>, SyntaxError> {
     let (mut all, mut pipeline, mut command) = (VecDeque::new(), Pipeline::default(), Command::default());
     let line = if dialect == Dialect::Second { without_prompt(line) } else { line };
@@ -91,8 +91,8 @@ fn check_name(name: &str) -> Result<(), SyntaxError> {
     refused.map_or(Ok(()), |syntax| Err(SyntaxError::Unsupported(syntax)))
 }
 
-/// Splits a command line into words, operators and here-documents, by the shell syntax of the
-/// earlier release that `dialect` selects.
+/// Splits a command line into words, operators and here-documents, for replaying a session from an
+/// earlier playground release. `dialect` selects that release's syntax.
 fn tokens(mut rest: &str, dialect: Dialect) -> Result<Vec<Token>, SyntaxError> {
     let is_second = dialect == Dialect::Second;
     let (mut tokens, mut word, mut has_document) = (Vec::new(), None::<String>, false);
@@ -149,8 +149,9 @@ fn here_document(after: &str) -> Result<(String, &str), SyntaxError> {
     }
 }
 
-/// Appends the text up to the closing `quote` to `word`. With `is_weak`, as in double quotes,
-/// backslashes escape, and `$` expansions and backquotes are rejected.
+/// Reads a quoted shell string up to the closing `quote`, and appends its text to `word`. `is_weak`
+/// selects the rules for double quotes: backslash escapes work, and `$` expansions and backquotes
+/// fail as unsupported.
 fn quoted(rest: &mut &str, quote: char, is_weak: bool, word: &mut String) -> Result<(), SyntaxError> {
     loop {
         match take_char(rest).ok_or(SyntaxError::Unfinished)? {

@@ -129,8 +129,9 @@ impl Parser {
         Ok(())
     }
 
-    /// Parses text with expansions into `word`, up to the quote `close`, or to the end of the input
-    /// for `None`.
+    /// Parses shell text by the rules for double quotes, where `$` and backquotes expand, and
+    /// appends it to `word`. Stops at the character `close`, or at the end of the input if that is
+    /// `None`.
     fn double_quoted(&mut self, close: Option<char>, word: &mut Word) -> Result<(), SyntaxError> {
         word.0.push(Part::Quoted(String::new()));
         while close.is_some() || !self.rest().is_empty() {
@@ -216,8 +217,9 @@ impl Parser {
     }
 }
 
-/// Turns an `Unfinished` error, which would make the shell wait for another line, into an
-/// "unexpected newline" error. Use it for text that cannot be continued.
+/// Makes incomplete shell input a syntax error, for text that cannot continue on another line.
+/// `Unfinished`, which would prompt for more input, becomes "unexpected newline"; other errors are
+/// unchanged.
 fn without_more_lines(error: SyntaxError) -> SyntaxError {
     if error == SyntaxError::Unfinished { SyntaxError::Unexpected("newline") } else { error }
 }
@@ -258,7 +260,7 @@ pub fn split_name(text: &str) -> Option<(&str, &str)> {
     name.starts_with(|character: char| !character.is_ascii_digit()).then_some((name, rest))
 }
 
-/// Returns whether the character may appear in a variable name.
+/// Returns whether the character may appear in a shell variable's name.
 fn is_of_name(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }

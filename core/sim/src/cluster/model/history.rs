@@ -85,9 +85,10 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Merges a topic's settings into this summary of what cleanup may have removed. It keeps the
-    /// lowest retention limits seen so far, and whether compaction was ever on. Default limits are
-    /// ignored, since no simulation runs long enough to reach them.
+    /// Updates the simulation's model of which records cleanup is allowed to have removed, given a
+    /// topic's new `settings`. The model keeps the lowest retention limits ever set, and whether
+    /// compaction was ever on. Default limits are ignored, since no simulation runs long enough to
+    /// reach them.
     pub fn widen(&mut self, settings: &BTreeMap<Str, Str>) {
         let number = |key: &str| settings.get(key).and_then(|value| value.parse::<u64>().ok());
         let lower = |limit: &mut Option<u64>, key| *limit = number(key).into_iter().chain(*limit).min();
@@ -103,6 +104,7 @@ impl Policy {
 }
 
 impl History {
+    /// Creates the simulator's empty history of the records that one partition has committed.
     pub fn new(id: TopicIdPartition, name: TopicPartition) -> Self {
         Self {
             id,
@@ -151,10 +153,10 @@ impl History {
             .min()
     }
 
-    /// Records whether each open transaction committed or aborted, if its marker is among
-    /// `records`. Markers above the high watermark count too, since a reopened log applies them, as
-    /// in Apache Kafka. Truncating such a marker cannot change the outcome, which the coordinator
-    /// stored first.
+    /// Notes the outcome of each open transaction whose commit or abort marker is among `records`.
+    /// A marker above the high watermark counts, since a reopened log applies it, as in Apache
+    /// Kafka. Even if that marker is truncated later, the outcome stands: the coordinator stored it
+    /// first.
     pub fn learn_verdicts(&mut self, records: impl Iterator<Item = Entry>) {
         for entry in records {
             let first = self.open.get(&entry.producer_id).and_then(|offsets| offsets.first());
@@ -166,8 +168,8 @@ impl History {
         }
     }
 
-    /// Returns whether a record's transaction is open, committed or aborted, also counting a marker
-    /// that is written but not yet below the high watermark.
+    /// Returns the state of a record's transaction: open, committed or aborted. A commit or abort
+    /// marker counts as soon as it is written, even before the high watermark passes it.
     pub fn decided_fate(&self, entry: &Entry) -> Fate {
         match (entry.fate, self.verdicts.get(&entry.producer_id)) {
             (Fate::Open, Some(true)) => Fate::Committed,
@@ -202,15 +204,16 @@ impl History {
         }
     }
 
-    /// Returns the offset of the newest record with `entry`'s key, if that record is a tombstone
-    /// and `entry` is a committed value.
+    /// Returns the offset of the tombstone that deletes the committed record `entry`. Returns
+    /// `None` if the key's newest record is not a tombstone, or `entry` is not a committed value.
     pub fn tombstone_of(&self, entry: &Entry) -> Option<i64> {
         let newest = &self.entries[*self.newest.get(&entry.key)? as usize];
         let is_visible = entry.kind == Kind::Value && entry.fate == Fate::Committed;
         (is_visible && newest.kind == Kind::Tombstone).then_some(newest.offset)
     }
 
-    /// Returns whether retention, a deletion or compaction may have removed a record.
+    /// Tells whether the record `entry` may rightly be missing from the log, through retention, a
+    /// deletion or compaction.
     pub fn may_lack(&self, entry: &Entry, now: Timestamp) -> bool {
         let has_expired = entry.kind != Kind::Value && entry.is_older(self.policy.delete_retention_ms, now);
         let is_obsolete = || match self.decided_fate(entry) {
@@ -240,9 +243,10 @@ impl History {
         self.between(offsets).iter().filter(move |entry| is_data(entry) && !self.may_lack(entry, now))
     }
 
-    /// Returns the first offset that retention must not delete. The replica's `uncommitted_bytes`
-    /// count towards the size limit too. `local_bytes` is the replica's actual size, which may
-    /// exceed the size in this history because compaction can enlarge a batch.
+    /// Returns the first offset that a replica must still hold under the retention policy,
+    /// according to the simulation's model. The size compared with `retention.bytes` is the
+    /// modelled size plus `uncommitted_bytes`, or the replica's actual `local_bytes` if larger.
+    /// Compaction can enlarge a batch beyond the model.
     pub fn first_retained(&self, now: Timestamp, uncommitted_bytes: u64, local_bytes: u64) -> i64 {
         let mut bytes_after = self.bytes_from(self.removable_below) + uncommitted_bytes;
         for entry in self.between(self.removable_below..self.end()) {

@@ -39,7 +39,8 @@ pub struct Copiers {
     started_at: Timestamp,
 }
 
-/// A consumer and a transactional producer that copy records together.
+/// A simulated exactly-once application instance: a consumer and a transactional producer that copy
+/// one topic to another.
 #[derive(Clone, Debug)]
 struct Worker {
     slot: &'static str,
@@ -58,8 +59,8 @@ impl Copiers {
         Self { workers, copies: Copies::new(), started_at: run.world.now().wall }
     }
 
-    /// Lets each copy worker take its next step, and drops those that have exited. Their
-    /// transactions are recorded in `attempts`.
+    /// Advances each simulated worker that copies records in transactions, and drops the workers
+    /// that have exited. Their transactions are recorded in `attempts`.
     pub fn poll(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>) {
         self.workers.retain_mut(|worker| worker.work(run, attempts, &mut self.copies));
     }
@@ -82,8 +83,9 @@ impl Copiers {
         }
     }
 
-    /// Checks that no record was copied twice. Duplicates are allowed if the group's offset may
-    /// have expired, belonged to a deleted topic, or lay below a leader's log start offset.
+    /// Checks that the exactly-once workload committed at most one copy of each input record.
+    /// Duplicates are excused where the group may have lost its position: through offset expiry,
+    /// deletion of the topic, or an offset below a leader's log start offset.
     pub fn inspect(&self, run: &mut Scenario) {
         if run.may_offsets_expire(self.started_at) || run.model.was_deleted(INPUT) {
             return;
@@ -99,8 +101,8 @@ impl Copiers {
         }
     }
 
-    /// Describes an open transaction or a record that is not copied yet, or returns `None` if the
-    /// work is done.
+    /// Explains why the simulated exactly-once copy between two topics is unfinished: a transaction
+    /// is still open, or a record is not copied yet. Returns `None` once it is finished.
     pub fn outstanding(&self, run: &Scenario) -> Option<String> {
         if let Some(worker) = self.workers.iter().find(|worker| worker.producer.open.is_some()) {
             return Some(format!("{} has not ended its transaction", worker.producer.id));
@@ -132,8 +134,9 @@ fn is_committed(model: &Model, number: usize) -> bool {
 }
 
 impl Worker {
-    /// Starts a copy worker's consumer, and its producer with transactional id `id`. The consumer's
-    /// `group.instance.id` is derived from the worker's name, `slot`.
+    /// Starts a simulated exactly-once worker that copies records from one topic to another. `id`
+    /// is its producer's transactional id. `slot` is the worker's name, from which its consumer's
+    /// `group.instance.id` is derived.
     fn start(run: &mut Scenario, slot: &'static str, id: Str) -> Self {
         Self {
             slot,
@@ -183,7 +186,9 @@ impl Worker {
         true
     }
 
-    /// Begins a transaction that copies the fetched records.
+    /// Starts one consume-and-produce transaction of the simulated workload. Polls the input, then
+    /// sends an output record for each input record, and the consumed offsets. `attempts` and
+    /// `copies` record this for later checks.
     fn copy(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>, copies: &mut Copies) {
         if self.consumer.take_events(run).iter().any(|event| matches!(event, ConsumerEvent::Fatal(_))) {
             return self.rewind(run);
@@ -222,8 +227,8 @@ impl Worker {
     }
 }
 
-/// Counts the partitions of the topic that the exactly-once copy workload reads, including those of
-/// deleted topics of the same name.
+/// Counts the partitions that the exactly-once copy workload's input topic has ever had, across
+/// deletions and re-creations of the topic.
 fn all_time_partition_count(run: &Scenario) -> usize {
     run.model.histories.values().filter(|history| history.name.topic == INPUT).count()
 }

@@ -182,12 +182,14 @@ impl Group {
         Some(())
     }
 
-    /// Forgets which records the group has read.
+    /// Forgets which records the group has read, once it is deleted. Its next members must read
+    /// everything again.
     pub fn forget(&mut self) {
         self.read.clear();
     }
 
-    /// Checks that the group has not committed an offset past a record that it never read.
+    /// Checks that the simulated consumer group has not committed an offset past a record that it
+    /// never read.
     pub fn inspect(&self, run: &mut Scenario) {
         for history in run.model.partitions() {
             let Some(committed) = run.committed_offset(self.id, &history.name).flatten() else { continue };
@@ -201,8 +203,8 @@ impl Group {
         }
     }
 
-    /// Describes a partition that the group has not read to its end, or returns `None` if there is
-    /// none.
+    /// Returns a diagnostic message about a partition that the group has not read to its end, or
+    /// `None` if it has read everything.
     pub fn outstanding(&self, run: &Scenario) -> Option<String> {
         run.model.partitions().find_map(|history| {
             let unread = self.first_unread(run, history, history.end());
@@ -220,9 +222,8 @@ impl Group {
     }
 
     /// Returns the first offset below `end` that the group should have read but has not. In a
-    /// recreated topic, the group may skip the offsets that the deleted topic had reached. Offset
-    /// lookups go by topic name, so a late response may have given a member a position from the
-    /// deleted topic.
+    /// recreated topic, offsets that the deleted topic had reached are excused. Offsets are looked
+    /// up by topic name, so a late response can start a member at the deleted topic's position.
     fn first_unread(&self, run: &Scenario, history: &History, end: i64) -> Option<i64> {
         let start = run.model.inherited_position_max(history);
         let mut owed = history.owed(start..end, run.model.latest_time).map(|entry| entry.offset);

@@ -96,7 +96,8 @@ impl Reader {
     }
 
     /// Checks that a consumed record is committed and in order, with none skipped before it.
-    /// Returns its partition and offset, or `None` if the model does not have it there.
+    /// Returns its partition and offset, or `None` if the simulation's expected log has no such
+    /// record at that offset.
     fn check(&mut self, run: &mut Scenario, record: &ConsumerRecord) -> Option<RecordLocation> {
         let place =
             number(record).and_then(|number| run.model.place_of(number, record.partition, record.offset));
@@ -151,8 +152,8 @@ impl Auditor {
         *self = Self::start(run);
     }
 
-    /// Consumes and checks the available records. Under load it occasionally restarts the consumer,
-    /// to read everything again.
+    /// Consumes and checks the available records. While the simulated workload is running,
+    /// occasionally restarts the consumer so that all records are checked again.
     pub fn poll(&mut self, run: &mut Scenario) {
         self.0.take_events(run);
         self.0.poll(run, usize::MAX);
@@ -161,7 +162,8 @@ impl Auditor {
         }
     }
 
-    /// Describes a record that the auditor has yet to read, or returns `None` if it has read all.
+    /// Returns a failure message that names a record which this auditing consumer should have
+    /// received but has not. Returns `None` once it has read every expected record.
     pub fn outstanding(&self, run: &Scenario) -> Option<String> {
         run.model.partitions().find_map(|history| {
             let next = self.0.next.get(&history.id).copied().unwrap_or(0);

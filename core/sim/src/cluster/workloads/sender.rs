@@ -45,9 +45,9 @@ struct Acknowledgement {
 }
 
 impl Acknowledgement {
-    /// Records that the simulated record `number` was acknowledged to its producer. After a disk
-    /// failure, the simulator may not have seen that record being committed. In that case this also
-    /// searches the replicas for the record.
+    /// Records that the simulated record `number` was acknowledged to its producer. If a disk
+    /// failure hid the record's commit from the simulator, looks for the record in the replicas'
+    /// logs instead.
     fn new(run: &Scenario, number: usize, metadata: RecordMetadata) -> Self {
         let is_hidden =
             run.model.records[number].places.is_empty() && run.faults.contains_key(&Fault::DirectoryFailed);
@@ -111,9 +111,9 @@ impl Sender {
         number
     }
 
-    /// Checks the producer's finished sends: records acknowledged with `acks=all` must be
-    /// committed, and failures outside transactions must have an expected cause. Also checks the
-    /// limit of batches in flight.
+    /// Checks the simulation's invariants on a producer's finished sends. A record acknowledged
+    /// with `acks=all` must be committed. A failure outside a transaction must have an expected
+    /// cause. The batches in flight must have stayed within their limit.
     pub fn check_deliveries(&mut self, run: &mut Scenario) {
         let producer = run.world.producer(self.process);
         if let batches @ 2.. = producer.deepest_pipeline() {

@@ -29,7 +29,7 @@ const SETTINGS: &[Setting] = &[
     ("share.partition.max.record.locks", "100"),
 ];
 
-/// The workload in which a share group consumes a topic.
+/// The simulated workload in which a share group consumes a topic.
 #[derive(Clone, Debug)]
 pub struct Queue {
     workers: [Worker; WORKERS],
@@ -86,7 +86,8 @@ impl Queue {
         }
     }
 
-    /// Checks that no record was both accepted and sent to the dead-letter topic.
+    /// Checks that no record was both accepted by a share consumer and sent to the dead-letter
+    /// topic.
     pub fn inspect(&self, run: &mut Scenario) {
         for number in dead_letters(&run.model) {
             let is_accepted = |place| {
@@ -99,8 +100,8 @@ impl Queue {
         }
     }
 
-    /// Describes a record that the share group has not finished, or returns `None` if there is
-    /// none.
+    /// Returns a message naming a record that the simulated share group has neither accepted nor
+    /// dead-lettered, or `None` if all are done.
     pub fn outstanding(&self, run: &Scenario) -> Option<String> {
         let letters = dead_letters(&run.model);
         run.model.partitions_of(INPUT).find_map(|history| {
@@ -140,9 +141,9 @@ fn is_poison(offset: i64) -> bool {
     offset % 50 == 7
 }
 
-/// Tells whether a record may have been below the share partition's start offset when its
-/// acknowledgement arrived. A deletion or another consumer's acknowledgement can cause that. As in
-/// Apache Kafka, any acknowledgement of such a record succeeds.
+/// Tells whether the share partition's start offset may have passed a record before its
+/// acknowledgement arrived, through a deletion or another consumer's acknowledgement. As in Apache
+/// Kafka, the acknowledgement then always succeeds, so its success proves nothing.
 fn may_be_below_start(
     model: &Model,
     jobs: &BTreeMap<RecordLocation, AcknowledgementHistory>,
@@ -170,8 +171,9 @@ impl Worker {
         Self { process: run.world.spawn(Client::Share(consumer)), held: Vec::new() }
     }
 
-    /// Handles the share consumer's acknowledgement results and fatal errors, and updates the
-    /// records' histories in `jobs`.
+    /// Checks the simulated share consumer's new events for fatal errors and for records that were
+    /// settled twice. Notes each confirmed acceptance or rejection in `jobs`, the acknowledgement
+    /// history of each record.
     fn take_events(
         &mut self,
         run: &mut Scenario,
@@ -206,8 +208,8 @@ impl Worker {
         }
     }
 
-    /// Polls the acquired records and holds them, checking that each is committed and within the
-    /// delivery limit.
+    /// Polls the simulated share consumer, and keeps the records to acknowledge later. Checks that
+    /// each is committed and has not exceeded the delivery count limit.
     fn take_records(&mut self, run: &mut Scenario) {
         while let Some(shared) = run.world.share_consumer(self.process).poll() {
             let receipt = shared.receipt;
@@ -222,9 +224,9 @@ impl Worker {
         }
     }
 
-    /// Randomly accepts, releases, rejects or renews each record that this simulated share consumer
-    /// holds, and keeps holding only the renewed ones. Poison records, which simulate unprocessable
-    /// ones, are always released.
+    /// Acknowledges each record that this simulated share consumer holds, choosing at random to
+    /// accept, release, reject or renew it. Only renewed records stay held. A poison
+    /// (unprocessable) record is always released.
     fn acknowledge_held(
         &mut self,
         run: &mut Scenario,

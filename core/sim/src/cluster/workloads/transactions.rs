@@ -86,8 +86,9 @@ impl Transactions {
         }
     }
 
-    /// Checks that the simulated transactions were atomic. A committed one must have all its
-    /// records in the logs, and one that cannot have committed must have no committed record.
+    /// Checks that the simulated transactions were atomic. A committed transaction must have all
+    /// its records in the logs. A transaction known not to have committed must have no committed
+    /// record.
     pub fn inspect(&self, run: &mut Scenario) {
         for attempt in &self.attempts {
             let records = attempt.numbers.iter().map(|number| &run.model.records[*number]);

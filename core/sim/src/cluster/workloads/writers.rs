@@ -33,7 +33,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts a run's producers. The first two are idempotent.
+    /// Starts the scenario's producers: first two idempotent producers, then any other kinds that
+    /// its plan enables.
     pub fn start_all(run: &mut Scenario) -> Vec<Self> {
         let mut kinds = vec![Kind::Idempotent; 2];
         if run.plan.has(Feature::MixedProducers) {

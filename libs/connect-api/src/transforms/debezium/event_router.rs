@@ -82,7 +82,8 @@ struct AdditionalField {
     name: Arc<str>,
 }
 
-/// The destination of an additional outbox column in the output record.
+/// The place where Debezium's outbox event router puts an extra table column: in a header, in the
+/// value's envelope, or as the record's partition number.
 #[derive(Clone, Copy, PartialEq)]
 enum Placement {
     Header,
@@ -134,6 +135,7 @@ impl Row {
 }
 
 impl EventRouter {
+    /// Creates Debezium's outbox event router transform from its settings.
     pub(super) fn new(config: &Config) -> Result<Self> {
         Ok(Self {
             config: config.clone(),
@@ -170,8 +172,9 @@ impl EventRouter {
         }
     }
 
-    /// Applies `table.fields.additional.placement`: sets the record's headers and partition from
-    /// the row's columns, and returns the columns that go into the output value.
+    /// Copies the outbox columns listed in `table.fields.additional.placement` to their
+    /// destinations. Headers and the partition are set on `record`. Columns meant for the record's
+    /// value are returned.
     fn place_additional(&self, row: &Row, record: &mut Record) -> Result<Vec<(Arc<str>, SchemaAndValue)>> {
         let mut of_envelope = Vec::new();
         let may_lack = self.config.string(MISSING) == "ignore";
@@ -188,9 +191,9 @@ impl EventRouter {
         Ok(of_envelope)
     }
 
-    /// Builds an outbox message's struct value from `columns`. The struct's schema is named after
-    /// that of `row`, with the routing column's value `route` inserted: `a.Value` becomes
-    /// `a.{route}.Value`.
+    /// Builds the struct that Debezium's outbox router emits as a message's value, with one field
+    /// for each of `columns`. Its schema name is that of `row` with `route` inserted, so `a.Value`
+    /// routed to `orders` becomes `a.orders.Value`.
     fn envelope(
         &mut self,
         row: &Row,

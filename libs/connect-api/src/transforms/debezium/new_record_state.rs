@@ -106,6 +106,8 @@ pub(super) struct ExtractNewRecordState {
 }
 
 impl ExtractNewRecordState {
+    /// Creates Debezium's transform that flattens a change event to the row's new state, from its
+    /// settings.
     pub(super) fn new(config: &Config) -> Result<Self> {
         let (mode, keeps_tombstones) = delete_handling(config)?;
         let references = |key: &str| {
@@ -127,8 +129,9 @@ impl ExtractNewRecordState {
         })
     }
 
-    /// Builds the output value from a change event's row, adding the fields of `add.fields`, and
-    /// `__deleted` in rewrite mode. `rest` holds the envelope's field values.
+    /// Builds the flattened value of a Debezium change event: `row` plus the fields listed in
+    /// `add.fields`. If deletes are handled by `rewrite`, also adds the flag `__deleted`.
+    /// `envelope` and `rest` are the original event's schema and field values.
     fn build_value(
         &mut self,
         envelope: &Schema,

@@ -48,6 +48,8 @@ pub(super) struct TableRouter {
 }
 
 impl TableRouter {
+    /// Creates Debezium's `ByLogicalTableRouter` transform. Fails if `key.field.regex` is set
+    /// without a replacement.
     pub(super) fn new(config: &Config) -> Result<Self> {
         if config.optional("key.field.regex").is_some() && config.optional("key.field.replacement").is_none()
         {

@@ -47,8 +47,8 @@ pub struct Comparison {
     outcome: Outcome,
 }
 
-/// The result so far of comparing a table with its copy: the source's row count, the keys that
-/// differ and the number still undecided.
+/// The result so far of verifying a table's copy against its source. It has the source's row count,
+/// the keys that differ, and the number of keys that changed too often to be compared.
 #[derive(Clone, Default)]
 pub struct Outcome {
     /// The source's rows. `None` if the table was locked or migrated in every round.
@@ -63,8 +63,9 @@ pub struct Outcome {
 
 type Rows = HashMap<String, RowSummary>;
 
-/// A summary of the rows under one key, for comparison: their digest, their count and the
-/// transactions that wrote them. A table without a key may have several equal rows.
+/// A fingerprint of the rows with one key, for comparing a source table with its copy. It covers
+/// their contents, their number and the transactions that wrote them. There are several rows only
+/// if a table without a primary key has duplicates.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct RowSummary {
     digest: u64,
@@ -91,9 +92,9 @@ impl Comparison {
         Outcome { undecided: self.suspects.len(), ..self.outcome.clone() }
     }
 
-    /// Begins a round of comparing a table with its copy, by reading the source's rows for the keys
-    /// that have differed so far. Let the copy catch up with the source before calling `end_round`.
-    /// `is_in_lake` says that the copy is in the lake rather than in a database.
+    /// Begins a recheck of the rows that differed between a live table and its copy, by rereading
+    /// them from `source`. Let the copy catch up, and then call `end_round`. `is_in_lake` says that
+    /// the copy is an Iceberg table rather than a database table.
     pub fn begin_round(&mut self, source: &mut Source, is_in_lake: bool) -> Result<()> {
         self.before = None;
         if self.structure.is_some() {
@@ -102,8 +103,9 @@ impl Comparison {
         Ok(())
     }
 
-    /// Ends one round of comparing a source table with its copy. Reads the copy and then the
-    /// source, and records which row keys match, differ or must be rechecked.
+    /// Completes one round of comparing a source table with its copy, by reading the copy and then
+    /// the source. Both keep changing, so a key whose rows mismatch is rechecked in later rounds
+    /// before it counts as different.
     pub fn end_round(&mut self, source: &mut Source, copy: &mut CopyReader<'_>) -> Result<()> {
         let Some((table, _)) = self.open(source)? else { return Ok(()) };
         source.connection.command("ROLLBACK").map_err(error_message)?;
@@ -149,9 +151,9 @@ impl Comparison {
         Ok(())
     }
 
-    /// Begins a read transaction on the source table, and returns the table with the digest of its
-    /// structure. Returns `None` if the table is locked. If its structure has changed since the
-    /// comparison began, restarts the comparison and also returns `None`.
+    /// Begins a read transaction on a source table that is being compared with its copy. Returns
+    /// the table and a digest of its structure. Returns `None` if the table is locked or was
+    /// altered; an alteration also restarts the comparison.
     fn open(&mut self, Source { connection, settings }: &mut Source) -> Result<Option<(ExactTable, String)>> {
         let locked = copy::lock(&self.table.structure, connection, settings).map_err(error_message)?;
         if let Some(structure) = locked {
@@ -167,9 +169,9 @@ impl Comparison {
         connection.command("ROLLBACK").map(|_| None).map_err(error_message)
     }
 
-    /// Reads the source table, and returns a hash of its structure and hashes of the rows to
-    /// compare with its copy. With `is_in_lake`, values are first converted to the form that they
-    /// have in the lake.
+    /// Hashes the source table's structure and rows, for comparison with its copy. With
+    /// `is_in_lake`, the copy is an Iceberg table, so values are first converted to their form
+    /// there. Returns `None` if the table is locked or its structure has changed.
     fn read_source(&mut self, source: &mut Source, is_in_lake: bool) -> Result<Option<(String, Rows)>> {
         let Some((table, digest)) = self.open(source)? else { return Ok(None) };
         let cell = if is_in_lake { as_in_lake } else { comparable_text };
@@ -178,8 +180,9 @@ impl Comparison {
         Ok(Some((digest, rows)))
     }
 
-    /// Reads the digests of the copy's rows by key, from the target database or the lake. The inner
-    /// error says that the copy lacks the table or a column.
+    /// Reads a captured table's copy in the target database or the lake, and returns a hash of each
+    /// row by key. The inner error means that the copy lacks the table or a column. The outer error
+    /// is a failure to read, such as a lost connection.
     fn read_copy(&self, table: &ExactTable, copy: &mut CopyReader<'_>) -> Result<Result<Rows>> {
         match copy {
             CopyReader::Database(target) => {
@@ -206,8 +209,8 @@ impl Comparison {
         }
     }
 
-    /// Reads all of the table's rows from PostgreSQL, and returns their digests by key for
-    /// comparison. `cell` formats each value before it is hashed.
+    /// Reads and hashes every row of the PostgreSQL table, for comparison with its copy. Returns
+    /// the hashes by row key. `cell` formats each value before hashing.
     fn query(
         &self,
         table: &ExactTable,
@@ -228,9 +231,9 @@ impl Comparison {
         Ok(rows)
     }
 
-    /// Adds a hash of a row's `cells` to `rows` under the row's key, for comparing a source table
-    /// with its copy. `writer` is the id of the transaction that wrote the row. After the first
-    /// pass, only keys that are being rechecked are added.
+    /// Stores a row's hash in `rows` under its key, for comparing a source table with its copy.
+    /// `cells` are the row's values, and `writer` is the id of the transaction that wrote it. Later
+    /// passes of the comparison skip all keys but those suspected to differ.
     fn add(&self, rows: &mut Rows, table: &ExactTable, cells: Vec<String>, writer: u64) {
         let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(&cells);
         let key = if table.key.is_empty() {
@@ -266,14 +269,15 @@ fn comparable_text(column: &Column, text: &str) -> String {
     }
 }
 
-/// Converts a column's PostgreSQL text to canonical JSON, for comparison with the lake's value.
+/// Converts a value of `column` from PostgreSQL's text format to canonical JSON, so that it can be
+/// compared with its copy in the lake table.
 fn as_in_lake(column: &Column, text: &str) -> String {
     let typed = column.value(text).and_then(|value| Json::parse(to_json(Some(&column.schema), &value)).ok());
     canonical(&typed.unwrap_or_else(|| text.into()))
 }
 
-/// Formats JSON for comparison, without trailing zeros in fractions, since a decimal column of the
-/// lake gives all its numbers one scale.
+/// Formats JSON so that equal numbers compare equal as text: `1.50` becomes `1.5`. This is needed
+/// because an Iceberg decimal column pads all its values to one scale.
 fn canonical(json: &Json) -> String {
     match json {
         Json::Array(elements) => format!("[{}]", Vec::from_iter(elements.iter().map(canonical)).join(",")),

@@ -29,8 +29,8 @@ pub(super) struct Copy {
     connection: Connection,
 }
 
-/// A PostgreSQL snapshot, which tells which transactions a table's copy includes. Its transaction
-/// ids have 32 bits, as in the replication stream.
+/// The set of transactions visible in the PostgreSQL snapshot from which a table is copied. Its
+/// transaction ids are 32-bit, so that they can be compared with those in the replication stream.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Visibility {
     /// This transaction and later ones had not ended.
@@ -41,10 +41,10 @@ pub(super) struct Visibility {
 }
 
 impl Copy {
-    /// Starts reading a table's rows in a new PostgreSQL snapshot, and returns the copy with the
-    /// table's structure in that snapshot. Returns `None` if the caller must retry later, because
-    /// the table is being changed or the snapshot does not yet see all of `recent`. These are the
-    /// ids of transactions recently read from the replication stream.
+    /// Starts reading a table's rows in a new PostgreSQL snapshot. Returns the running copy and the
+    /// table's structure in that snapshot. `None` means to retry later: the table is being changed,
+    /// or the snapshot misses one of the `recent` transactions already read from the replication
+    /// stream.
     pub(super) fn begin(
         checked: &Structure,
         recent: &VecDeque<u32>,
@@ -82,9 +82,9 @@ impl Copy {
     }
 }
 
-/// Begins a read-only transaction that locks the table against structural changes, and returns its
-/// current structure. Returns `None` if the lock is not available, or the name no longer refers to
-/// this table.
+/// Locks the PostgreSQL table that `checked` describes against DDL, in a new read-only transaction,
+/// and returns its current structure. Returns `None` if the lock is unavailable, or the table has
+/// been dropped or renamed.
 pub(super) fn lock(
     checked: &Structure,
     connection: &mut Connection,
@@ -110,9 +110,9 @@ pub(super) fn lock(
 }
 
 impl Visibility {
-    /// Parses PostgreSQL's text of a snapshot, `xmin:xmax:running`, such as `10:20:10,14`.
-    /// `end_lsn` is a log position after the commits of all transactions that the snapshot
-    /// includes.
+    /// Parses a PostgreSQL transaction snapshot, `xmin:xmax:running`, such as `10:20:10,14`.
+    /// `end_lsn` is a WAL position by which every transaction visible in the snapshot had
+    /// committed.
     fn parse(text: &str, end_lsn: u64) -> Option<Self> {
         let xid = |text: &str| text.parse::<u64>().ok().map(|wide| wide as u32);
         let (next, running) = text.split_once(':')?.1.split_once(':')?;

@@ -27,10 +27,10 @@ pub(crate) enum MarkerKind {
     Failed,
 }
 
-/// The extra field that `ottla.exact.copies` adds to a Debezium change event, so that a sink can
-/// keep an exact copy of the table. It holds markers such as the start of a copy, sequence numbers
-/// and the table's definition. It also carries, as text, any values that the row's own fields
-/// cannot hold.
+/// The extra data in a Debezium change event that lets a sink keep a table identical to its source
+/// (`ottla.exact.copies`). It numbers the events, marks points such as the start of a full copy,
+/// and gives the table's definition. It also carries, as text, column values that do not fit their
+/// Connect types.
 #[derive(Default)]
 pub(crate) struct EventDetails {
     pub(crate) mark: Option<MarkerKind>,
@@ -61,8 +61,8 @@ pub(crate) struct Definition {
     pub(crate) key: Vec<String>,
 }
 
-/// A source column's name, id and PostgreSQL type, as published in the table definition from which
-/// a sink builds an exact copy.
+/// A captured column's name, id and PostgreSQL type, published so that a sink can recreate the
+/// source table.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct DefinedColumn {
     pub(crate) name: String,
@@ -83,8 +83,9 @@ impl MarkerKind {
         (Self::Failed, "failed"),
     ];
 
-    /// Returns the Debezium `op` code for this kind of marker, an event about a whole table. It is
-    /// `t` (truncate) for `Begin` and `Dropped`, and otherwise `m` (message).
+    /// Returns the Debezium `op` code for this kind of table-level event. The start of a full copy
+    /// and a dropped table both discard the old rows, so they are `t` (truncate). The others are
+    /// `m` (message).
     pub(super) fn operation(self) -> &'static str {
         if matches!(self, Self::Begin | Self::Dropped) { "t" } else { "m" }
     }
@@ -121,7 +122,7 @@ impl EventDetails {
         ])
     }
 
-    /// Sets the sequence number in a change event that is already built. The number counts the
+    /// Stamps a finished change event with its sequence number, which is its position among the
     /// events of its topic.
     pub(super) fn set_number(event: &mut Value, number: i64) {
         if let Value::Struct(envelope) = event
@@ -132,8 +133,9 @@ impl EventDetails {
         }
     }
 
-    /// Reads the extra field that `ottla.exact.copies` adds to a change event, with details such as
-    /// its LSN and marker kind. Returns `None` if that field is missing or malformed.
+    /// Reads the metadata with which a sink keeps its copy identical to the source table, such as a
+    /// change event's LSN and sequence number. `ottla.exact.copies` adds it as an extra field.
+    /// Returns `None` if that field is missing or malformed.
     pub(crate) fn from_event(event: &SchemaAndValue) -> Option<Self> {
         let Value::Struct(fields) = event.get(FIELD)? else { return None };
         let [mark, sequence, lsn, texts, definition, later @ ..] = &fields[..] else { return None };

@@ -22,8 +22,9 @@ const KEEP_INDEX_BODY: &str = include_str!("keep_index.sql");
 /// The second and third triggers concern only the publications that have this comment.
 pub(super) const PUBLICATION_COMMENT: &str = "ottla capture";
 
-/// Returns whether the database has any of Ottla's event triggers, which keep published tables
-/// updatable after migrations.
+/// Tells whether any of Ottla's event triggers is installed in the PostgreSQL database. The
+/// triggers keep `UPDATE` working on a captured table when a schema change breaks its replica
+/// identity.
 pub(super) fn exists(connection: &mut Connection) -> Result<bool> {
     let sql = "SELECT FROM pg_event_trigger WHERE starts_with(evtname, $1)";
     Ok(!connection.rows::<0>(sql, &[NAME])?.is_empty())

@@ -134,7 +134,8 @@ impl Source {
         Ok(tables)
     }
 
-    /// Returns `SCHEMA.TABLE` if the topic is that of a table which the capture excludes.
+    /// Maps a change data topic back to its PostgreSQL table, as `SCHEMA.TABLE`, if the capture's
+    /// settings exclude that table. Otherwise returns `None`.
     pub fn excluded_table(&self, topic: &str) -> Option<String> {
         event::excluded_table(&self.settings, topic)
     }
@@ -153,8 +154,9 @@ impl Source {
         Ok(!found.map_err(error_message)?.is_empty())
     }
 
-    /// Checks the source's server settings, privileges and publication for a capture, and returns
-    /// the SQL that is still needed, with advice. Changes nothing.
+    /// Checks whether the PostgreSQL database's settings, privileges and publication are ready for
+    /// change data capture. Returns advice and the SQL statements that have yet to be run. Changes
+    /// nothing.
     pub fn check(&mut self) -> Result<Findings> {
         let mut findings = self.check_server()?;
         let (tables, owns_publication, settings) = (self.tables()?, self.owns_publication()?, &self.settings);
@@ -192,19 +194,21 @@ impl Source {
         Ok(findings)
     }
 
-    /// Returns the SQL that creates the event triggers that keep published tables updatable, or
-    /// `None` if they already exist.
+    /// Returns the SQL that creates the connector's PostgreSQL event triggers, or `None` if they
+    /// exist. They keep a schema change from making `UPDATE` fail on a published table.
     fn missing_triggers_sql(&mut self) -> Result<Option<String>> {
         guard::create_triggers_sql(&mut self.connection).map_err(error_message)
     }
 
+    /// Asks the source PostgreSQL database whether the connector's user is a superuser.
     fn is_superuser(&mut self) -> Result<bool> {
         Ok(self.connection.command("SHOW is_superuser").map_err(error_message)? == [["on"]])
     }
 
-    /// Creates PostgreSQL event triggers that guard the published tables. Without them, a DDL
-    /// statement could leave a table unable to accept updates. Returns the name of the triggers'
-    /// schema, or `None` if they already exist or the user is not a superuser.
+    /// Creates PostgreSQL event triggers that keep DDL from leaving a published table without a
+    /// usable replica identity, which would make its updates fail. Returns the name of the
+    /// triggers' schema. Creates nothing and returns `None` if they exist already or the user is
+    /// not a superuser.
     pub fn create_guard(&mut self) -> Result<Option<&'static str>> {
         if !self.is_superuser()? {
             return Ok(None);
@@ -218,9 +222,9 @@ impl Source {
         }
     }
 
-    /// Returns the name of the connector's PostgreSQL event trigger that keeps `UPDATE` working on
-    /// published tables, or `None` if it is not installed. The trigger's database schema has the
-    /// same name.
+    /// Returns the name of the connector's PostgreSQL event trigger, or `None` if it is not
+    /// installed. The trigger keeps published tables' replica identities valid after DDL, since
+    /// `UPDATE` would otherwise fail. Its schema has the same name.
     pub fn guard(&mut self) -> Result<Option<&'static str>> {
         Ok(guard::exists(&mut self.connection).map_err(error_message)?.then_some(guard::NAME))
     }
@@ -272,17 +276,17 @@ impl Source {
         Ok(findings)
     }
 
-    /// Emits a logical decoding message that asks the connector to check its tables, and to copy
-    /// the tables of `topics` again. Returns the message's LSN. Once a table has been replicated up
-    /// to that LSN, its copy holds everything committed before this call.
+    /// Asks the running capture connector to check its tables and to copy the tables of `topics`
+    /// again. The request is written to PostgreSQL's WAL, and its position (LSN) is returned. A
+    /// table replicated up to that LSN holds everything committed before this call.
     pub fn signal(&mut self, topics: &[String]) -> Result<u64> {
         let content = serde_json::json!(Signal { copy: topics.to_vec() }).to_string();
         let sql = "SELECT pg_logical_emit_message(true, $1, $2::text) - '0/0'";
         self.connection.query_value(sql, &[&signal_prefix(&self.settings), &content]).map_err(error_message)
     }
 
-    /// Returns the LSN of the end of the source database's write-ahead log. Any signal already sent
-    /// to the capture connector lies at or before it.
+    /// Returns the LSN of the end of the source database's write-ahead log. A capture connector
+    /// that has read this far has seen every signal, or command, sent to it earlier.
     pub fn log_end(&mut self) -> Result<u64> {
         catalogue::log_end(&mut self.connection).map_err(error_message)
     }
@@ -305,7 +309,7 @@ impl Source {
         dropped.map_err(|error| format!("the slot is dropped, and the owner has to run {statement} {error}"))
     }
 
-    /// Whether a stream is reading the connector's slot.
+    /// Asks PostgreSQL whether any client is streaming from the connector's replication slot.
     pub fn is_streamed(&mut self) -> Result<bool> {
         slot::is_active(&mut self.connection, &self.settings).map_err(|error| error.message)
     }
@@ -399,9 +403,9 @@ impl Target {
         Ok(self.connection.rows::<1>(sql, &[&self.user]).map_err(error_message)?.into_flattened())
     }
 
-    /// Refuses a new capture that could close a replication loop, in which old rows would overwrite
-    /// new ones. That is possible if the source database receives copies from another capture, and
-    /// the target database is itself being captured.
+    /// Refuses a new change capture that could form a replication loop, in which old rows would
+    /// overwrite newer rows. A loop is possible if the source database is another capture's target,
+    /// and the target database is another capture's source.
     pub fn check_direction(&mut self, source: &mut Source) -> Result<()> {
         let copies = "SELECT FROM pg_namespace WHERE nspname = '_ottla'";
         let slots = "SELECT slot_name FROM pg_replication_slots WHERE database = current_database() \
@@ -417,8 +421,9 @@ impl Target {
         }
     }
 
-    /// Deletes this capture's stored copy state for the topics that begin with `prefix`. Another
-    /// capture may then use their target tables, once those are empty.
+    /// Gives up this change capture's claim on the target tables of the topics that begin with
+    /// `prefix`, by deleting their saved replication state. Another capture may then use those
+    /// tables, once they are empty.
     pub fn release(&mut self, prefix: &str) -> Result<()> {
         let sql = format!(
             "DELETE FROM {} WHERE starts_with(topic, $1) AND state ->> 'capture_id' = $2",
@@ -427,9 +432,9 @@ impl Target {
         self.connection.rows::<0>(&sql, &[prefix, &self.capture_id]).map(drop).map_err(error_message)
     }
 
-    /// Returns the progress of each of this capture's tables in the target database, by topic. It
-    /// is the source LSN that the table is known to have reached, its number of copied rows and any
-    /// problem.
+    /// Returns how far each captured table has been replicated into the target database, keyed by
+    /// topic. Each tuple holds the source LSN known to be reached, the number of rows copied, and
+    /// any error message.
     pub fn progress(&mut self) -> Result<BTreeMap<String, (u64, u64, Option<String>)>> {
         Ok(self
             .states()?
@@ -439,8 +444,8 @@ impl Target {
             .collect())
     }
 
-    /// Reads from the target database the state of each captured table's copy, keyed by the table's
-    /// topic. Returns an empty map if the table that stores these states does not exist.
+    /// Reads how far each captured table has been replicated into the target database, keyed by
+    /// topic. Returns an empty map if the sink's bookkeeping table does not exist there.
     fn states(&mut self) -> Result<BTreeMap<String, CopyState>> {
         let exists: String = self
             .connection

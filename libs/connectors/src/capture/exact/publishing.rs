@@ -41,8 +41,9 @@ impl PublishOutcome {
     }
 }
 
-/// Creates the publication. It must exist before the slot, because the server decodes each change
-/// with the publication of that time.
+/// Creates the PostgreSQL publication for change data capture. It must be created before the
+/// replication slot, because the server decodes each change against the publication as it was when
+/// the change was made.
 pub(in crate::capture) fn create_publication(connection: &mut Connection, settings: &Settings) -> Result<()> {
     let name = settings.config.string("publication.name");
     if connection.rows::<0>("SELECT FROM pg_publication WHERE pubname = $1", &[name])?.is_empty() {
@@ -107,7 +108,8 @@ pub(super) fn uncapturable_reason(table: &Structure, settings: &Settings) -> Opt
     })
 }
 
-/// The statements that let the connector's user read the table.
+/// Returns the SQL statements that give the connector's database user the privileges that it lacks
+/// to read every row of `table`.
 pub(super) fn grants(table: &Structure, settings: &Settings) -> Vec<String> {
     let (user, schema) = (escape_identifier(&settings.server.user), escape_identifier(&table.schema));
     let of_table = [
@@ -118,8 +120,9 @@ pub(super) fn grants(table: &Structure, settings: &Settings) -> Vec<String> {
     of_table.into_iter().filter(|_| !table.is_readable).chain(of_role).collect()
 }
 
-/// Returns the SQL, in order, that gives `leaf` a replica identity and adds it to the publication,
-/// or drops it if it cannot be published. `leaf` is `table` itself or one of its leaf partitions.
+/// Returns the SQL statements, in order, that give `leaf` a replica identity and add it to the
+/// PostgreSQL publication. If `leaf` cannot be published, they remove it from the publication
+/// instead. `leaf` is `table` itself or one of its leaf partitions.
 pub(super) fn statements(leaf: &Structure, table: &Structure, settings: &Settings) -> Vec<String> {
     let becomes_full = gets_full_identity(leaf, table, settings);
     let is_possible = leaf.is_logged && leaf.kind != 'f' && (becomes_full || identifies_rows(leaf, table));
@@ -135,8 +138,8 @@ pub(super) fn statements(leaf: &Structure, table: &Structure, settings: &Setting
     }
 }
 
-/// Adds the captured tables to the publication, and drops the others from it. A table that cannot
-/// be locked in time is skipped.
+/// Alters the PostgreSQL publication to hold just the tables that the connector captures. A table
+/// that cannot be locked in time is skipped.
 pub(super) fn publish(
     all: &[Structure],
     connection: &mut Connection,
@@ -201,8 +204,8 @@ pub(super) fn publish(
     Ok(published)
 }
 
-/// Returns SQL that fails if the table has no replica identity. A migration may have dropped its
-/// key since its structure was read.
+/// Returns SQL that raises an error if the PostgreSQL table `leaf` has no replica identity. A
+/// migration may have dropped the table's key since `leaf` was read from the catalogue.
 fn identity_check(leaf: &Structure) -> String {
     format!(
         "SET LOCAL search_path = pg_catalog; DO $$BEGIN IF EXISTS (SELECT FROM pg_class WHERE oid = {} \
@@ -221,9 +224,9 @@ fn identifies_rows(leaf: &Structure, table: &Structure) -> bool {
     leaf.identity == 'f' && !has_virtual_column(leaf) || keys.is_some_and(is_same)
 }
 
-/// Tells whether `leaf`, which is `table` or one of its partitions, must be altered to `REPLICA
-/// IDENTITY FULL`. That is so if the settings ask for that identity on `table`, and `leaf` allows
-/// it but does not have it yet.
+/// Tells whether the PostgreSQL table `leaf` must be altered to `REPLICA IDENTITY FULL`, as the
+/// settings request for `table`. `leaf` is `table` itself or one of its partitions. Returns false
+/// if it already has that identity or cannot have it.
 fn gets_full_identity(leaf: &Structure, table: &Structure, settings: &Settings) -> bool {
     let setting = settings.identities.iter().find(|(tables, _)| tables.matches(&table.full_name()));
     leaf.identity != 'f'
@@ -231,8 +234,8 @@ fn gets_full_identity(leaf: &Structure, table: &Structure, settings: &Settings) 
         && allows_full_identity(leaf)
 }
 
-/// Returns whether `REPLICA IDENTITY FULL` is safe for the table. With it, every update would fail
-/// if any publication left a column out.
+/// Tells whether the table can safely be given `REPLICA IDENTITY FULL`. It cannot if a publication
+/// may omit one of its columns, since PostgreSQL would then reject every update.
 fn allows_full_identity(leaf: &Structure) -> bool {
     let has_generated = leaf.columns.iter().any(|column| !column.generated.is_empty());
     !(leaf.has_column_list || has_virtual_column(leaf) || has_generated && leaf.may_hide_generated)
@@ -248,7 +251,8 @@ fn full_identity_sql(leaf: &Structure) -> String {
     format!("ALTER TABLE {} REPLICA IDENTITY FULL;", leaf.quoted())
 }
 
-/// Returns the SQL that adds the table to the publication or drops it, according to `verb`.
+/// Builds the `ALTER PUBLICATION` statement that adds or drops the table `leaf`. `verb` is `ADD` or
+/// `DROP`.
 fn alter_publication_sql(verb: &str, leaf: &Structure, settings: &Settings) -> String {
     format!("ALTER PUBLICATION {} {verb} TABLE ONLY {};", quoted_publication_name(settings), leaf.quoted())
 }

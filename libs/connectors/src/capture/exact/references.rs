@@ -24,14 +24,14 @@ const CATALOGUES: [(&str, &str, &str); 8] = [
     ("regtype", "pg_type", "typnamespace"),
 ];
 
-/// The names of the database objects to which a table's `regclass` and similar columns may refer.
-/// The names are recorded when the table is copied, to detect later renames. Most tables have no
-/// such columns.
+/// A snapshot of the names of the database objects to which a table's `regclass` and similar
+/// columns may refer. It is taken when the table is copied, to detect later renames, which change
+/// the text of such columns. It is empty for most tables.
 #[derive(Default)]
 pub(super) struct References(Vec<ReferenceColumn>);
 
-/// A column of `regclass` or a similar type, whose values name database objects. It tracks those
-/// objects, so that a rename can be detected.
+/// A PostgreSQL column of a type such as `regclass`, whose values refer to tables or other objects.
+/// The referenced objects are remembered, so that a rename can be detected.
 struct ReferenceColumn {
     /// The column's index in a row.
     place: usize,
@@ -41,9 +41,9 @@ struct ReferenceColumn {
     objects: BTreeMap<String, Object>,
 }
 
-/// A database object, such as a table, whose name may appear in a column of type `regclass` or
-/// similar. It holds a version for detecting changes to the object, and whether any copied row may
-/// contain the name.
+/// The change tracking for a PostgreSQL object, such as a table, that `regclass` or similar values
+/// may refer to. Copied rows hold the object's name instead of its OID, so renaming it makes them
+/// stale.
 #[derive(Default)]
 struct Object {
     /// The OID and the last change of each object with this name.
@@ -53,8 +53,9 @@ struct Object {
 }
 
 impl References {
-    /// Lists the names of the database objects that `regclass` and similar columns can currently
-    /// refer to, so that a later rename is noticed.
+    /// Records the current names of the PostgreSQL objects that `columns` can refer to, such as
+    /// tables for a `regclass` column. Such columns are captured as names, so a later rename must
+    /// be detected.
     pub(super) fn read<'a>(
         columns: impl Iterator<Item = &'a DefinedColumn>,
         connection: &mut Connection,
@@ -68,25 +69,27 @@ impl References {
         Ok(Self(found))
     }
 
-    /// Returns a hash of the names and versions of the database objects that the table's `regclass`
-    /// and similar columns can refer to. Returns `None` if it has no such column.
+    /// Returns a hash for detecting changes, such as renames, to the database objects that the
+    /// table's `regclass` and similar columns can refer to. Returns `None` if the table has no such
+    /// column.
     pub(super) fn digest(&self) -> Option<String> {
         let objects = self.0.iter().flat_map(|column| &column.objects);
         let versions = Vec::from_iter(objects.map(|(name, object)| (name, &object.version)));
         (!self.0.is_empty()).then(|| digest(&versions))
     }
 
-    /// Marks every database object that the table's `regclass` or similar columns could name as
-    /// being in use. Call it for a table that was copied earlier, since the names that its rows
-    /// contain are unknown.
+    /// Assumes that the table's `regclass` and similar columns refer to every object that they
+    /// could, so that renaming any triggers a new copy. Call it for a table that was copied
+    /// earlier, since the names in its rows are unknown.
     pub(super) fn use_all(&self) {
         for object in self.0.iter().flat_map(|column| column.objects.values()) {
             object.is_used.set(true);
         }
     }
 
-    /// Records which database objects a row names in its `regclass` or similar columns. Returns
-    /// `false` if the row has an object name that was unknown when copying of the table began.
+    /// Remembers the database objects that a row names in `regclass` or similar columns, so that a
+    /// later rename is noticed. Returns `false` if a name did not exist when copying began, in
+    /// which case the table must be copied again.
     pub(super) fn note(&self, row: &[Option<impl AsRef<str>>]) -> bool {
         self.0.iter().all(|column| match &row[column.place] {
             None => true,
@@ -110,9 +113,9 @@ impl References {
 }
 
 impl ReferenceColumn {
-    /// Records that a row refers to the database object `name` in this column, whose type is
-    /// `regclass` or similar. Returns `false` if no object had that name when the table's copy
-    /// began. A null or a bare OID is always accepted.
+    /// Marks the database object `name` as referenced by this column, whose type is `regclass` or
+    /// similar. Returns `false` if no object had that name when the table's snapshot began. A null
+    /// or a bare OID names no object, and returns `true`.
     fn note(&self, name: &str) -> bool {
         if let Some(object) = self.objects.get(name) {
             object.is_used.set(true);
@@ -123,9 +126,9 @@ impl ReferenceColumn {
     }
 }
 
-/// Returns the SQL that lists the database objects which a value of an OID alias type, such as
-/// `regclass`, can name. Each row has an object's name, and a version for detecting changes.
-/// Returns `None` for any other type.
+/// Builds the SQL that lists all objects that a PostgreSQL OID alias type can name, such as all
+/// relations for `regclass`. Each row has the object's name, and a version for detecting changes.
+/// Returns `None` if `type_name` is not such a type.
 fn query(type_name: &str) -> Option<String> {
     let (kind, catalogue, schema) = CATALOGUES.into_iter().find(|(kind, ..)| *kind == type_name)?;
     // `xmin` shows that two objects have swapped their names for a moment.
@@ -136,8 +139,9 @@ fn query(type_name: &str) -> Option<String> {
     Some(format!("SELECT o.oid::pg_catalog.{kind}, {version} FROM pg_catalog.{catalogue} o ORDER BY o.oid"))
 }
 
-/// Runs `query` to list database objects with their versions, keyed by name. The names are spelt as
-/// in a `regclass` or similar column, which depends on the session's search path.
+/// Runs `query`, which lists PostgreSQL objects such as tables, and returns each object's version
+/// by name. It uses the session's search path, so that the names match the values of `regclass` and
+/// similar columns.
 fn objects(query: &str, connection: &mut Connection) -> Result<BTreeMap<String, Object>> {
     let mut objects = BTreeMap::<String, Object>::new();
     for [name, version] in connection.rows_in_session_path(query, &[])? {
@@ -146,7 +150,8 @@ fn objects(query: &str, connection: &mut Connection) -> Result<BTreeMap<String, 
     Ok(objects)
 }
 
-/// Splits the text of an array of any dimensions and bounds into its elements.
+/// Splits a PostgreSQL array literal, such as `{{a,b},{c,d}}`, into a flat list of its non-empty
+/// elements.
 fn elements(array: &str) -> Vec<String> {
     let mut letters = array.chars().skip_while(|letter| *letter != '{');
     let (mut elements, mut element, mut is_quoted) = (Vec::new(), String::new(), false);

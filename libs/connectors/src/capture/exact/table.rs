@@ -96,9 +96,9 @@ pub(super) fn from_clause_name(table: &Structure) -> String {
 }
 
 impl ExactTable {
-    /// Prepares a PostgreSQL table for capture under `ottla.exact.copies`, looking up its columns'
-    /// types and choosing its key. Some generated columns have to be read by the row's key. If the
-    /// table has no usable key, they are left out with a warning.
+    /// Looks up the column types and key needed to keep identical copies of a PostgreSQL table
+    /// (`ottla.exact.copies`). Without a usable key, generated columns whose values must be queried
+    /// by key are left out with a warning.
     pub(super) fn new(table: &Structure, connection: &mut Connection, settings: &Settings) -> Result<Self> {
         let mut columns = Vec::new();
         for attribute in &table.columns {
@@ -130,14 +130,15 @@ impl ExactTable {
         })
     }
 
-    /// Creates a table with only a topic, for emitting marker events about a table that was dropped
-    /// or cannot be copied.
+    /// Creates a placeholder for a captured table that was dropped or cannot be copied. It serves
+    /// only to send `topic` the row-less events that announce this.
     pub(super) fn without_columns(topic: &str, settings: &Settings) -> Self {
         Self::with_columns(topic, Vec::new(), Vec::new(), settings)
     }
 
-    /// Creates a table with the key and event schemas for these columns. `key` holds indexes into
-    /// `columns`; if it is empty, the record key is a digest of the row.
+    /// Describes a captured table with these `columns`, and derives the key and value schemas of
+    /// its change events. `key` lists the key columns by index. A table without any uses a hash of
+    /// the row as its record key.
     fn with_columns(topic: &str, columns: Vec<Column>, key: Vec<usize>, settings: &Settings) -> Self {
         let name = |suffix| settings.schema_name(&format!("{topic}.{suffix}"));
         let row =
@@ -173,8 +174,9 @@ impl ExactTable {
         Vec::from_iter(self.columns.iter().map(|column| escape_identifier(&column.attribute.name))).join(", ")
     }
 
-    /// Finds each of the table's columns in a pgoutput `Relation` message for `leaf`, the table or
-    /// one of its partitions. Returns `None` if the columns differ in name, type or order.
+    /// Maps the table's columns to their positions in `relation`, the replication stream's
+    /// description of a row. `leaf` is the OID of the table or partition described. Returns `None`
+    /// if the columns differ in name, type or order.
     pub(super) fn column_indexes(&self, leaf: u32, relation: &Relation) -> Option<ColumnIndexes> {
         // Columns may have swapped their names for a moment, which only their order shows.
         if !self.leaves.get(&leaf)?.iter().filter_map(|column| relation.place(&column.name)).is_sorted() {
@@ -196,8 +198,9 @@ impl ExactTable {
             .then_some(ColumnIndexes { places, identifies_rows })
     }
 
-    /// Appends a control event for this table to `events`. It carries the marker `mark` instead of
-    /// a row, and for `Begin` also the table's definition.
+    /// Appends a control event to `events`, which tells sinks, for example, that a full copy of
+    /// this table begins or ends. The event has no row. A `Begin` marker carries the table's
+    /// definition.
     pub(super) fn mark(&self, mark: MarkerKind, lsn: Option<u64>, events: &mut Events) {
         let [schema, name] = self.names.clone();
         let definition = (mark == MarkerKind::Begin).then(|| Definition {
@@ -217,14 +220,15 @@ impl ExactTable {
         self.push("r", Some(&row), EventDetails::default(), events);
     }
 
-    /// Appends the event for a `TRUNCATE` of the table.
+    /// Appends to `events` the change event which reports that the captured table was truncated.
     pub(super) fn truncate(&self, transaction: Transaction, events: &mut Events) {
         self.push("t", None, transaction.details(0), events);
     }
 
-    /// Emits the events for a changed row. Returns `false` if the row or its key cannot be
-    /// reconstructed from the write-ahead log, or if a `regclass` or similar column names an object
-    /// unknown at the table's last copy. A row that is too large is an error with [`Cause::Data`].
+    /// Emits the change events for an inserted, updated or deleted row. Returns `false` if the
+    /// change cannot be reproduced faithfully: either the write-ahead log lacks data for the row or
+    /// its key, or a `regclass`-like column names an object unknown when the table was last copied.
+    /// An oversized row fails with [`Cause::Data`].
     pub(super) fn emit_change(&self, change: &Change<'_>, parts: &mut CopyContext<'_>) -> Result<bool> {
         if change.operation != "c" && !change.places.identifies_rows {
             return Ok(false);
@@ -259,9 +263,9 @@ impl ExactTable {
         Ok(true)
     }
 
-    /// Completes a replicated row with the values that the log omits: generated columns and
-    /// unchanged large (TOAST) values. `is_new` is false for the row before the change, of which
-    /// only the key is completed if the table has one.
+    /// Completes a replicated row with the values that PostgreSQL's WAL omits: generated columns
+    /// and unchanged large (TOAST) values. `is_new` says whether `tuple` is the row after the
+    /// change or before it. For the row before, only the key is completed, if the table has a key.
     fn complete_row<'a>(
         &self,
         tuple: &[Datum<'a>],
@@ -385,8 +389,8 @@ impl ExactTable {
         Value::Struct(self.key.iter().map(field).collect())
     }
 
-    /// Converts a row to a struct. A value that its field cannot hold becomes null, and its text
-    /// goes into `details`.
+    /// Converts a PostgreSQL row to the struct in a change event. A column value that the event's
+    /// schema cannot represent becomes null, and its original text is preserved in `details`.
     fn value(&self, row: &Row<'_>, details: &mut EventDetails) -> Value {
         let field = |(column, text): (&Column, &Option<Cow<'_, str>>)| {
             let text = text.as_deref()?;
@@ -483,8 +487,9 @@ impl Column {
     }
 }
 
-/// Returns whether a PostgreSQL value's dates are in the years 1 to 9999, and its `numeric` values
-/// have at most `NUMBER_CHARS_MAX` characters. Array elements are checked too.
+/// Tells whether a PostgreSQL value, given as text, is within the range that a change event's typed
+/// field supports. Dates must be in the years 1 to 9999, and a `numeric` may have at most
+/// `NUMBER_CHARS_MAX` characters. Array elements are checked too.
 fn is_in_range(form: &Conversion, text: &str) -> bool {
     match form {
         Conversion::Date(_) | Conversion::Timestamp(_) | Conversion::ZonedTimestamp(_) => {
@@ -499,9 +504,9 @@ fn is_in_range(form: &Conversion, text: &str) -> bool {
 }
 
 impl Transaction {
-    /// Builds a change event's metadata, with the sequence string by which events are ordered. That
-    /// string consists of the commit LSN, the change's number in the transaction, and `part`. An
-    /// update that is emitted as a delete and an insert uses `part` 0 and 1.
+    /// Builds a change event's metadata, which holds its sort key: the commit LSN, the change's
+    /// number in the transaction, and `part`. When an update is split into two events, `part` is 0
+    /// for the delete and 1 for the insert.
     fn details(self, part: u8) -> EventDetails {
         let sequence = format!("{:016x}{:010x}{part}", self.commit_lsn, self.changes);
         EventDetails { sequence: Some(sequence), ..EventDetails::default() }

@@ -12,8 +12,9 @@ use crate::capture::structure::Structure;
 use crate::database::Result;
 use crate::postgres::Connection;
 
-/// The PostgreSQL transactions to wait for before copying each table of the publication. They began
-/// early enough that the replication stream may lack their writes.
+/// The open PostgreSQL transactions that must end before each captured table's snapshot may start.
+/// They wrote too early for the replication stream to be sure to carry their changes, so the
+/// snapshot has to include those changes.
 #[derive(Default)]
 pub(super) struct EarlierWriters {
     /// By the OID of each published table that holds rows.
@@ -22,9 +23,9 @@ pub(super) struct EarlierWriters {
     pub(super) stream_start_lsn: u64,
 }
 
-/// A table or leaf partition that belongs to the PostgreSQL publication, with the version of that
-/// membership. It also tracks the open transactions that must end before the table's rows are
-/// copied.
+/// A table or leaf partition in the PostgreSQL publication, with the open transactions that must
+/// end before it can be copied. Their earlier changes would otherwise be in neither the copy nor
+/// the replication stream.
 struct Leaf {
     membership_version: String,
     wait: WaitCondition,
@@ -40,8 +41,9 @@ enum WaitCondition {
 }
 
 impl EarlierWriters {
-    /// Records the open transactions that have written to newly published tables, and forgets those
-    /// that have ended. A table is not copied until all of them have ended.
+    /// Refreshes the list of open transactions that were already writing to a table when it joined
+    /// the PostgreSQL publication. The table's snapshot waits for them to end, since their changes
+    /// would otherwise be in neither the snapshot nor the stream.
     pub(super) fn update(&mut self, tables: &[Structure], connection: &mut Connection) -> Result<()> {
         let leaves = tables.iter().flat_map(Structure::leaves);
         let mut versions: HashMap<u32, &String> =
@@ -73,9 +75,9 @@ impl EarlierWriters {
         Ok(())
     }
 
-    /// Tells whether copying the table's existing rows may begin. All transactions that wrote to
-    /// the table before it joined the PostgreSQL publication must have ended. The replication
-    /// stream must also have started at or after the minimum LSN recorded for the table.
+    /// Tells whether a snapshot of `table` can begin without missing changes. The replication
+    /// stream lacks writes made before the table was published, so their transactions must have
+    /// ended. The stream must also have started no earlier than the LSN that the table requires.
     pub(super) fn allow_copy(&self, table: &Structure) -> bool {
         self.wait_conditions(table)
             .all(|wait| matches!(wait, Some(WaitCondition::StreamFrom(lsn)) if *lsn <= self.stream_start_lsn))
@@ -90,9 +92,9 @@ impl EarlierWriters {
         })
     }
 
-    /// Tells whether restarting PostgreSQL's replication stream at `lsn` would let the copying of
-    /// some table begin. That is so if a table requires a stream that starts at a minimum LSN which
-    /// `lsn` reaches but the current stream's start does not.
+    /// Tells whether restarting PostgreSQL's replication stream at `lsn` would unblock the copying
+    /// of a table. Such a table is waiting for a stream that starts later than the current stream
+    /// did.
     pub(super) fn need_stream_from(&self, lsn: u64) -> bool {
         let passed = self.stream_start_lsn + 1..=lsn;
         self.leaves
@@ -100,9 +102,9 @@ impl EarlierWriters {
             .any(|leaf| matches!(leaf.wait, WaitCondition::StreamFrom(start) if passed.contains(&start)))
     }
 
-    /// Yields the conditions that say which earlier transactions to wait for before copying the
-    /// table. There is one for the table, or one for each leaf partition if it is partitioned. An
-    /// item is `None` if its table or partition was not in the publication at the last `update`.
+    /// Says which open transactions must end before `table` is copied, since both the snapshot and
+    /// the change stream would miss their writes. Yields one item for the table, or one for each
+    /// leaf partition. `None` means that it was not yet in the publication at the last `update`.
     fn wait_conditions(&self, table: &Structure) -> impl Iterator<Item = Option<&WaitCondition>> {
         table.leaves().iter().map(|leaf| {
             let known = self.leaves.get(&leaf.oid)?;
@@ -111,9 +113,9 @@ impl EarlierWriters {
     }
 }
 
-/// Returns whether this PostgreSQL version has a publication cache bug that was fixed in May 2025.
-/// The bug is triggered by decoding a transaction that wrote to a table before the table was
-/// published. The stream then omits all later changes to that table too.
+/// Tells whether this PostgreSQL version has a logical replication bug that was fixed in May 2025.
+/// After decoding a transaction that wrote to a table before the table was published, such a server
+/// omits all later changes to that table too.
 fn caches_stale_publications(version: u32) -> bool {
     matches!(version, ..140_018 | 150_000..150_013 | 160_000..160_009 | 170_000..170_005)
 }

@@ -126,16 +126,16 @@ pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Returns whether a timestamp field is written to a MySQL `TIMESTAMP` column. Its values are then
-/// sent in UTC, and the statement moves them into the session's zone.
+/// Tells whether a timestamp field is written to a MySQL `TIMESTAMP` column. Its values are then
+/// sent in UTC, and the SQL statement converts them to the session's time zone.
 pub(super) fn is_instant(schema: &Schema, kind: TypeCategory) -> bool {
     matches!(kind, TypeCategory::Instant(_))
         && (schema.logical() == Some(Logical::Timestamp)
             || schema.name() == Some("io.debezium.time.ZonedTimestamp"))
 }
 
-/// Returns whether the column would store the value with less precision, which no database reports
-/// as an error.
+/// Tells whether storing `value` in `column` would lose precision, which no database reports as an
+/// error. `cell` is the value as converted for the database.
 pub(super) fn is_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> bool {
     let fraction = |text: &str| {
         text.split_once('.').map_or(0, |(_, rest)| {

@@ -63,8 +63,9 @@ pub(crate) struct CopyState {
     pub(crate) problem: Option<String>,
 }
 
-/// A sink record from a capture with `ottla.exact.copies`, parsed as a row change or as a marker
-/// such as the start of a table's copy.
+/// A parsed change data capture record, for a sink that keeps a table identical to its source
+/// (`ottla.exact.copies`). It is either a row change or a control event, such as the start of a
+/// full copy.
 struct Event<'a> {
     record: &'a SinkRecord,
     operation: &'a str,
@@ -74,16 +75,15 @@ struct Event<'a> {
 impl CopyState {
     pub(crate) const TABLE: &str = "_ottla.copies_v1";
 
-    /// Tells whether this state records neither a target table nor a problem for its topic. That is
-    /// the case after the source table was dropped.
+    /// Tells whether the captured table was dropped in the source database.
     pub(crate) fn is_dropped(&self) -> bool {
         self.table.is_none() && self.problem.is_none()
     }
 }
 
 impl ExactWriter {
-    /// Connects to the target database, to write exact copies of the tables that the capture
-    /// `capture_id` streams.
+    /// Creates a writer that keeps the target database's tables identical to the source tables of
+    /// the change data capture `capture_id`. Connects at once.
     pub(super) fn start(database: Database, capture_id: &str, context: &Context) -> Result<Self> {
         let driver = connect(&database, context)?;
         Ok(Self {
@@ -95,8 +95,9 @@ impl ExactWriter {
         })
     }
 
-    /// Runs `change` in one database transaction, which also saves the `CopyState` of the table
-    /// copied from `topic`.
+    /// Runs `change` in one database transaction, so that the target table of `topic` and its
+    /// stored replication state change atomically. The state is locked and loaded before `change`,
+    /// and saved afterwards.
     fn transact(
         &self,
         topic: &str,
@@ -132,9 +133,9 @@ impl ExactWriter {
         Ok(())
     }
 
-    /// Applies one topic's events in a transaction. They are consecutive row changes, one
-    /// `TRUNCATE`, or one marker such as the start of a table's copy. An error that is not
-    /// transient stops the writing of only this table.
+    /// Applies one topic's change events to its target table in a single transaction. `events` is a
+    /// run of row changes, one `TRUNCATE`, or one control event such as "copy begins". Transient
+    /// errors are returned. Any other error is recorded, and stops writes to this table only.
     fn write(&self, events: &[Event<'_>], driver: &mut dyn Driver) -> database::Result<()> {
         let Some(first) = events.first() else { return Ok(()) };
         let topic = &first.record.original_partition.topic;
@@ -163,8 +164,9 @@ impl ExactWriter {
         })
     }
 
-    /// Returns the events that have not been applied to the table yet, and advances the state's
-    /// offset past them.
+    /// Returns the change events that the target table has not applied yet, and advances `state`
+    /// past them. Also notes a problem in `state` if events were deleted from the topic before
+    /// being read.
     fn take_unapplied<'e, 'a>(&self, events: &'e [Event<'a>], state: &mut CopyState) -> &'e [Event<'a>] {
         let Some(last) = events.last() else { return events };
         let topic_id = self.context.topic(&last.record.original_partition).id;
@@ -237,8 +239,9 @@ impl SinkTask for ExactWriter {
 }
 
 impl CopyState {
-    /// Applies events to the target database and to this state. They are either consecutive row
-    /// changes, or a single marker such as the start or end of a table's copy.
+    /// Applies captured events to the sink's copy of a table, and updates this record of its
+    /// progress. `events` is either a run of row changes or one control event, such as the start or
+    /// end of a snapshot.
     fn apply(&mut self, topic: &str, events: &[Event<'_>], driver: &mut dyn Driver) -> database::Result<()> {
         let Some(Event { details, .. }) = events.first() else { return Ok(()) };
         let gathered = statements::staging_table(topic);

@@ -166,8 +166,9 @@ impl Settings {
             .collect()
     }
 
-    /// Returns the columns that an operation uses for a record: those of the primary key in its
-    /// order, then the others. The value's fields at the indexes in `unchanged` are left out.
+    /// Returns the table columns to which `operation` writes a record, with the primary key's
+    /// columns first. `unchanged` lists, by index, the fields of the record's value that must not
+    /// be written.
     pub(super) fn columns(
         &self,
         record: &SinkRecord,
@@ -247,9 +248,10 @@ impl Settings {
         Ok(columns.into_iter().map(|column| Column { is_key: true, ..column }).collect())
     }
 
-    /// Returns the primary key columns for the fields of `schema` that `pk.fields` names, or for
-    /// all fields if that setting is empty. `part` names the record's key or value in the error for
-    /// a missing field.
+    /// Returns the primary key columns: the fields of `schema` that `pk.fields` names, or all
+    /// fields if it is empty. `schema` describes the record's key or value, and `part` says which,
+    /// for the error about a missing field. `source` maps a field's index to its place in the
+    /// record.
     fn configured_key_columns(
         &self,
         schema: &Schema,
@@ -304,8 +306,8 @@ fn value_schema(record: &SinkRecord) -> Result<&Schema> {
     }
 }
 
-/// Creates a table column for each field of the struct `schema`. `source` turns a field's index
-/// into the place in a record from which the column gets its value.
+/// Creates a database column for each field of the struct `schema`. Given a field's index, `source`
+/// says where the column's data is found, such as that field of the record's key or of its value.
 fn field_columns(schema: &Schema, source: fn(usize) -> Source) -> impl Iterator<Item = Column> {
     schema
         .fields()
@@ -323,9 +325,9 @@ fn record_error(key: &str, message: impl std::fmt::Display) -> Error {
     Error::record(message).with_key(key)
 }
 
-/// Builds the error for a record's schema that conflicts with the setting `key`. It is normally a
-/// configuration error, since skipping bad records would lose all records of that schema. If the
-/// schema was inferred from a single record, only that record fails.
+/// Builds the error for a record whose schema conflicts with the setting `key`. For a declared
+/// schema it is a configuration error, since skipping would lose every record of that schema. For a
+/// schema inferred from one record, it is an error of that record only.
 fn schema_conflict_error(schema: &Schema, key: &str, message: impl std::fmt::Display) -> Error {
     if schema.name() == Some(INFERRED) { record_error(key, message) } else { Error::setting(key, message) }
 }
@@ -345,8 +347,8 @@ impl Column {
         }
     }
 
-    /// Returns whether the two columns come from different fields that are both in the record's
-    /// key, or both in its value.
+    /// Tells whether the two columns come from different fields of the same struct, the record's
+    /// key or its value. Such fields must not be written to the same database column.
     pub(super) fn is_sibling_of(&self, other: &Self) -> bool {
         match (self.source, other.source) {
             (Source::KeyField(own), Source::KeyField(other))
@@ -365,6 +367,8 @@ impl Column {
         }
     }
 
+    /// Creates a non-key column of the JDBC sink's table. `source` says which part of a record
+    /// supplies its value.
     fn new(name: &str, schema: Schema, source: Source) -> Self {
         Self {
             name: name.to_owned(),
@@ -395,8 +399,9 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Describes how records like `record` are written to `table`. `columns` are those to write,
-    /// and `existing` those that the table has. The key columns are placed last.
+    /// Creates the JDBC sink's plan for writing records of the same shape as `record` to `table`.
+    /// `columns` lists the columns to write, and is reordered to put the key last. `existing` lists
+    /// the columns that the table already has.
     pub(super) fn new(
         dialect: Dialect,
         table: TableId,
@@ -509,9 +514,9 @@ impl Layout {
         self.statements.borrow_mut().entry(rows).or_insert_with(sql).clone()
     }
 
-    /// Returns an extra assignment for a MySQL upsert, or an empty string for other databases.
-    /// MySQL updates a row that matches on any unique index, even if its primary key differs. In
-    /// that case the assignment sets a key column to null, which fails the statement.
+    /// Returns an SQL assignment that stops a MySQL upsert from overwriting a row with a different
+    /// primary key. MySQL would do so on a match in any unique index. The assignment then sets a
+    /// key column to null, which fails the statement. The result is empty for other databases.
     fn same_key_check(&self, keys: &[String]) -> String {
         let required = self.columns.iter().find(|column| column.is_key && !column.target.is_nullable);
         let Some(required) = required.filter(|_| self.dialect == Dialect::MySql) else {
@@ -521,7 +526,8 @@ impl Layout {
         format!(", {0} = IF({is_same}, {0}, NULL)", self.dialect.quote(&required.name))
     }
 
-    /// Builds the SQL statement for this layout's operation, with placeholders for `rows` rows.
+    /// Builds the statement, such as `INSERT`, `UPDATE` or `DELETE`, with which the JDBC sink
+    /// writes a batch of `rows` rows. Column values are left as placeholders.
     fn sql(&self, rows: usize) -> String {
         let (dialect, table) = (self.dialect, self.dialect.table(&self.table));
         let names: Vec<String> = self.columns.iter().map(|column| dialect.quote(&column.name)).collect();

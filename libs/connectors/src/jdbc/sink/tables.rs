@@ -42,6 +42,8 @@ pub(super) struct Tables {
 }
 
 impl Tables {
+    /// Creates the JDBC sink's manager of destination tables, which finds each record's table and
+    /// may create or alter it.
     pub(super) fn new(database: Database, settings: Settings, context: Context) -> Self {
         Self { database, settings, layouts: HashMap::new(), spellings: HashMap::new(), context }
     }
@@ -56,8 +58,8 @@ impl Tables {
         self.layouts.clear();
     }
 
-    /// Tells whether any table's columns in the database now differ from those recorded in its
-    /// cached layout, among `layouts`. If so, clears all cached layouts.
+    /// Clears the cache of table layouts if the columns of any table in `layouts` have since been
+    /// altered in the database. Returns true if it did.
     pub(super) fn has_changed<'a>(
         &mut self,
         driver: &mut dyn Driver,
@@ -107,8 +109,9 @@ impl Tables {
         Ok(has_changed)
     }
 
-    /// Returns the table, columns and statement with which a record is written, creating or
-    /// extending the table if that is allowed. Returns `None` if the record can change nothing.
+    /// Works out the table, columns and SQL statement for writing a record. Creates or extends the
+    /// table if that is allowed. Returns `None` if the write would have no effect, as for an update
+    /// with only key columns.
     pub(super) fn layout(
         &mut self,
         driver: &mut dyn Driver,
@@ -205,8 +208,8 @@ impl Tables {
         Ok(Some(layout))
     }
 
-    /// Warns if fields whose names differ only in case are written to the same column. Remembers
-    /// `field` as the last name seen for `column`.
+    /// Warns if record fields such as `id` and `ID` end up in the same database column. Detects
+    /// that by comparing `field` with the name passed for `column` the previous time.
     fn note_spelling(&mut self, column: String, field: &str) {
         if self.spellings.len() == 100 * LAYOUTS_MAX {
             self.spellings.clear();
@@ -329,10 +332,10 @@ impl Tables {
         ))
     }
 
-    /// Builds the SQL definition of a new column. It can be `NOT NULL` only if `may_require` is
-    /// set, and gets its schema's default only if `takes_default` is set. Copies of captured tables
-    /// go without defaults, since a default would keep filling a column after the source has
-    /// dropped it.
+    /// Builds the SQL definition of a new column. `may_require` allows `NOT NULL`, and
+    /// `takes_default` allows a `DEFAULT` from the column's schema. Tables fed by change data
+    /// capture get no defaults, since a default would keep filling a column after the source table
+    /// has dropped it.
     fn column_definition(&self, column: &Column, takes_default: bool, may_require: bool) -> Result<String> {
         let dialect = self.database.dialect;
         // The field does not tell `jsonb` from `json`, whose text only `JSON` keeps. A masked value
@@ -374,7 +377,9 @@ impl Tables {
     }
 }
 
-/// Returns whether another of a record's fields would be written to the same column as `column`.
+/// Tells whether two record fields would be written to the same database column, as names that
+/// differ only in case may be. The field `column` is compared with the others in `all`. `existing`
+/// lists the table's current columns.
 fn shares_column(column: &Column, all: &[Column], existing: &[TableColumn]) -> bool {
     all.iter().any(|other| {
         other.name.eq_ignore_ascii_case(&column.name)
@@ -383,10 +388,10 @@ fn shares_column(column: &Column, all: &[Column], existing: &[TableColumn]) -> b
     })
 }
 
-/// Makes sure that writing to `table` cannot run a function or operator that another PostgreSQL
-/// user has overloaded. Fails if one of the table's triggers could call such an overload. For each
-/// column whose type comes from an extension, records that extension's schema, so that statements
-/// can qualify its operators.
+/// Guards writes to `table` against running code that another PostgreSQL user has planted as a
+/// function or operator overload. Fails if a trigger could call such an overload. Also annotates
+/// the `columns` that have extension types with the extension's schema, so that statements can name
+/// operators unambiguously.
 fn rule_out_overloads(
     driver: &mut dyn Driver,
     table: &TableId,
@@ -412,9 +417,9 @@ fn has_default(column: &Column) -> bool {
     column.schema.default_value().is_some()
 }
 
-/// Tells whether a field's default may be wrong for the rows that existed before its column was
-/// added. This is so if the source column's default is a function such as `now()`. Debezium reports
-/// such a default as zero, and Ottla's capture marks the field with `NO_BACKFILL`.
+/// Tells whether filling a new column's existing rows with the field's default could be wrong,
+/// because the source's real default may be a function such as `now()`. Debezium reports such a
+/// default as zero, and Ottla's change data capture marks the field `NO_BACKFILL`.
 fn has_doubtful_default(schema: &Schema) -> bool {
     let is_zero = |value: &Value| match value.as_str() {
         Some(text) => {

@@ -55,9 +55,9 @@ pub(super) fn check(
     ))
 }
 
-/// Returns whether the record's destination gets records from the record's original topic only. It
-/// checks this by applying the `RegexRouter` transforms to each of `topics`. Returns `false` if
-/// `tasks.max` is above 1, since a task may then not know all topics.
+/// Tells whether the record's original topic is the only one of `topics` that `RegexRouter`
+/// transforms send to its destination. Otherwise a `TRUNCATE` would delete other topics' rows too.
+/// Returns `false` if `tasks.max` is above 1, since a task may then not know all topics.
 fn is_routed_alone(record: &SinkRecord, topics: &BTreeSet<Arc<str>>, config: &Config) -> bool {
     let given = |key: &str| config.originals().get(key).map_or("", |value| value.trim());
     let route = |topic: &str| {

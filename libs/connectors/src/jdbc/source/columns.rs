@@ -197,7 +197,8 @@ impl Mapping {
     }
 }
 
-/// Returns a cell's time in microseconds. SQLite stores a time as an integer in milliseconds.
+/// Converts a timestamp cell to microseconds since the Unix epoch. An integer is read as
+/// milliseconds, as stored in SQLite. Text without a UTC offset is read in `zone`.
 pub(super) fn instant(cell: &Cell<'_>, zone: &Zone) -> Option<i64> {
     match cell {
         Cell::Integer(millis) => millis.checked_mul(1000),

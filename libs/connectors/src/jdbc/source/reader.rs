@@ -226,14 +226,16 @@ impl Reader {
         })
     }
 
-    /// Returns the pause before the next query. There is none if a `LIMIT` may have left rows out,
-    /// and a short one while rows wait for a transaction.
+    /// Returns how long to wait before querying the database again, normally `interval`. The wait
+    /// is zero if a `LIMIT` may have left rows unread, and short while an open transaction holds
+    /// rows back.
     pub(super) fn pause(&self, interval: Duration) -> Duration {
         if self.has_advanced { Duration::ZERO } else { self.ceiling.pause().unwrap_or(interval) }
     }
 
-    /// Runs one query from the current position, and sends its records to `polls` in batches. Reads
-    /// nothing while an open transaction may still commit an earlier row.
+    /// Queries the database once for new rows, and sends them to `polls` as batches of records.
+    /// Rows are held back while an open transaction may still commit an earlier row, which would
+    /// otherwise be skipped.
     pub(super) fn read(
         &mut self,
         settings: &Settings,
@@ -302,7 +304,8 @@ impl Reader {
     }
 }
 
-/// The rows of a table or query that follow a reader's position.
+/// The parameters of the SQL query that selects the rows which a JDBC source has not read yet: the
+/// table or subquery, the order, and the last position read.
 struct NewRows<'a> {
     settings: &'a Settings,
     order: &'a OrderBy,
@@ -314,6 +317,8 @@ struct NewRows<'a> {
 }
 
 impl<'a> NewRows<'a> {
+    /// Prepares a query for the rows after `reader`'s position. In a timestamp mode, it reads the
+    /// database's clock, to leave out rows newer than `timestamp.delay.interval.ms`.
     fn new(
         reader: &Reader,
         settings: &'a Settings,
@@ -329,7 +334,8 @@ impl<'a> NewRows<'a> {
         Ok(Self { settings, order, from, after: reader.position, end })
     }
 
-    /// Builds the `WHERE` conditions and their parameters for the rows up to `ceiling`.
+    /// Builds the `WHERE` conditions and parameters that select the rows not yet read. `ceiling` is
+    /// an optional upper bound on the timestamp and incrementing columns.
     fn conditions(&self, ceiling: Option<Position>) -> (String, Vec<Cell<'static>>) {
         let Database { dialect, zone, .. } = &self.settings.database;
         let order = self.order;
@@ -374,8 +380,10 @@ impl<'a> NewRows<'a> {
         (conditions.join(" AND "), parameters)
     }
 
-    /// Builds the `SELECT` and its parameters for the rows up to `ceiling`. The timestamp and
-    /// incrementing expressions are selected after the row's own columns.
+    /// Builds the `SELECT` that polls for new rows up to the position `ceiling`, with its
+    /// parameters. The timestamp and incrementing values, which give a row's position, are selected
+    /// as extra last columns. It may first query `driver`, so that a `LIMIT` cannot split the rows
+    /// of one timestamp.
     fn statement(
         &self,
         ceiling: Option<Position>,
@@ -472,12 +480,14 @@ impl OrderBy {
         })
     }
 
-    /// Returns the expressions in the order in which they sort.
+    /// Returns the `ORDER BY` expressions of a JDBC source's query: the timestamp, then the
+    /// incrementing column, whichever are in use.
     fn columns(&self) -> Vec<&str> {
         [&self.timestamp, &self.incrementing].into_iter().flatten().map(String::as_str).collect()
     }
 
-    /// Reads a row's position from its timestamp and incrementing cells.
+    /// Reads the values of a row's timestamp and incrementing columns, which tell the JDBC source
+    /// where to resume polling.
     fn position(&self, cells: &[Cell<'_>], settings: &Settings) -> Result<Position> {
         let timestamp = self.timestamp.as_ref().map(|_| {
             let instant = cells.first().and_then(|cell| columns::instant(cell, &settings.database.zone));
@@ -495,9 +505,9 @@ impl OrderBy {
     }
 }
 
-/// Resolves the column names of the setting `key` to the table's spelling; an empty name stands for
-/// the auto-increment column. Fails if one is missing, or with `refuses_nullable` if all are
-/// nullable.
+/// Looks up the columns `names`, taken from the setting `key`, and returns them as the table spells
+/// them. An empty name means the auto-increment column. Fails if a column is missing. With
+/// `refuses_nullable`, also fails if all are nullable, since rows with nulls would never be read.
 fn resolve_columns(
     key: &str,
     names: &[String],
@@ -546,7 +556,8 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    /// Adds a result row as a record, first handing over the batch if it is full.
+    /// Converts a query's result row to a source record and adds it to the batch. A full batch is
+    /// sent off first.
     fn add_row(&mut self, columns: &[ResultColumn], cells: &[Cell<'_>]) -> Result<()> {
         let extra =
             usize::from(self.order.timestamp.is_some()) + usize::from(self.order.incrementing.is_some());
@@ -637,8 +648,8 @@ impl Scan<'_> {
         Ok(SchemaAndValue::new(schema.clone(), Value::Struct(values.collect::<Result<_>>()?)))
     }
 
-    /// Warns that the time values of `column` are truncated to milliseconds, and adds one to the
-    /// `rounded_values` counter.
+    /// Warns that the time values of `column` are truncated to milliseconds, and counts this in the
+    /// `rounded_values` metric.
     fn warn_of_cut(&self, column: &str, kind: SqlType) {
         let advice = match kind {
             SqlType::Timestamp => "timestamp.granularity=micros_long keeps all digits",

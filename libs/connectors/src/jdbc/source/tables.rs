@@ -86,9 +86,9 @@ impl TableFilter {
         Ok(tables.into_values().collect())
     }
 
-    /// Returns whether the filters select a table, which may match by any of its `names`. `is_near`
-    /// is false for a table in a MySQL database that neither the URL nor a setting names. Such a
-    /// table is selected only if an include list matches it.
+    /// Tells whether the include and exclude lists select a table, under any of its `names`.
+    /// Without an include list, only tables with `is_near` qualify. That flag is false for tables
+    /// in a MySQL database that neither the URL nor a setting names.
     fn accepts(&self, names: &[String], is_near: bool) -> bool {
         let is_in = |list: &[String], patterns: &Patterns| {
             names.iter().any(|name| list.contains(name) || patterns.matches(name))

@@ -44,9 +44,10 @@ impl LatestRows {
         }
     }
 
-    /// Writes the newly deleted row keys to a file. Returns the snapshot property that lists all
-    /// such files, or `None` if there are no old files and no new keys. Files that were last
-    /// written before `expired_ms` are dropped from the list.
+    /// Saves the recently deleted row keys to a file, so that older records cannot bring them back
+    /// after an index rebuild. Returns the name and value of the Iceberg snapshot property that
+    /// lists these files, omitting any last written before `expired_ms`. Returns `None` if there
+    /// are neither earlier files nor new keys.
     pub(crate) async fn write_deleted_keys(
         &mut self,
         table: &Table,
@@ -83,8 +84,9 @@ impl LatestRows {
         Ok(Some((PROPERTY.to_owned(), serde_json::to_string(&files)?)))
     }
 
-    /// Loads the table's recently deleted keys into the key index. Call it before loading the keys
-    /// of the live rows.
+    /// Loads the lake table's recently deleted keys into the key index, so that an older record
+    /// from another partition cannot bring them back. Call it before loading the keys of the live
+    /// rows.
     pub(super) async fn read_deleted_keys(&mut self, table: &Table) -> Result {
         for file in KeyFile::list(table.own_properties()) {
             let bytes = file.read(table).await?;
@@ -108,7 +110,8 @@ impl KeyFile {
         properties.get(PROPERTY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
     }
 
-    /// Returns the location of this file of deleted keys, in the table's `metadata` folder.
+    /// Returns this file's location in the table's `metadata` folder. The file lists recently
+    /// deleted record keys, so that an older record cannot bring their rows back.
     fn url(&self, table: &Table) -> String {
         format!("{}/metadata/{}.keys", table.metadata().location(), self.name)
     }
@@ -126,8 +129,9 @@ impl KeyFile {
     }
 }
 
-/// Decodes the first item of a saved list of deleted keys. Returns the key's id, an index entry
-/// with the deletion's partition and timestamp, and the remaining bytes.
+/// Decodes one item from the front of a serialised list of deleted row keys. Returns the key's id,
+/// an `Entry` with the partition and timestamp of its deletion, and the unread bytes. Returns
+/// `None` if no whole item is left.
 fn split_deletion(bytes: &[u8]) -> Option<(&[u8], Entry, &[u8])> {
     let (partition, rest) = bytes.split_first_chunk::<4>()?;
     let (timestamp, rest) = rest.split_first_chunk::<8>()?;

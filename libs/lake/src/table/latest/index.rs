@@ -32,8 +32,9 @@ pub(super) struct Index {
     directory: PathBuf,
 }
 
-/// The on-disk part of the key index: a `fjall` database in a locked directory. The fields have to
-/// be dropped in this order.
+/// The on-disk part of the index from a lake table's keys to their latest rows: a `fjall` database
+/// in a locked directory. The fields must drop in their declared order, so that the database closes
+/// before the lock is released.
 struct Store {
     keyspace: Keyspace,
     database: Database,
@@ -47,8 +48,9 @@ struct Directory {
     _lock: File,
 }
 
-/// The snapshot id and data file numbers that are saved with a key index, so that the next writer
-/// can reuse it.
+/// The metadata saved with a lake table's key-to-row index, so that the next writer can reuse the
+/// index. It holds the Iceberg snapshot that the index reflects, and the numbers by which the index
+/// refers to data files.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     pub snapshot_id: i64,
@@ -57,8 +59,9 @@ pub(super) struct Checkpoint {
     pub last_number: u32,
 }
 
-/// A key's entry in the index: the location of its latest row, and the Kafka partition and
-/// timestamp of its latest record. The row may since have been deleted.
+/// The entry for one record key in the index of a lake table that keeps each key's latest row. It
+/// holds the row's location, and the latest record's partition and timestamp. The row may since
+/// have been deleted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
     pub place: RowLocation,
@@ -86,9 +89,9 @@ impl Index {
         Self { recent: HashMap::new(), store: None, directory: state_dir.join(format!("{PREFIX}{table}")) }
     }
 
-    /// Reopens the index from keys to rows that an earlier writer saved on disk, and returns the
-    /// checkpoint saved with it. The index must have been saved at the Iceberg snapshot
-    /// `snapshot_id`; otherwise it is deleted and `None` is returned.
+    /// Reopens the key-to-row index that an earlier writer saved on disk, and returns its
+    /// checkpoint. An index that was not saved at the Iceberg snapshot `snapshot_id` is stale: it
+    /// is deleted, and `None` is returned.
     pub(super) fn restore(&mut self, snapshot_id: Option<i64>) -> Option<Checkpoint> {
         let path = self.directory.join(CHECKPOINT);
         let directory = path.exists().then(|| Directory::lock(&self.directory))?.ok()??;
@@ -101,8 +104,9 @@ impl Index {
         Some(checkpoint)
     }
 
-    /// Saves the key index on disk for the next writer. It is not saved if it is small, or has far
-    /// more keys than `rows`, the table's count of live rows.
+    /// Saves the index of the table's keys on disk, so that the next writer need not rebuild it.
+    /// Skips an index that is small, or mostly stale because it has far more keys than the table
+    /// has live `rows`.
     pub(super) fn close(mut self, checkpoint: &Checkpoint, rows: u64) -> fjall::Result<()> {
         let entries =
             self.recent.len() + self.store.as_ref().map_or(0, |store| store.keyspace.approximate_len());
@@ -130,8 +134,8 @@ impl Index {
         }
     }
 
-    /// Looks up many keys, leaving out unknown ones. On disk they are read in sorted order, so that
-    /// neighbours share blocks.
+    /// Looks up the location of the latest row for each record key in `ids`, omitting unknown keys.
+    /// Keys are sorted before disk reads, so that adjacent keys can share a block read.
     pub(super) fn get_all<'a>(&self, mut ids: Vec<&'a [u8]>) -> fjall::Result<HashMap<&'a [u8], Entry>> {
         if self.store.is_some() {
             ids.sort_unstable();
@@ -194,8 +198,8 @@ impl Directory {
         }
     }
 
-    /// Locks and clears the index directory `own`. If another writer holds its lock, appends
-    /// `-next` to the path until it finds a free one.
+    /// Claims the directory `own` for this writer's index by locking it and deleting its contents.
+    /// If another writer holds the lock, tries the path with `-next` appended, and so on.
     fn lock_and_clear(own: &Path) -> io::Result<Self> {
         let state_dir = own.parent().unwrap_or(own);
         DirBuilder::new().recursive(true).mode(0o700).create(state_dir)?;
@@ -239,8 +243,9 @@ fn delete_abandoned(state_dir: &Path) -> io::Result<()> {
 }
 
 impl Entry {
-    /// Encodes this entry of the key index as five 32-bit words, for storage on disk: the row's
-    /// file, position and partition, and both halves of its timestamp.
+    /// Encodes the location of a key's latest row for the on-disk index. The five words are the
+    /// data file, the position in that file, the Kafka partition, and the timestamp's high and low
+    /// halves.
     fn words(self) -> [u32; 5] {
         let Self { place, partition, timestamp } = self;
         [place.file, place.position, partition.cast_unsigned(), (timestamp >> 32) as u32, timestamp as u32]

@@ -7,10 +7,10 @@ use super::LatestRows;
 use crate::error::Result;
 
 impl LatestRows {
-    /// Returns the id of a row to add to or delete from a table without a key. Identical rows share
-    /// a `digest`, so the id also includes a sequence number. An added row gets the next number. A
-    /// deletion gets the highest one in use, or `None` if there is no such row. The count of
-    /// identical rows changes at once, so the caller must go on to record the addition or deletion.
+    /// Counts a row as added to or deleted from a table without a primary key, and returns the
+    /// row's id. The id is `digest`, the row's hash, plus a number that tells identical rows apart.
+    /// A deletion takes the highest number in use, or gives `None` if there is no such row. The
+    /// caller must then record the addition or deletion itself.
     pub(crate) fn id_among_equals(&mut self, digest: Vec<u8>, is_added: bool) -> Result<Option<Vec<u8>>> {
         let count =
             self.equal_rows.get(&digest).copied().map_or_else(|| self.count_equal_rows(&digest), Ok)?;
@@ -22,8 +22,9 @@ impl LatestRows {
         Ok(Some(id))
     }
 
-    /// Counts the identical live rows with this digest that are already written to a keyless table.
-    /// Their ids are numbered consecutively, so an exponential search finds the count.
+    /// Counts the written, undeleted copies of a row in a table without a primary key. `digest` is
+    /// the hash of the row's content. Copies are indexed by that hash and a consecutive number, so
+    /// an exponential search finds the count.
     fn count_equal_rows(&self, digest: &[u8]) -> Result<u64> {
         let exists = |number| -> Result<bool> {
             let place = self.index.get(&duplicate_row_id(digest, number))?.map(|entry| entry.place);

@@ -22,9 +22,9 @@ use crate::table::Table;
 use crate::table::reading::conform_batch;
 
 impl Table {
-    /// Sends each row that is not deleted as a line of JSON, stopping early if the receiver is
-    /// gone. A value that was stored in the overflow column `_rest` is output under its original
-    /// column's name, replacing that column's value.
+    /// Streams the table's live rows to `lines` as JSON, one row per line, until done or the
+    /// receiver is dropped. Values that did not fit their column's type, and were stored in
+    /// `_rest`, appear under their original column again.
     pub(crate) async fn send_rows(&self, lines: &Sender<Result<String>>) -> Result {
         let schema = schema_to_arrow_schema(self.metadata().current_schema())?;
         let own = (0..schema.fields().len()).filter(|index| !schema.field(*index).name().starts_with(KAFKA));
@@ -68,7 +68,8 @@ fn json_line(batch: &RecordBatch, row: usize) -> String {
     format!("{}\n", Json::Object(object))
 }
 
-/// Converts one cell of an Arrow array, giving null for an unsupported type.
+/// Converts the cell at `row` of an Arrow column to a Connect value. An unsupported column type
+/// gives null.
 fn value(column: &dyn Array, row: usize) -> Value {
     match column.data_type() {
         _ if column.is_null(row) => Value::Null,

@@ -25,8 +25,8 @@ pub(super) struct OmittedValues(BTreeMap<String, BTreeMap<u32, RowLocation>>);
 type BatchRow = (usize, usize);
 
 impl OmittedValues {
-    /// Notes that `row` is a partial update that omits `fields`. Their values must be copied from
-    /// the previous row with the same key, which is at `last`.
+    /// Records that `row` is a partial update, whose omitted `fields` must be filled in from the
+    /// previous row with the same key. `last` is where that previous row is stored.
     pub(super) fn add(&mut self, row: u32, fields: &[String], last: RowLocation) {
         for field in fields.iter().filter(|name| !name.starts_with(KAFKA)) {
             let rows = self.0.entry(field.clone()).or_default();
@@ -35,8 +35,8 @@ impl OmittedValues {
         }
     }
 
-    /// Counts the batch's partial updates with an omitted value that no earlier row has supplied.
-    /// This can happen after a column is renamed.
+    /// Counts the batch's partial updates whose omitted values could not be filled in from an
+    /// earlier version of the row. That can happen after a column is renamed.
     pub(super) fn count_missing(&self, batch: &RecordBatch) -> u64 {
         let columns = || batch.schema_ref().fields().iter().map(|field| field.name()).zip(batch.columns());
         let has = |field: &str, row: u32| {
@@ -48,8 +48,9 @@ impl OmittedValues {
         missing.collect::<BTreeSet<_>>().len() as u64
     }
 
-    /// Fills in the unchanged values that change events have omitted from their updates in `batch`.
-    /// Each is taken from the previous row with the same key.
+    /// Completes the rows in `batch` whose change events left out unchanged columns, such as
+    /// PostgreSQL's TOAST values. Each missing value is copied from the previous row with the same
+    /// key.
     pub(super) async fn fill(
         &self,
         batch: RecordBatch,
@@ -84,10 +85,9 @@ impl OmittedValues {
         Ok(RecordBatch::try_new(schema, columns)?)
     }
 
-    /// Reads the table's earlier rows that hold the values which partial updates have omitted.
-    /// `own` is the batch of updates being written, and only its columns are read. Returns a list
-    /// of batches that begins with `own`, and a map from each earlier row's location to its
-    /// position in that list.
+    /// Reads the earlier rows needed to fill in the values that the partial updates in `own` omit.
+    /// Only the columns of `own` are read. Returns `own` followed by the batches read, and a map
+    /// from each row's location in the table to its batch and row index.
     async fn read(
         &self,
         own: RecordBatch,
@@ -120,8 +120,10 @@ impl OmittedValues {
         Ok((batches, cells))
     }
 
-    /// Rebuilds the batch's overflow column `_rest`, adding each omitted field that the key's
-    /// previous row has there.
+    /// Returns the batch's `_rest` column with the fields that partial updates omitted copied from
+    /// each key's previous row. `_rest` holds, as JSON, the values that fit no other column.
+    /// `arrays` has that column for this batch and then for the previous rows, which `cell`
+    /// locates.
     fn rebuild_rest_column(
         &self,
         arrays: &[&dyn Array],

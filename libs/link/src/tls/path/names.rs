@@ -47,8 +47,9 @@ pub fn check(authority: &Certificate, certificate: &Certificate, is_server: bool
     }
 }
 
-/// Parses a name constraints extension into its permitted and its excluded subtrees. Minimum and
-/// maximum distances, which RFC 5280 forbids, are refused.
+/// Parses an X.509 name constraints extension into its permitted and its excluded names, in that
+/// order. Returns `None` if it is malformed, or limits a subtree with `minimum` or `maximum`, which
+/// RFC 5280 forbids.
 fn subtrees(mut constraints: Der<'_>) -> Option<[Vec<GeneralName>; 2]> {
     let mut fields = constraints.take(SEQUENCE)?;
     let mut bases = |tag| {
@@ -60,7 +61,8 @@ fn subtrees(mut constraints: Der<'_>) -> Option<[Vec<GeneralName>; 2]> {
     Some([bases(FIRST)?, bases(SECOND)?]).filter(|_| fields.0.is_empty())
 }
 
-/// Returns the certificate's names that name constraints apply to, or `None` if one is malformed.
+/// Collects the certificate's subject and alternative names, to be checked against a CA's X.509
+/// name constraints. A server's host names are included. Returns `None` if a name is malformed.
 fn names(certificate: &Certificate, is_server: bool) -> Option<Vec<GeneralName>> {
     let alternatives = certificate.alternative_names()?.into_iter().map(GeneralName::parse);
     let (mut names, subject) = (alternatives.collect::<Option<Vec<_>>>()?, &certificate.subject);

@@ -63,9 +63,10 @@ fn read_length_prefixed<'a>(rest: &mut &'a [u8], length_bytes: usize) -> Option<
     rest.split_off(..length)
 }
 
-/// Skips one Java-serialised value. Key stores hold a secret key as a serialised `SealedObject`
-/// with no length prefix, whose fields are only strings and byte arrays. Returns the number of
-/// fields for a class descriptor, 0 for other values, and `None` if malformed.
+/// Skips one Java-serialised value, to get past a key store's secret key, a `SealedObject` with no
+/// length prefix. Only string and byte array fields are supported. Returns `None` if the value is
+/// malformed. For the recursion's use, a class descriptor returns its field count and any other
+/// value returns 0.
 fn skip_serialized(rest: &mut &[u8], depth: usize) -> Option<usize> {
     const NULL: u8 = 0x70;
     const REFERENCE: u8 = 0x71;

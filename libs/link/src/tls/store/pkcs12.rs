@@ -29,7 +29,8 @@ struct Attributes {
     is_trusted: bool,
 }
 
-/// Reads a PKCS #12 file into `store`. `fields` are the contents of its outermost sequence.
+/// Reads a PKCS #12 key store into `store`. `fields` is the content of the file's outermost ASN.1
+/// sequence. `budget` limits the work spent on deriving keys from the password.
 pub fn read(
     store: &mut Store,
     mut fields: Der<'_>,
@@ -72,9 +73,9 @@ pub fn read(
     Ok(())
 }
 
-/// Builds the message for a failed decryption or integrity check. For a wrong password it is
-/// `wrong_password`. For an unsupported algorithm it begins with `what`, followed by the
-/// algorithm's name.
+/// Explains why a PKCS #12 key store could not be decrypted or verified. `wrong_password` is the
+/// message for a bad password. An unsupported algorithm gives `{what} with {algorithm}`, followed
+/// by advice.
 fn failure_message(failure: Failure, what: &str, wrong_password: &str) -> String {
     match failure {
         Failure::Password => wrong_password.to_owned(),
@@ -84,8 +85,8 @@ fn failure_message(failure: Failure, what: &str, wrong_password: &str) -> String
 }
 
 impl Bags {
-    /// Collects the keys and certificates of one `SafeContents`, also adding the certificates to
-    /// `store`; `None` if it is malformed.
+    /// Collects the keys and certificates from one `SafeContents` section of a PKCS #12 file. The
+    /// certificates are also added to `store`. Returns `None` if the section is malformed.
     fn read(&mut self, store: &mut Store, mut safe: Der<'_>) -> Option<()> {
         for (kind, mut bag) in safe.take(SEQUENCE)?.each(Der::identified)? {
             let mut value = bag.take(FIRST)?;
@@ -104,8 +105,8 @@ impl Bags {
         Some(())
     }
 
-    /// Adds the keys and trusted certificates to the store, pairing each key with its certificate
-    /// by key id or alias.
+    /// Adds a PKCS #12 file's private keys and trusted certificates to `store`. Each key is paired
+    /// with its certificate by key id or alias.
     fn into_entries(self, store: &mut Store) {
         let marked = self.certificates.iter().filter(|(attributes, _)| attributes.is_trusted);
         store.trusted.extend(marked.map(|(_, certificate)| certificate.clone()));

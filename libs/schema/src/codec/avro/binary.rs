@@ -14,14 +14,14 @@ pub(super) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    /// Creates an input for a Kafka record's payload, in which top-level `bytes` have no length
-    /// prefix.
+    /// Creates a reader of the Avro data in a Kafka record's key or value. If the whole schema is
+    /// just `bytes`, the payload is taken as it is, without Avro's length prefix.
     pub(super) fn from_payload(avro: &AvroSchema, payload: &'a [u8]) -> Self {
         Self { is_raw: super::is_raw_bytes(avro), ..Self::from_datum(payload) }
     }
 
-    /// Creates an input for standard Avro encoding, in which even top-level `bytes` have a length
-    /// prefix.
+    /// Creates a reader of one value in standard Avro binary encoding. Unlike in Confluent's
+    /// serialiser, a top-level `bytes` value has a length prefix.
     pub(super) fn from_datum(datum: &'a [u8]) -> Self {
         Self { rest: datum, budget: Budget::new(datum.len()), is_raw: false }
     }
@@ -40,6 +40,7 @@ impl<'a> Input<'a> {
         self.take(N)?.try_into().map_err(|_| too_short())
     }
 
+    /// Reads an Avro boolean: one byte, which must be 0 or 1.
     pub(super) fn boolean(&mut self) -> Result<bool, DataError> {
         match self.array()? {
             [byte @ (0 | 1)] => Ok(byte == 1),
@@ -52,18 +53,20 @@ impl<'a> Input<'a> {
         varint::read_signed(&mut self.rest).ok_or_else(too_short)
     }
 
+    /// Reads an Avro `int`: a zigzag varint that must fit 32 bits.
     pub(super) fn int(&mut self) -> Result<i32, DataError> {
         let long = self.long()?;
         long.try_into().map_err(|_| invalid(format_args!("an int is {long}")))
     }
 
-    /// Reads an Avro `bytes` value, which is prefixed by its length. If the input's `is_raw` flag
-    /// is set, there is no prefix and all remaining bytes are taken.
+    /// Reads a length-prefixed Avro `bytes` value. A payload whose whole schema is `bytes` has no
+    /// prefix, so then all remaining input is returned.
     pub(super) fn bytes(&mut self) -> Result<&'a [u8], DataError> {
         let length = if self.is_raw { self.rest.len() as i64 } else { self.long()? };
         self.take(length.try_into().map_err(|_| invalid(format_args!("a length is {length}")))?)
     }
 
+    /// Reads a length-prefixed Avro string. Fails if it is not UTF-8.
     pub(super) fn string(&mut self) -> Result<&'a str, DataError> {
         str::from_utf8(self.bytes()?).map_err(|_| invalid("a string is not UTF-8"))
     }
@@ -79,8 +82,8 @@ impl<'a> Input<'a> {
         self.index(members.len(), "members of a union")
     }
 
-    /// Reads an index and checks that it is below `count`. `of` names the items in the error
-    /// message.
+    /// Reads an Avro enum or union index, and checks that it is below `count`. `of` says what is
+    /// indexed, for the error message.
     fn index(&mut self, count: usize, of: &str) -> Result<usize, DataError> {
         let index = self.long()?;
         let valid = usize::try_from(index).ok().filter(|index| *index < count);

@@ -12,7 +12,8 @@ use crate::codec::fields::{self, has_named_keys, require_element_schema};
 use crate::json::{Json, Object};
 use crate::{DataError, Logical, Schema, Type, Value, decimal};
 
-/// Translates a Connect schema to an Avro schema, or `None` to one that holds any value.
+/// Translates a Connect schema to an Avro schema. Schemaless data (`None`) gets a generic Avro
+/// schema that can hold any value.
 pub(in crate::codec) fn from_connect_schema(
     schema: Option<&Schema>,
     options: Options,
@@ -165,7 +166,8 @@ impl SchemaGenerator {
         })
     }
 
-    /// Builds the key-value record type for a map that is written as an array.
+    /// Builds the Avro record schema, with the fields `key` and `value`, for the entries of a map
+    /// that is encoded as an array. Returns just `name` if that record is already defined.
     fn entry(&mut self, map: &Schema, name: &str) -> Result<Json, DataError> {
         if !self.define(name, map)? {
             return Ok(name.into());

@@ -17,8 +17,9 @@ pub(in crate::codec) fn to_json(avro: &AvroSchema, payload: &[u8]) -> Result<Str
     Ok(printing.out.finish())
 }
 
-/// Encodes JSON as binary Avro and appends it to `out`. With `is_shown` the JSON is as displayed to
-/// users, with readable logical types and untagged unions, and not in Avro's JSON encoding.
+/// Converts JSON to binary Avro, appending it to `out`. The input uses Avro's standard JSON
+/// encoding or, with `is_shown`, the display form, which has readable logical types and untagged
+/// unions.
 pub(in crate::codec) fn from_json(
     avro: &AvroSchema,
     json: &Json,

@@ -28,8 +28,8 @@ pub(in crate::codec) fn temporal_type(node: &Node) -> Option<Meaning> {
     })
 }
 
-/// Converts a scalar as displayed to users, such as an ISO 8601 date, to Avro's JSON encoding
-/// without losing a digit. The error names the expected form.
+/// Converts a scalar from its human-readable form to Avro's JSON encoding, such as an ISO 8601 date
+/// to a count of days. The conversion loses no digits. The error names the expected form.
 pub(super) fn to_avro(node: &Node, json: &Json) -> Result<Json, String> {
     let text = json.as_str();
     if let Some((meaning, text)) = temporal_type(node).zip(text) {
@@ -78,8 +78,8 @@ pub(super) fn to_avro(node: &Node, json: &Json) -> Result<Json, String> {
     Ok(bytes_text(&bytes).into())
 }
 
-/// Returns the precision and scale of an Avro decimal, or `None` for another type. Older converters
-/// mark a decimal only by Connect's type name; its precision is then taken as 1,000.
+/// Returns the precision and scale of an Avro decimal, or `None` for another type. Older Connect
+/// converters write decimals without a precision, so a generous 1,000 is assumed for them.
 pub(in crate::codec) fn precision_and_scale(node: &Node) -> Option<(u64, i64)> {
     if let Some(Logical::Decimal { precision, scale }) = node.logical {
         return Some((precision.into(), scale.into()));

@@ -42,7 +42,8 @@ impl Translator<'_> {
         self.bounds.json_if_recursive(translated, depth, self.options)
     }
 
-    /// Translates a type with its properties and default, without unwrapping a nullable union.
+    /// Translates an Avro type to a Connect schema, including its custom properties and default
+    /// value. The caller is responsible for reducing a union of null and one type to that type.
     fn annotated_type(&mut self, id: NodeId, field_default: Option<&Json>) -> Result<Schema, DataError> {
         let node = &self.avro[id];
         self.bounds.enter(id, node.branch_name())?;

@@ -220,8 +220,8 @@ fn entry_fields(avro: &AvroSchema, element: NodeId) -> Option<(&Field, &Field)> 
     if let [key, value] = fields.as_slice() { (key.name == "key").then_some((key, value)) } else { None }
 }
 
-/// Returns the name of the field that holds this kind of value in the catch-all Avro record for
-/// schemaless values.
+/// Returns which field of Avro's `Anything` record holds `value`, such as `int` or `string`. That
+/// record wraps schemaless values, and has one field for each type.
 fn anything_field(value: &Value) -> &'static str {
     match value {
         Value::Boolean(_) => "boolean",

@@ -35,7 +35,8 @@ impl SchemaGenerator {
         ]))
     }
 
-    /// Translates a schema as if it were not optional. `index` becomes its `connect.index`.
+    /// Translates a Connect schema to a JSON Schema, ignoring whether it is optional. `index` is
+    /// the field's position in its struct, which is stored as `connect.index`.
     fn required_type(&self, schema: &Schema, index: Option<usize>) -> Result<Json, DataError> {
         let (kind, connect_type) = self.types(schema);
         let default = schema.default_value().map(|default| mapping(self.0).encode(Some(schema), default));
@@ -56,7 +57,8 @@ impl SchemaGenerator {
         Ok(object_without_nulls(basics.into_iter().chain(own).chain(self.content_keywords(schema)?)))
     }
 
-    /// Returns the values of the keywords `type` and `connect.type`.
+    /// Returns the JSON Schema keywords `type` and `connect.type` for a Connect schema, such as
+    /// `integer` and `int32`.
     fn types(&self, schema: &Schema) -> (&'static str, Option<&'static str>) {
         match schema.kind() {
             Type::Int8 => ("integer", Some("int8")),

@@ -41,7 +41,8 @@ impl<'a> Translator<'a> {
         self.bounds.leave(schema)
     }
 
-    /// Translates an `allOf`. Objects are merged, and otherwise the first part with a type counts.
+    /// Translates a JSON Schema `allOf` to a Connect schema. If its parts have properties, they are
+    /// merged into one struct. Otherwise only the first part that states a type is used.
     fn all_of(&mut self, node: &'a Json, parts: &'a [Json]) -> Result<Schema, DataError> {
         let merged = self.object(node)?;
         if !merged.fields().is_empty() {
@@ -125,8 +126,9 @@ impl<'a> Translator<'a> {
         Ok(Schema::structure(fields))
     }
 
-    /// Adds the title, description, version, parameters and default. A default that does not fit is
-    /// ignored, since JSON Schema allows one.
+    /// Copies the title, description, version, parameters and default from the JSON Schema `node`
+    /// to the Connect `schema`. A default of the wrong type is ignored, since JSON Schema does not
+    /// require defaults to be valid.
     fn with_annotations(&self, mut schema: Schema, node: &Json) -> Schema {
         if let Some(title) = node["title"].as_str().filter(|_| schema.name().is_none()) {
             schema = schema.with_name(title);
@@ -164,13 +166,14 @@ fn union(is_optional: bool, mut members: Vec<Schema>) -> Result<Schema, DataErro
     Ok(if is_optional { schema.optional() } else { schema })
 }
 
-/// Tells whether a JSON Schema node's `type` is string, integer, number or boolean. If so, a
-/// `oneOf` or `anyOf` in the same node only restricts its values.
+/// Tells whether a JSON Schema node's `type` is string, integer, number or boolean. In such a node,
+/// `oneOf` or `anyOf` restricts the values rather than forming a union type.
 fn is_scalar(node: &Json) -> bool {
     matches!(node["type"].as_str(), Some("string" | "integer" | "number" | "boolean"))
 }
 
-/// Translates a string type, keeping its enum symbols as parameters.
+/// Converts a JSON Schema string type to a Connect schema. Any `enum` values are kept as parameters
+/// of the Connect schema.
 fn string(node: &Json) -> Schema {
     let Some(constants) = constants(node) else { return Schema::string() };
     let symbols = constants

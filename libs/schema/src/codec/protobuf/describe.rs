@@ -9,8 +9,9 @@ use crate::codec::Options;
 use crate::codec::fields::{require_element_schema, symbols};
 use crate::{DataError, Logical, Schema, Type, java};
 
-/// Translates a Connect schema to the text of a `.proto` file. Also returns the name of the message
-/// to use, if it is not the first.
+/// Translates a Connect schema to the text of a `.proto` file. A struct becomes the file's first
+/// message. For a primitive schema, also returns the name of the wrapper message that holds the
+/// value.
 pub(in crate::codec) fn describe(
     schema: &Schema,
     mut options: Options,
@@ -235,6 +236,7 @@ fn last_part(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)
 }
 
+/// Converts `snake_case` to `UpperCamelCase`.
 fn upper_camel(name: &str) -> String {
     let capitalized =
         |word: &str| word.split_at_checked(1).map(|(first, rest)| first.to_ascii_uppercase() + rest);
@@ -273,8 +275,9 @@ fn wrappers_file() -> String {
     format!("syntax = \"proto3\";\npackage google.protobuf;\n{}", messages.concat())
 }
 
-/// Builds the field option `confluent.field_meta`, for details that Protobuf's types cannot
-/// express.
+/// Returns the `.proto` text of the field option `confluent.field_meta`, or an empty string if none
+/// is needed. The option carries details that Protobuf's types cannot express, such as a decimal's
+/// scale.
 fn field_meta(schema: &Schema, options: Options) -> String {
     let is_time = |name: &&str| {
         name.strip_prefix(DEBEZIUM_TIMES).is_some_and(|suffix| validate_identifier(suffix).is_ok())

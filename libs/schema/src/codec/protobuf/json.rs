@@ -92,8 +92,8 @@ struct MessagePreparer {
 }
 
 impl MessagePreparer {
-    /// Prepares a message for printing, recursively: sets implicit defaults and resolves `Any`
-    /// values.
+    /// Prepares a Protobuf message and its nested messages for printing as JSON. Fills in the
+    /// proto3 default values that the printer would omit, and resolves the types of `Any` values.
     fn message(&mut self, message: &mut DynamicMessage, depth: usize) -> Result<(), DataError> {
         let descriptor = message.descriptor();
         if descriptor.full_name() == "google.protobuf.Any" {

@@ -97,7 +97,7 @@ impl ValueDecoder {
     }
 
     /// Converts one field of a Protobuf message to a Connect value. An unset field becomes null if
-    /// it tracks presence and is nullable.
+    /// it is nullable and Protobuf can tell unset from default, as for an `optional` field.
     fn field(
         &mut self,
         message: &DynamicMessage,

@@ -26,7 +26,8 @@ struct Translator {
 }
 
 impl Translator {
-    /// Translates a message. Oneofs come first, then the other fields in the order of the text.
+    /// Converts a Protobuf message type to a Connect struct schema. Oneofs come first, then the
+    /// other fields in declaration order.
     fn message(&mut self, message: &MessageDescriptor) -> Result<Schema, DataError> {
         self.bounds.enter(message.clone(), message.full_name())?;
         let mut fields = Vec::new();
@@ -132,7 +133,9 @@ impl Translator {
         self.bounds.charge_budget(&schema).map(|()| schema)
     }
 
-    /// Translates the type of a field that holds a message, including logical types and wrappers.
+    /// Returns the Connect schema for a Protobuf field whose type is a message. Known messages such
+    /// as `Timestamp` become logical types. With `wrapper_for_nullables`, wrappers such as
+    /// `Int32Value` become primitives.
     fn message_field_type(
         &mut self,
         field: &FieldDescriptor,
@@ -182,7 +185,8 @@ fn is_oneof_member(field: &FieldDescriptor) -> bool {
     field.containing_oneof().is_some_and(|oneof| !oneof.is_synthetic())
 }
 
-/// Derives a map's name from its entry's: `shop.ItemCountsEntry` becomes `shop.item_counts`.
+/// Derives the name of a Protobuf map from that of its generated entry message:
+/// `shop.ItemCountsEntry` becomes `shop.item_counts`.
 fn map_name(entry: &str) -> String {
     let (scope, simple) = entry.split_at(entry.rfind('.').map_or(0, |dot| dot + 1));
     let mut name = scope.to_owned();

@@ -245,17 +245,19 @@ fn write_scalar(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Option<()> {
     Some(())
 }
 
-/// Returns the number of the Protobuf enum value `name`. For the placeholder of an unknown value,
-/// which begins with `UNKNOWN_SYMBOL`, it parses the number after the last underscore.
+/// Returns the number of the Protobuf enum value called `name`. Also accepts the names that
+/// decoding gives to undeclared values: `UNKNOWN_ENUM_VALUE_Colour_7` gives 7.
 fn symbol_number(symbols: &EnumDescriptor, name: &str) -> Option<i32> {
     let unknown = || name.strip_prefix(UNKNOWN_SYMBOL)?.rsplit('_').next()?.parse().ok();
     symbols.get_value_by_name(name).map(|symbol| symbol.number()).or_else(unknown)
 }
 
+/// Appends the Protobuf tag that precedes a field's value: its number and wire type, as a varint.
 fn write_tag(out: &mut Vec<u8>, field: &FieldDescriptor, wire_type: u8) {
     varint::write(out, u64::from(field.number()) << 3 | u64::from(wire_type));
 }
 
+/// Appends a length-delimited Protobuf field to `out`: its tag, the length and `bytes`.
 fn write_delimited(out: &mut Vec<u8>, field: &FieldDescriptor, bytes: &[u8]) {
     write_tag(out, field, LENGTH_DELIMITED);
     write_bytes(out, bytes);

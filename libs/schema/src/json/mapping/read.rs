@@ -10,20 +10,23 @@ use crate::topic::meaning::JSON_TEXT;
 use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
 
 impl Mapping {
-    /// Decodes a JSON record that has no `schema` and `payload` envelope. Without a schema, an
-    /// object becomes a map in the order of Java's `HashMap`. A number then becomes an `INT64` or a
-    /// `FLOAT64`, or a decimal if it is too large an integer.
+    /// Decodes plain JSON, without Connect's `schema` and `payload` envelope, to a Connect value.
+    /// If `schema` is `None`, types are inferred: objects become maps in Java's `HashMap` order,
+    /// and numbers become `INT64` or `FLOAT64`. An integer too large for `INT64` becomes a decimal.
     pub fn decode(self, schema: Option<&Schema>, bytes: &[u8]) -> Result<Value, DataError> {
         self.read(schema, bytes, false).map(|(value, _)| value)
     }
 
-    /// Decodes a record losslessly, as [`crate::topic`] describes: a null is not replaced by its
-    /// default. Also returns whether it had properties that the schema lacks.
+    /// Decodes a JSON record losslessly, as [`crate::topic`] describes: a null stays null even if
+    /// its field has a default. The returned flag says whether the record had properties that
+    /// `schema` lacks.
     pub(crate) fn decode_exactly(self, schema: &Schema, bytes: &[u8]) -> Result<(Value, bool), DataError> {
         self.read(Some(schema), bytes, true)
     }
 
-    /// Decodes a record, and also returns whether it had fields that the schema lacks.
+    /// Decodes a JSON record, and also returns whether it had fields that `schema` lacks.
+    /// `is_exact` asks for lossless decoding, in which a null is not replaced by its field's
+    /// default.
     fn read(self, schema: Option<&Schema>, bytes: &[u8], is_exact: bool) -> Result<(Value, bool), DataError> {
         let (json, budget) = (Reader::of_record(bytes), Budget::new(bytes.len()));
         let mut reading = ValueDecoder { mapping: self, json, budget, is_exact, has_unread: false };
@@ -204,8 +207,9 @@ impl ValueDecoder<'_> {
     }
 }
 
-/// Scores how well JSON suits a member of a `oneOf`, with 0 for not at all. A struct scores for
-/// each property that it has a field for.
+/// Scores how well `json` matches `schema`, for choosing among the alternatives of a `oneOf`.
+/// Higher is better, and 0 means no match. A struct gains points for each JSON property that it has
+/// a field for.
 fn fit_score(schema: &Schema, json: &Json) -> usize {
     match (schema.kind(), json) {
         (Type::Struct, _) if schema.name() == Some(ONE_OF) => {

@@ -33,14 +33,16 @@ pub(super) fn check_defaults(schema: &AvroSchema, first: usize) -> Result<(), Sc
     Ok(())
 }
 
-/// A checker of a schema's default values, with a limit on its steps.
+/// A check that an Avro schema's default values match their types. Its work is capped, so that no
+/// schema can make it run too long.
 struct DefaultsChecker<'a> {
     schema: &'a AvroSchema,
     steps_left: usize,
 }
 
 impl DefaultsChecker<'_> {
-    /// Whether a default fits a type. Returns `None` if the limit of steps or depth is exceeded.
+    /// Tells whether the JSON `value` is a valid default for the Avro type `id`. Returns `None` if
+    /// the check takes too many steps or nests too deeply.
     fn fits(&mut self, id: NodeId, value: &Json, depth: usize) -> Option<bool> {
         self.steps_left = self.steps_left.checked_sub(1).filter(|_| depth < MAX_DEPTH)?;
         Some(match (&self.schema[id].kind, value) {

@@ -69,7 +69,8 @@ impl<'a> Diff<'a> {
         Ok(found)
     }
 
-    /// Compares two types with `steps` appended to the current path.
+    /// Finds the incompatibilities between a nested reader type and writer type. `steps` lead to
+    /// them from the enclosing type, and give the location in reports.
     fn compare_at(
         &mut self,
         steps: &[PathSegment],
@@ -362,7 +363,8 @@ impl<'a> Diff<'a> {
         format!("/{}", steps.collect::<Vec<_>>().join("/"))
     }
 
-    /// Builds a result with one incompatibility, at the current path followed by `last`.
+    /// Reports one violation of the Avro compatibility rule `rule`. Its location is the schema path
+    /// being compared, extended by `last`. Fails if the comparison has used up its step limit.
     fn incompatibility(
         &mut self,
         rule: &'static str,

@@ -45,8 +45,9 @@ pub(in crate::parsed) fn parse(
     Ok((schema, canonical))
 }
 
-/// Finds the line and column of a name in the text. A type may be used before it is defined, so a
-/// wrong name is detected only after parsing.
+/// Searches an Avro schema's text for a type name, and returns `line L, column C` for an error
+/// message, or an empty string. A search is needed since types may be used before their definition,
+/// so a wrong name is detected only after parsing.
 fn place_of_string(text: &str, simple_name: &str) -> String {
     let ends = [format!("\"{simple_name}\""), format!(".{simple_name}\"")];
     let Some(before) = ends.iter().find_map(|end| Some(&text[..text.find(end)?])) else {
@@ -265,8 +266,9 @@ impl Parser {
         Ok(Name { full, doc: doc(json), aliases: full_aliases.into_iter().collect() })
     }
 
-    /// Checks the characters of a name in a new schema. Java accepts letters and digits of every
-    /// script.
+    /// Checks that an Avro name has only letters, ASCII digits and `_`, and does not begin with a
+    /// digit. As in Java, letters of any script are allowed. Names in already stored schemas are
+    /// not checked.
     fn validate_name<'a>(&self, name: &'a str) -> ParseResult<&'a str> {
         let is_letter = |c: char| c == '_' || (c.is_alphabetic() && c.len_utf16() == 1);
         let is_legal = |c: char| is_letter(c) || c.is_ascii_digit();
@@ -281,6 +283,7 @@ impl Parser {
     }
 }
 
+/// Builds the error for an invalid Avro schema, with no location in the schema.
 fn error(message: impl Into<String>) -> SchemaError {
     SchemaError::new("", message)
 }

@@ -10,8 +10,8 @@ impl AvroSchema {
         self.print(&self.referenced, false)
     }
 
-    /// Prints the schema as self-contained JSON, with the definitions of the types from referenced
-    /// schemas inlined.
+    /// Prints the schema as self-contained JSON, with the types from referenced schemas inlined.
+    /// Returns `None` if it is nested too deeply.
     pub(in crate::parsed) fn print_resolved(&self) -> Option<String> {
         self.print(&[], false)
     }

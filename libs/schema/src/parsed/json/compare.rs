@@ -124,9 +124,9 @@ impl<'a> Diff<'a> {
         }
     }
 
-    /// Checks compatibility where only one side is an `allOf`, `anyOf` or `oneOf`. Returns true if
-    /// one of the reader's alternatives accepts the writer's schema, or the reader accepts one part
-    /// of the writer's `allOf`.
+    /// Tells whether a single subschema makes two JSON Schemas compatible. Either an alternative of
+    /// the reader's `anyOf` or `oneOf` accepts the writer, or the reader accepts a member of the
+    /// writer's `allOf`. Returns false unless exactly one side is such a combination.
     fn fits_a_part(&mut self, reader: Id, writer: Id) -> CompareResult<bool> {
         let pairs: Vec<_> = match (&self.reader[reader].shape, &self.writer[writer].shape) {
             (Shape::Combined(..), Shape::Combined(..)) => Vec::new(),
@@ -186,7 +186,8 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
-    /// Exchanges the reader's and the writer's schema, as a comparison inside a `not` requires.
+    /// Swaps the reader's and the writer's schema. JSON Schema's `not` keyword needs this, since it
+    /// reverses the direction of compatibility.
     fn swap(&mut self) {
         (self.reader, self.writer, self.is_swapped) = (self.writer, self.reader, !self.is_swapped);
     }
@@ -257,7 +258,9 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
-    /// Records a finding about a keyword, with its value in both schemas.
+    /// Adds to `found` a change to a JSON Schema keyword, such as `maximum`, under the
+    /// compatibility rule `rule`. The entry shows the keyword's value in the reader's and the
+    /// writer's schema.
     fn add_keyword_finding(
         &self,
         found: &mut Findings,
@@ -291,7 +294,8 @@ impl<'a> Diff<'a> {
         }
     }
 
-    /// Compares two `allOf`, `anyOf` or `oneOf` schemas by pairing their subschemas.
+    /// Adds to `found` the incompatibilities between a reader's and a writer's `allOf`, `anyOf` or
+    /// `oneOf`. Each tuple holds the keyword and its subschemas, with the reader's first.
     fn compare_combined(
         &mut self,
         (how, read): (&str, &[Id]),

@@ -66,8 +66,9 @@ pub(super) struct Location {
 pub(super) struct UnresolvedReference;
 
 impl Documents {
-    /// Collects a JSON Schema and the named schemas that it references, and indexes the targets of
-    /// their `$ref`s. The draft defaults to 7 for `root`, and to that of `root` for the others.
+    /// Collects the JSON Schema `root` and the named schemas that it references, and indexes the
+    /// targets of their `$ref`s. If `root` names no specification version, it is read as draft 7.
+    /// The other schemas default to the root's version.
     pub(super) fn new<'a>(
         root: Arc<Json>,
         references: impl Iterator<Item = (&'a str, &'a Arc<Json>)>,
@@ -89,8 +90,8 @@ impl Documents {
         &self.all[0].tree
     }
 
-    /// Returns the target of the `$ref` in `node`, or `None` if it has none or refers to a draft's
-    /// meta-schema.
+    /// Returns the schema that the `$ref` in `node` points to. Returns `None` if there is no
+    /// `$ref`, or if it names one of JSON Schema's own meta-schemas.
     pub(super) fn target(&self, node: &Json) -> Option<Result<(&Location, &Json), UnresolvedReference>> {
         match self.targets.get(&address(node))? {
             Target::Place(place) => Some(Ok((place, place.walk(&self.all).last()?.1))),
@@ -165,8 +166,8 @@ pub(super) enum ContentKind {
 }
 
 impl ContentKind {
-    /// Tells what the member `key` of a JSON object of this kind holds: a schema, a map of named
-    /// schemas, or plain data.
+    /// Classifies the value under `key` in this part of a JSON Schema document. It is a subschema,
+    /// a map of named subschemas as under `properties`, or plain data.
     pub(super) fn below(self, key: &str) -> Self {
         match self {
             Self::Schema if BY_NAME.contains(&key) => Self::ByName,
@@ -214,8 +215,9 @@ impl<'a> Index<'a> {
         Ok(index)
     }
 
-    /// Walks a JSON value recursively, and records the `$id`, anchors and `$ref` of each schema in
-    /// it.
+    /// Indexes the `$id`, anchors and `$ref` of every schema within `json`. `holds` tells whether
+    /// `json` is itself a schema. `place` is its position in the document, and `base` resolves
+    /// relative URIs.
     fn visit(
         &mut self,
         json: &'a Json,
@@ -268,7 +270,8 @@ impl<'a> Index<'a> {
         Ok(base)
     }
 
-    /// Resolves all `$ref`s, keyed by the memory address of the object that has each.
+    /// Resolves every `$ref` in the JSON Schema. The map's key is the memory address of the JSON
+    /// object that contains the `$ref`.
     fn targets(self) -> HashMap<usize, Target> {
         let target = |(node, reference, base): &(&Json, &str, Rc<Base>)| {
             let is_meta = Draft::from_url(reference.split('#').next().unwrap_or_default()).is_some();

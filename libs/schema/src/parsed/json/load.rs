@@ -112,7 +112,8 @@ pub(super) struct AdditionalSchemas {
 }
 
 impl<'a> Node<'a> {
-    /// Returns the value of a keyword, if the schema's draft knows it.
+    /// Returns the value of `keyword` in this JSON Schema. Returns `None` if it is absent, or newer
+    /// than the JSON Schema draft in use.
     pub(super) fn get(&self, keyword: &str) -> Option<&'a Json> {
         self.json.get(keyword).filter(|_| self.draft >= Draft::V2019 || !NEWER.contains(&keyword))
     }
@@ -129,7 +130,8 @@ impl<'a> Node<'a> {
     }
 }
 
-/// Checks a schema and returns its subschemas, indexed by id.
+/// Validates a JSON Schema and flattens it into a list of subschemas, each identified by its index.
+/// `documents` holds the root schema and the schemas that it references.
 pub(super) fn load(documents: &Documents) -> Result<Vec<Node<'_>>, SchemaError> {
     static TRUE: Json = Json::Bool(true);
     let root = &documents.all[0];
@@ -156,8 +158,8 @@ pub(super) fn load(documents: &Documents) -> Result<Vec<Node<'_>>, SchemaError> 
     Ok(loader.nodes)
 }
 
-/// The state of one subschema in the search for cycles and excessive nesting through `$ref`,
-/// `allOf` and the like.
+/// The progress of counting the schemas that one subschema includes through `$ref`, `allOf` and the
+/// like: not started, under way or done. The count detects cycles and excessive nesting.
 #[derive(Clone, Copy)]
 enum CountState {
     Unknown,
@@ -225,8 +227,8 @@ fn invalid_keyword<T>(keyword: &str, expected: &str) -> LoadResult<T> {
 }
 
 impl<'a> Loader<'a> {
-    /// Adds a copy of the JSON Schema node `of` with its shape replaced by `shape`, and returns the
-    /// new node's id.
+    /// Adds a copy of the JSON Schema node `of` that imposes the constraint `shape` instead of its
+    /// own. Returns the new node's id.
     fn push(&mut self, of: &Node<'a>, shape: Shape<'a>) -> Id {
         self.nodes.push(Node { shape, ..*of });
         self.nodes.len() - 1
@@ -243,7 +245,8 @@ impl<'a> Loader<'a> {
         self.fill(id, json, of.draft).map(|()| id)
     }
 
-    /// Loads a schema into the node reserved as `id`.
+    /// Parses `json` by the rules of the JSON Schema version `draft`, and stores the result in the
+    /// already allocated node `id`.
     fn fill(&mut self, id: Id, json: &'a Json, draft: Draft) -> LoadResult<()> {
         let node = Node { json, draft, shape: Shape::Any };
         let mut parts = match json {
@@ -332,8 +335,8 @@ impl<'a> Loader<'a> {
         Ok(Some(Shape::Reference(id)))
     }
 
-    /// Builds the node's representation for one value of JSON Schema's `type` keyword, loading the
-    /// subschemas of an array or object. Fails if `name` is not a valid type.
+    /// Loads a JSON Schema node as the type `name`, such as `string` or `object`, including the
+    /// schemas of any items or properties. Fails if `name` is not a JSON Schema type.
     fn shape_for_type(&mut self, node: &Node<'a>, name: &str) -> LoadResult<Shape<'a>> {
         Ok(match name {
             "null" => Shape::Null,
@@ -458,7 +461,8 @@ fn names<'a>(list: &'a Json, keyword: &str) -> LoadResult<HashSet<&'a str>> {
     names.map_or_else(|| invalid_keyword(keyword, "an array of the names of properties"), Ok)
 }
 
-/// Checks the keywords whose values are not schemas.
+/// Checks that JSON Schema keywords such as `title`, `enum` and `minimum` have values of the right
+/// type. Keywords that hold subschemas are not checked here.
 fn check_values(node: &Node<'_>) -> LoadResult<()> {
     for (keyword, value) in node.json.as_object().into_iter().flatten() {
         let number = value.as_f64();

@@ -78,19 +78,18 @@ impl Patterns {
         Self { of_strings: Arc::new(compiled(of_strings)), of_names: compiled(of_names) }
     }
 
-    /// Builds `allOf` subschemas that replace a `pattern` which the validator library `boon` cannot
-    /// compile. Returns `None` for other patterns. The last subschema is a custom `format` check
-    /// that runs the match. Such a check takes no parameters, so the subschemas before it spell out
-    /// the pattern's index in binary, one `format` per bit.
+    /// Rewrites a `pattern` that the validator library `boon` cannot compile as custom `format`
+    /// checks for an `allOf`; `None` for other patterns. A format takes no arguments, so the
+    /// leading checks pass the pattern's index, one bit each. The last check runs that pattern.
     pub(super) fn as_formats(&self, pattern: &str) -> Option<Vec<Value>> {
         let bits = format!("{:b}", self.of_strings.get_index_of(pattern)?);
         let formats = bits.chars().map(|bit| BIT_FORMATS[usize::from(bit == '1')]).chain([MATCH_FORMAT]);
         Some(formats.map(|format| json!({"format": format})).collect())
     }
 
-    /// Builds a replacement for each `patternProperties` pattern that the validator library `boon`
-    /// cannot compile. The replacement simply lists those property names in `value` that the
-    /// original matches.
+    /// Builds substitutes for the `patternProperties` regular expressions that the JSON Schema
+    /// validator `boon` cannot compile. Each substitute is a plain alternation, like `^(a|b)$`, of
+    /// the property names in `value` that the original matches.
     pub(super) fn name_lists(&self, value: &Value) -> Result<NameLists, SchemaError> {
         let mut names = BTreeSet::new();
         let mut values = Vec::from_iter((!self.of_names.is_empty()).then_some(value));
@@ -115,8 +114,9 @@ impl Patterns {
         lists.collect()
     }
 
-    /// Runs `validate` with these regular expressions available to this thread's custom format
-    /// checks. Fails if a match exceeds its step limit.
+    /// Runs the JSON Schema validation `validate` with this schema's regular expressions in a
+    /// thread-local, where the validator's callbacks find them. Fails if a match exceeds its step
+    /// limit.
     pub(super) fn with_thread_patterns<T>(&self, validate: impl FnOnce() -> T) -> Result<T, SchemaError> {
         MATCHING.set(Matching { patterns: Arc::clone(&self.of_strings), index: 0, failure: None });
         let verdict = validate();
@@ -134,9 +134,10 @@ pub(super) fn register_formats(compiler: &mut Compiler) {
     compiler.register_format(Format { name: REGEX_FORMAT, func: check_regex });
 }
 
-/// Appends `BIT` to a thread-local number, which selects the regular expression to match next. The
-/// JSON Schema validator calls this function as a custom `format` check, which always passes. Such
-/// checks take no parameters, so the number is passed as a series of them, one per bit.
+/// Receives one bit of the index of the regular expression to match next, and adds it to a
+/// thread-local. This works around the JSON Schema validator's custom `format` checks taking no
+/// parameters: the index is spelled out as a series of checks, one per bit. This check always
+/// passes.
 fn push_bit<const BIT: usize>(_: &Value) -> Result<(), Box<dyn Error>> {
     MATCHING.with_borrow_mut(|matching| matching.index = (matching.index << 1) | BIT);
     Ok(())

@@ -70,7 +70,8 @@ pub(super) struct Finding {
     pub(super) change: Change,
 }
 
-/// How the reader's schema differs from the writer's.
+/// An incompatible difference between the reader's JSON Schema and the writer's, such as a newly
+/// required property.
 #[derive(Clone)]
 pub(super) enum Change {
     /// A keyword has different values in the two schemas, or only one schema has it.
@@ -86,7 +87,8 @@ pub(super) enum Change {
 }
 
 impl Finding {
-    /// Converts the finding to an incompatibility with a description and a suggested fix.
+    /// Converts this difference between two JSON Schemas into an incompatibility for the user, with
+    /// a description and a suggested fix.
     pub(super) fn told(self, direction: Direction) -> Incompatibility {
         let path = format!("#/{}", self.path.trim_start_matches('/'));
         let (reading, writing) = direction.roles();

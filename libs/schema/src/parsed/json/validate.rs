@@ -33,6 +33,8 @@ impl Validator {
         with(Patterns::default()).or_else(|_| with(Patterns::of(documents)))
     }
 
+    /// Checks `value` against the JSON Schema. `documents` holds that schema and the schemas that
+    /// it references.
     pub(super) fn validate(&self, documents: &Documents, value: &Json) -> Result<(), SchemaError> {
         let value = value.to_serde();
         let name_lists = self.patterns.name_lists(&value)?;
@@ -46,9 +48,9 @@ impl Validator {
     }
 }
 
-/// A JSON Schema compiled by the validator library `boon`. If `boon` cannot compile a pattern in
-/// `patternProperties`, the pattern is replaced by a list of the property names that match it in
-/// the value being validated.
+/// A JSON Schema compiled for validation by the `boon` crate. A `patternProperties` regex that
+/// `boon` does not support is matched separately against the document being validated, and replaced
+/// by the matching property names.
 struct Compiled {
     schemas: Schemas,
     root: SchemaIndex,
@@ -104,7 +106,7 @@ fn meta_schema(draft: Draft) -> &'static str {
     }
 }
 
-/// A converter of a schema document for the validator library `boon`, which makes each `$ref`
+/// A preprocessor that adapts a JSON Schema to the validator library `boon`. It makes each `$ref`
 /// absolute and replaces unsupported regular expressions.
 struct Rewriter<'a> {
     documents: &'a Documents,
@@ -148,9 +150,9 @@ impl Rewriter<'_> {
         }
     }
 
-    /// Rewrites the regular expressions in one schema's `keywords` that the validator crate `boon`
-    /// cannot compile. A `pattern` becomes custom formats, and a key of `patternProperties` becomes
-    /// a list of property names.
+    /// Works around regexes in one schema's `keywords` that the validator crate `boon` cannot
+    /// compile. A `pattern` is replaced by custom `format` checks that do the matching. A
+    /// `patternProperties` regex is replaced by the property names known to match it.
     fn replace_patterns(&self, keywords: &mut Map<String, Value>) {
         match keywords.get("format").and_then(Value::as_str) {
             // Formats are asserted for patterns, but in these drafts they only annotate.
@@ -171,8 +173,9 @@ impl Rewriter<'_> {
         }
     }
 
-    /// Rewrites a JSON pointer so that it still resolves after unsupported `patternProperties` keys
-    /// have been replaced by lists of matching names.
+    /// Adjusts a JSON pointer to match the rewritten schema. In that schema, each
+    /// `patternProperties` key that the validator cannot compile has been replaced by a list of the
+    /// names that it matches.
     fn through_name_lists(&self, pointer: &str) -> String {
         let mut parent = "";
         let steps = pointer.split('/').map(|step| match std::mem::replace(&mut parent, step) {

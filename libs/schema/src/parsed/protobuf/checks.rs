@@ -76,9 +76,9 @@ fn check_name_length(scope_bytes: usize, name: &str) -> Result<usize, SchemaErro
         .ok_or_else(|| SchemaError::new(name, format!("the full name is longer than {MAX_NAME_BYTES} bytes")))
 }
 
-/// Refuses a message or enum whose reserved and extension ranges overlap or are too many. This
-/// bounds the linker's memory, since it stores an error for every range that a field's number falls
-/// in.
+/// Refuses a Protobuf message or enum with overlapping, or too many, reserved and extension number
+/// ranges. Linking such a schema could exhaust memory, since it stores an error for each range that
+/// contains a field's number.
 fn check_ranges(name: &str, inclusive: impl Iterator<Item = (i32, i32)>) -> CheckResult {
     let mut ranges: Vec<_> = inclusive.collect();
     ranges.sort_unstable();

@@ -141,7 +141,8 @@ impl Diff {
         self.queue_declared_messages(reader.child_messages(), writer.child_messages());
     }
 
-    /// Reports fields that the writer can set together, but that share this oneof of the reader.
+    /// Reports an incompatibility if the writer's message can set several fields at once that the
+    /// reader's `oneof` makes mutually exclusive.
     fn compare_oneof(&mut self, oneof: &OneofDescriptor, writer: &MessageDescriptor) {
         let written: Vec<_> = oneof.fields().filter_map(|field| writer.get_field(field.number())).collect();
         let outside = written.iter().filter(|field| oneof_of(field).is_none()).count();
@@ -234,7 +235,8 @@ fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|oneof| !oneof.is_synthetic())
 }
 
-/// Returns the entry message of a map field, or `None` for other fields.
+/// Returns the key-value message type that Protobuf generates for a map field, or `None` for other
+/// fields.
 fn entry_of(field: &FieldDescriptor) -> Option<MessageDescriptor> {
     field.kind().as_message().filter(|message| message.is_map_entry()).cloned()
 }

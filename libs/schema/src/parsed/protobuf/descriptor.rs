@@ -47,8 +47,8 @@ fn undecodable_error(error: &dyn std::fmt::Display) -> SchemaError {
     SchemaError::new("", format!("the schema is neither a .proto file nor a descriptor in base64: {error}"))
 }
 
-/// Converts a file descriptor's typed options to `uninterpreted_option` entries, as parsing a
-/// `.proto` text would leave them.
+/// Converts a compiled file descriptor to the form that parsing `.proto` text gives, in which every
+/// option is an `uninterpreted_option` entry.
 pub(super) fn with_written_options(file: DynamicMessage) -> Result<FileDescriptorProto, SchemaError> {
     options::rewrite(file, &mut |options, written| {
         for (field, value) in options.fields() {
@@ -61,7 +61,8 @@ pub(super) fn with_written_options(file: DynamicMessage) -> Result<FileDescripto
     })
 }
 
-/// Appends an option's value as an uninterpreted option, or as one for each element of a list.
+/// Appends a Protobuf option to `written` as an `UninterpretedOption`, the raw form that a `.proto`
+/// parser produces. A list gives one entry for each element, and a map is skipped.
 fn write_option(
     written: &mut Vec<UninterpretedOption>,
     name: &str,

@@ -15,8 +15,9 @@ const MAX_IMPORT_DEPTH: usize = 100;
 /// The name of the schema's own file in the pool, unless a reference has it.
 const OWN_NAMES: [&str; 2] = [super::FILE_NAME, "default.proto/"];
 
-/// Resolves the imports and type names of a parsed `.proto` file, and returns its descriptor with a
-/// flag. The flag is set if the custom options were dropped because one of them is not declared.
+/// Builds the descriptor of the parsed `.proto` file `written`, by resolving its imports and type
+/// names against `references`. The returned `bool` is true if the file uses an undeclared custom
+/// option, in which case its custom options are dropped.
 pub(super) fn link(
     written: &FileDescriptorProto,
     references: &[(String, ParsedSchema)],

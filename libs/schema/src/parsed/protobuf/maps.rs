@@ -7,9 +7,10 @@ use std::collections::HashMap;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, MessageOptions};
 
-/// Turns a descriptor's explicit map entry messages back into `map` fields. It skips a message that
-/// also has other nested messages. The reason is that records identify a nested message by its
-/// index, and clients disagree on whether map entries are counted.
+/// Restores the `map` fields that a Protobuf descriptor spells as repeated key-value entry
+/// messages. A message that also has other nested types keeps its entry messages. Records identify
+/// a nested type by index, and clients disagree on whether map entries count, so those indexes
+/// would become ambiguous.
 pub(super) fn fold_entries(messages: &mut [DescriptorProto]) {
     for message in messages {
         let mut users: HashMap<&str, Vec<&FieldDescriptorProto>> = HashMap::new();

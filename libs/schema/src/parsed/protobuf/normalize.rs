@@ -46,8 +46,9 @@ fn normalize_messages(all: &mut [DescriptorProto], linked: &[DescriptorProto]) {
     }
 }
 
-/// Gives fields their full type names, rounds float defaults, and sorts the fields by extendee and
-/// number.
+/// Puts Protobuf fields into canonical form. Fully qualified type names come from `linked`, the
+/// same fields after name resolution. Float defaults are rounded as by `protoc`. The fields are
+/// sorted by the message that they extend, if any, and then by number.
 fn normalize_fields(all: &mut [FieldDescriptorProto], linked: &[FieldDescriptorProto]) {
     for (field, linked) in all.iter_mut().zip(linked) {
         field.type_name.clone_from(&linked.type_name);

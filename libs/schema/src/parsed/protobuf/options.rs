@@ -269,8 +269,9 @@ fn unquoted(token: &str) -> Vec<u8> {
     bytes
 }
 
-/// Calls `change` for each declaration of a file, with its interpreted options and its
-/// uninterpreted ones, which are still as they were written.
+/// Lets `change` edit the options of each declaration in a Protobuf file's descriptor, and returns
+/// the edited descriptor. `change` gets the options already resolved to fields, and the options
+/// still in their source form.
 pub(super) fn rewrite(
     mut file: DynamicMessage,
     change: &mut impl FnMut(&mut DynamicMessage, &mut Vec<UninterpretedOption>),

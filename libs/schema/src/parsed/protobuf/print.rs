@@ -54,8 +54,8 @@ pub(super) fn print(file: &FileDescriptorProto, form: Form) -> PrintResult {
     Printer { form, is_proto3: file.syntax() == "proto3", starts }.file(file)
 }
 
-/// Returns whether printing needs the source location at this descriptor path: that of `syntax`, or
-/// one in a `reserved` or `extensions` statement.
+/// Tells whether printing a `.proto` file needs the `SourceCodeInfo` location with this `path`.
+/// Only the locations of `syntax`, `reserved` and `extensions` statements are needed.
 pub(super) fn needs_location(path: &[i32]) -> bool {
     let last_tag = path.iter().step_by(2).skip(1).next_back();
     path == [tag::FILE_SYNTAX] || last_tag.is_some_and(|tag| matches!(tag, 4 | 5 | 9 | 10))
@@ -66,7 +66,8 @@ pub(super) fn indented(text: &str) -> String {
     text.lines().flat_map(|line| ["  ", line, "\n"]).collect()
 }
 
-/// Prints `head {`, the sections with an empty line between them, and `}`.
+/// Formats a braced block of a `.proto` file, such as a message. `head` precedes the opening brace,
+/// and the `sections` inside are indented and separated by blank lines.
 fn block(head: &str, sections: &[String]) -> String {
     let sections: Vec<_> =
         sections.iter().filter(|section| !section.is_empty()).map(|section| indented(section)).collect();
@@ -114,15 +115,16 @@ struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    /// Indexes the messages that a file or message declares. `path` is that parent's descriptor
-    /// path, and `tag` the number of its field that holds the messages.
+    /// Indexes by name the Protobuf messages declared directly in one file or message. `path`
+    /// locates that parent, as in `SourceCodeInfo`. `tag` is the field number of the parent
+    /// descriptor's `message_type` or `nested_type`.
     fn new(path: &[i32], tag: i32, messages: &'a [DescriptorProto]) -> Self {
         let by_name = messages.iter().enumerate().map(|(index, message)| (message.name(), index)).collect();
         Self { path: [path, &[tag]].concat(), messages, by_name }
     }
 
-    /// Returns the index of the message that a `map` or `group` field declares implicitly; `None`
-    /// for other fields.
+    /// Finds the nested message type that Protobuf generates for a `map` or `group` field, and
+    /// returns its index in this scope. Returns `None` for other fields.
     fn declared_by(&self, field: &FieldDescriptorProto) -> Option<usize> {
         let index = *self.by_name.get(field.type_name().rsplit('.').next()?)?;
         let is_entry = self.messages[index].options.as_ref().is_some_and(|options| options.map_entry());
@@ -178,8 +180,9 @@ impl Printer<'_> {
             .collect())
     }
 
-    /// Prints the messages that a file or message declares, except the map entries and groups that
-    /// are printed with their `fields`.
+    /// Prints the message types declared in `scope` as `.proto` text. Skips the types that are
+    /// implied by a `map` or `group` field among `fields`, since the field's own declaration covers
+    /// them.
     fn messages<'f>(
         &self,
         scope: &Scope<'_>,
@@ -191,8 +194,8 @@ impl Printer<'_> {
             .collect()
     }
 
-    /// Prints the message or group at `index` in the scope `outer`, as a block that begins with
-    /// `head`.
+    /// Prints a Protobuf message or group as `.proto` text. `index` is its position among the
+    /// messages of `outer`. `head` is the text before its opening brace, such as `message Order`.
     fn message(&self, head: &str, outer: &Scope<'_>, index: usize) -> PrintResult {
         let (message, path) = (&outer.messages[index], [&outer.path[..], &[index as i32]].concat());
         let scope = Scope::new(&path, tag::NESTED_MESSAGE, &message.nested_type);
@@ -273,9 +276,9 @@ impl Printer<'_> {
         Ok(options)
     }
 
-    /// Groups `reserved` or `extensions` values into the statements that the source text had. Each
-    /// result has the statement's line and column, the index of its first value, and the text of
-    /// all its values.
+    /// Regroups `reserved` or `extensions` values as in the source text, so that `reserved 1, 2;`
+    /// prints as one statement. Returns, for each statement, its line and column, the index of its
+    /// first value, and its comma-separated values.
     fn group_by_statement(
         &self,
         path: &[i32],
@@ -300,9 +303,9 @@ impl Printer<'_> {
         joined
     }
 
-    /// Formats the `reserved` statements of the message or enum at the descriptor path `path`.
-    /// `tags` holds the numbers of the descriptor's fields for reserved ranges and for reserved
-    /// names.
+    /// Formats the `reserved` statements of a Protobuf message or enum, grouped and ordered as in
+    /// its source. The source positions are looked up by the descriptor `path` and by `tags`, the
+    /// field numbers of `reserved_range` and `reserved_name`.
     fn reserved(&self, path: &[i32], tags: [i32; 2], ranges: Vec<String>, names: &[String]) -> String {
         let mut statements = self.group_by_statement(path, tags[0], ranges);
         statements.extend(self.group_by_statement(

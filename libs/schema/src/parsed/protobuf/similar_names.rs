@@ -11,10 +11,10 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
 
 use super::camel_case;
 
-/// Adjusts a file so that the linker accepts similar field names, such as `username` and
-/// `user_name`. The linker allows those only in proto2, so such a proto3 file is switched to
-/// proto2. Its fields without `optional` are then marked with an explicit `proto3_optional =
-/// false`.
+/// Rewrites a Protobuf file so that `prost_reflect` accepts similar field names, such as `username`
+/// and `user_name`, as `protoc` does. The library allows them only in proto2, so an affected proto3
+/// file is relabelled as proto2. Each field then records in `proto3_optional` whether it was
+/// declared `optional`.
 pub(super) fn make_linkable(file: &mut FileDescriptorProto) {
     if file.syntax() != "proto3" {
         return each_message(&mut file.message_type, &mut separate_json_names);
@@ -44,9 +44,9 @@ pub(super) fn make_linkable(file: &mut FileDescriptorProto) {
     }
 }
 
-/// Tells whether a Protobuf field distinguishes being absent from having its default value. Unlike
-/// `FieldDescriptor::supports_presence`, this is also right for a proto3 file that was linked as
-/// proto2.
+/// Tells whether a Protobuf field distinguishes being absent from having its default value. Use
+/// this instead of `FieldDescriptor::supports_presence`. That is wrong for a proto3 file which had
+/// to be compiled as proto2 because its field names are too similar.
 pub(crate) fn has_presence(field: &FieldDescriptor) -> bool {
     field.supports_presence()
         && (!has_implicit_presence_marker(field)
@@ -54,14 +54,16 @@ pub(crate) fn has_presence(field: &FieldDescriptor) -> bool {
             || field.kind().as_message().is_some())
 }
 
-/// Returns whether the field has an explicit `proto3_optional = false`. When a proto3 file has to
-/// be linked as proto2, this marks the fields that were declared without `optional`.
+/// Tells whether a field was declared in proto3 without `optional`, in a file since switched to
+/// proto2 to permit similar field names. The switch marks such fields with `proto3_optional =
+/// false`.
 pub(super) fn has_implicit_presence_marker(field: &FieldDescriptor) -> bool {
     field.field_descriptor_proto().proto3_optional == Some(false)
 }
 
-/// Restores the syntax, JSON names and `proto3_optional` flags of `written` in the linked file's
-/// descriptor, undoing [`make_linkable`].
+/// Undoes the temporary edits that [`make_linkable`] made so that the Protobuf linker would accept
+/// similar field names. Restores the syntax, JSON names and `proto3_optional` flags of the
+/// descriptor `file` from the original, `written`.
 pub(super) fn restore(file: &mut DynamicMessage, written: &FileDescriptorProto) {
     if let Some(syntax) = &written.syntax {
         _ = file.try_set_field_by_name("syntax", Value::String(syntax.clone()));
@@ -88,8 +90,8 @@ fn separate_json_names(message: &mut DescriptorProto) {
     }
 }
 
-/// Renames the synthetic oneof of a proto3 `optional` field, such as `_id`, if a field has that
-/// name. Like `protoc`, it puts an `X` in front.
+/// Resolves name clashes between fields and the hidden oneofs that proto3 generates for `optional`
+/// fields. As in `protoc`, a clashing oneof `_id` becomes `X_id`.
 fn separate_oneof_names(message: &mut DescriptorProto) {
     let mut taken: HashSet<_> = message.field.iter().map(|field| field.name().to_owned()).collect();
     for field in message.field.iter().filter(|field| field.proto3_optional()) {
@@ -101,6 +103,8 @@ fn separate_oneof_names(message: &mut DescriptorProto) {
     }
 }
 
+/// Returns a Protobuf field's name in JSON: its explicit `json_name`, or else its name in camel
+/// case.
 fn json_name(field: &FieldDescriptorProto) -> String {
     field.json_name.clone().unwrap_or_else(|| camel_case(field.name()))
 }
@@ -113,7 +117,8 @@ fn each_message(messages: &mut [DescriptorProto], visit: &mut impl FnMut(&mut De
     }
 }
 
-/// Iterates over the messages in a descriptor's repeated field `name`.
+/// Iterates over one kind of declaration in the Protobuf descriptor `parent`, such as a message's
+/// fields. `name` is the descriptor's field that lists them.
 fn declarations<'a>(
     parent: &'a mut DynamicMessage,
     name: &str,

@@ -77,8 +77,8 @@ impl Servers {
         })
     }
 
-    /// Returns a copy that makes requests on behalf of a Kafka user, whose credentials are in
-    /// `headers`. They are used only if the registry authenticates Kafka users.
+    /// Returns a copy of this registry client that acts for a Kafka user, whose credentials are in
+    /// `headers`. The credentials are used only if the registry authenticates Kafka users.
     pub(super) fn for_caller(&self, headers: HeaderMap) -> Self {
         Self { caller: Some((headers, OnceLock::new())), ..self.clone() }
     }
@@ -145,9 +145,9 @@ impl Servers {
         }
     }
 
-    /// Returns the headers that pass the caller's own login on to the schema registry, but only if
-    /// that registry authenticates Kafka's users. A registry with its own users would refuse the
-    /// caller's password, and must not learn it.
+    /// Returns the HTTP headers that forward the end user's Kafka credentials to the schema
+    /// registry. Returns `None` unless that registry authenticates Kafka's users. A registry with
+    /// separate accounts would refuse the password, and must not learn it.
     async fn headers_of_caller(&self, server: &Server) -> Result<Option<&HeaderMap>> {
         let Some((headers, has_kafkas_users)) = &self.caller else { return Ok(None) };
         if has_kafkas_users.get().is_none() {

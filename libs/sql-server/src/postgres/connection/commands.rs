@@ -47,8 +47,9 @@ impl Connection {
         if command.returns_rows() { self.start(command, true).await } else { Ok(CommandResult::default()) }
     }
 
-    /// Starts executing a command, and returns its tag or its pending rows. `is_trial` marks a run
-    /// that only finds the result's columns.
+    /// Starts executing a PostgreSQL client's command. Returns its completion tag, such as `DECLARE
+    /// CURSOR`, or the rows to send. `is_trial` marks a dry run that only finds the result's
+    /// columns.
     async fn start(&mut self, command: &Command, is_trial: bool) -> Result<CommandResult, PostgresError> {
         self.session.facts.variables = self.variables.all();
         self.wire.style.zone = SessionZone::named(self.variables.zone()).unwrap_or_default();
@@ -89,9 +90,9 @@ impl Connection {
         }
     }
 
-    /// Executes the `set_config` calls of a `SELECT` without `FROM`. Returns the statement with
-    /// each call's arguments replaced by the variable's new value. With `is_trial`, no variable is
-    /// changed.
+    /// Applies the session variable changes in a statement such as `SELECT set_config('a', 'b',
+    /// false)`. Returns the statement rewritten so that each call only yields the variable's new
+    /// value. `is_trial` makes this a dry run. A query with `FROM` is left alone.
     fn set_config<'a>(
         &mut self,
         parsed: &'a Parsed,
@@ -123,8 +124,8 @@ impl Connection {
         Ok(Cow::Owned(Parsed { body: Body::Select(select), text: parsed.text.clone(), line: parsed.line }))
     }
 
-    /// Sends a command's result. For `FETCH`, `outcome` has only the columns, and the rows come
-    /// from the cursor.
+    /// Sends `outcome`, the result of `command`, to the PostgreSQL client. For a `FETCH`, the rows
+    /// are taken from the named cursor instead of from `outcome`.
     pub(super) async fn send(
         &mut self,
         command: &Command,
@@ -142,7 +143,8 @@ impl Connection {
         outcome.send(&mut self.wire, formats, rows_max).await
     }
 
-    /// Executes a SQL statement that is not a query.
+    /// Executes a SQL statement that is not a query. With `gives_rows`, as for `SHOW`, the outcome
+    /// is returned as rows rather than as a command tag.
     async fn run_statement(
         &mut self,
         parsed: &Parsed,
@@ -266,8 +268,8 @@ fn literal(expr: &Expr) -> Option<&Literal> {
 }
 
 impl Command {
-    /// Checks whether the command returns rows. Such a command changes nothing, so it may be run
-    /// just to describe it.
+    /// Tells whether the command returns rows. Such a command is read-only, so it may be run merely
+    /// to learn its columns for PostgreSQL's `Describe` message.
     pub(super) fn returns_rows(&self) -> bool {
         use Statement::{
             Describe, DescribeAll, DescribeConnector, DescribeFunction, Explain, ExplainQuery, Show,

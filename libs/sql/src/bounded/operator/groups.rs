@@ -30,7 +30,7 @@ pub(in crate::bounded) struct HashAggregate {
     account: MemoryReservation,
 }
 
-/// The definition of a grouping: its keys, aggregates and grouping sets.
+/// The compiled form of a `GROUP BY`: its key expressions, aggregate calls and grouping sets.
 #[derive(Debug)]
 pub(in crate::bounded) struct Rule {
     pub keys: Vec<Expression>,
@@ -98,8 +98,8 @@ impl Rule {
 }
 
 impl HashAggregate {
-    /// Creates the hash aggregation operator that groups and aggregates the rows of `input` as
-    /// `rule` specifies. Its memory is counted in `account`.
+    /// Creates the `GROUP BY` operator over the rows of the operator `input`. `rule` gives the
+    /// grouping keys and aggregates. The operator's memory use is charged to `account`.
     pub(in crate::bounded) fn tree(input: Tree, rule: Arc<Rule>, account: MemoryReservation) -> Tree {
         let (states, seen, row, key) = Default::default();
         Box::new(Self { input: Some(input), rule, states, seen, row, key, released: 0, account })

@@ -17,7 +17,7 @@ use crate::expression::Expression;
 /// A hash table of rows by key. It is filled before any operator that reads it is asked for a row.
 pub(in crate::bounded) type SharedTable = Arc<OnceLock<Table>>;
 
-/// Materialized rows with a hash index on their key.
+/// The hash table of a join: one side's rows, held in memory and indexed by join key.
 #[derive(Debug, Default)]
 pub(in crate::bounded) struct Table {
     width: usize,
@@ -125,8 +125,8 @@ impl Operator for Replay {
     }
 }
 
-/// The operator that pads each row of a join's first input to the joined row's `width` columns. The
-/// row's own values begin at column `start`.
+/// The operator that pads each row of a join's first input to the joined row's width, leaving room
+/// for the other inputs' columns.
 #[derive(Clone, Debug)]
 pub(in crate::bounded) struct Widen {
     pub input: Tree,
@@ -190,7 +190,8 @@ pub(in crate::bounded) enum BuildSide {
 }
 
 impl Join {
-    /// Creates the join operator, with `input` as its probe side.
+    /// Builds an operator tree whose root is a join. Each row of `input`, the probe side, is
+    /// matched with the other table as `rule` specifies.
     pub(in crate::bounded) fn tree(input: Tree, rule: Rule) -> Tree {
         let (key, position, elements, must_emit_unmatched, matched, released) = Default::default();
         Box::new(Self {
@@ -205,8 +206,9 @@ impl Join {
         })
     }
 
-    /// Starts matching one row of the join's probe side. Moves the cursor to the first hash table
-    /// entry with the row's key or, when unnesting, to the first element of the row's array.
+    /// Starts the search for the matches of `row`, a row of the join's probe side. The cursor moves
+    /// to the first hash table entry with the same key or, for `UNNEST`, to the first element of
+    /// the row's array.
     fn look_up(&mut self, row: &[Value], run: &mut ExecutionContext<'_>) {
         self.must_emit_unmatched = self.rule.keeps_probing;
         self.position = match &self.rule.side {
@@ -225,8 +227,9 @@ impl Join {
         };
     }
 
-    /// Writes the join's candidate match at `position`, a hash table row or an array element, into
-    /// `row`. Returns the next candidate's position, if there is one.
+    /// Fills the joined side's columns of `row` from the possible match at `position`. That is an
+    /// index into the hash table's rows, or into the array being unnested. Returns the position of
+    /// the next possible match, if any.
     fn write_candidate(&mut self, position: usize, row: &mut [Value]) -> Option<usize> {
         match &self.rule.side {
             BuildSide::Held { table, columns, .. } => {
@@ -252,8 +255,8 @@ impl Join {
         }
     }
 
-    /// Writes the next unmatched build row to `row`, padded with nulls. Returns `false` if none is
-    /// left.
+    /// Produces an outer join's next result for a row of the buffered (build) side that matched
+    /// nothing. Writes it to `row`, with nulls for the other side. Returns `false` if none is left.
     fn emit_unmatched(&mut self, row: &mut [Value]) -> bool {
         let Some(position) = (self.released..self.matched.len()).find(|position| !self.matched[*position])
         else {

@@ -63,7 +63,7 @@ impl Sort {
         Box::new(Self { input: Some(input), keys, wanted, rows: VecDeque::new(), is_cut: false, account })
     }
 
-    /// Sorts the buffered rows and drops all but the first `wanted`.
+    /// Sorts the buffered rows, and keeps only as many as the query's limit needs.
     fn sort_and_truncate(&mut self) {
         self.rows.make_contiguous().sort_by(|a, b| compare(&self.keys, a, b));
         self.rows.drain(self.wanted.min(self.rows.len())..).for_each(|row| self.account.release(&row));

@@ -55,8 +55,8 @@ pub(in crate::bounded) enum Function {
 }
 
 impl Function {
-    /// Tells whether the function's result is simply the value of its first argument in one of the
-    /// rows, as with `LAG` and `LAST_VALUE`.
+    /// Tells whether this window function picks its first argument's value from one row, as `LAG`
+    /// and `LAST_VALUE` do, instead of computing a new value.
     pub(in crate::bounded) fn gives_an_argument(&self) -> bool {
         match self {
             Self::Aggregate(aggregate) => aggregate.times.is_some(),
@@ -184,8 +184,9 @@ impl Partition<'_> {
         })
     }
 
-    /// Returns the row index at which the window frame of row `at` starts, if `side` is 0, or ends
-    /// exclusively, if it is 1. `group` is the index of the row's peer group.
+    /// Returns one boundary of the SQL window frame of row `at`, as a row index. `side` is 0 for
+    /// the start, or 1 for the exclusive end. `group` is the index of the row's peer group: the
+    /// rows that tie with it in `ORDER BY`.
     fn frame_edge(&self, at: usize, group: usize, side: usize) -> usize {
         let moved = |from: usize, by: i64, max: usize| {
             by.saturating_add((from + side) as i64).clamp(0, max as i64) as usize

@@ -22,7 +22,8 @@ pub(super) struct Demand {
     pub conditions: Vec<Condition>,
 }
 
-/// A comparison of one column with constants, which can never raise an error.
+/// A filter that can be pushed down to a scan, such as `price > 10`. It compares one column with
+/// constants, and never raises an error.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Condition {
     pub column: usize,
@@ -47,8 +48,8 @@ impl Demand {
 }
 
 impl Condition {
-    /// Creates a condition to push down, or returns `None` unless `expr` compares one column with
-    /// constants in a way that cannot fail.
+    /// Creates a filter that can be pushed down to a scan, such as `price > 10`. Returns `None`
+    /// unless `expr` compares one column with constants and cannot raise an error.
     fn new(expr: &Expr, compiled: &Expression, scope: &Scope) -> Option<Self> {
         let (ExprKind::Compare { .. } | ExprKind::Between { .. } | ExprKind::In { .. }, &[column]) =
             (&expr.kind, compiled.columns())
@@ -65,8 +66,8 @@ impl Condition {
         is_plain.then(|| Self { column, expr: expr.clone(), types: (ty, scope.times(column).cloned()) })
     }
 
-    /// Rewrites the condition for pushing down into a subquery, by replacing its column reference
-    /// with the select item `item`.
+    /// Rewrites the condition for pushdown into a subquery, replacing its column with `item`, the
+    /// expression that defines the column. Given `SELECT a + b AS x`, `x > 1` becomes `a + b > 1`.
     pub(super) fn with_select_item(&self, item: &Expr) -> Expr {
         let mut expr = self.expr.clone();
         let columns =

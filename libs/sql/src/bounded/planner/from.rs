@@ -324,9 +324,9 @@ impl Relations {
         Ok(star.iter().map(|(name, expr)| (label(name, expr), expr.clone())).collect())
     }
 
-    /// Records that the SQL operator `->*` expands a map column into one column per key. `position`
-    /// is the map's index in the joined row. Returns the column with its stream or table, or `None`
-    /// if it does not come from a topic.
+    /// Marks the map column at `position` of the joined row as expanded by SQL's `->*`, which
+    /// yields one column per key. Returns the column's stream or table and its definition, or
+    /// `None` if it is not read from a topic.
     pub(super) fn expand_map(&self, position: usize) -> Option<(&catalog::Source, &catalog::Column)> {
         let relation = self.relations.iter().find(|relation| relation.columns.contains(&position))?;
         let Source::Input(_, input) = &relation.source else { return None };
@@ -342,7 +342,8 @@ impl Relations {
         self.star.iter().map(|(name, _)| &**name)
     }
 
-    /// Returns whether the only relation is a table and `expr` is one of its key columns.
+    /// Tells whether `expr` is a key column of the table that the query reads. Always false unless
+    /// the `FROM` clause holds a single table.
     pub(super) fn is_key(&self, expr: &Expr) -> bool {
         matches!(&self.relations[..], [only] if only.star[..only.keys].iter().any(|(_, key)| key == expr))
     }

@@ -51,7 +51,8 @@ struct Step {
 
 impl Planner<'_> {
     /// Plans the joins and the `WHERE` filter. `used` lists the columns that are needed after the
-    /// joins. A correlated subquery keeps all its relations in memory.
+    /// joins. A correlated subquery holds all its inputs in memory, since it is evaluated again for
+    /// different outer rows.
     pub(super) fn joins(
         &mut self,
         from: &Relations,
@@ -127,8 +128,9 @@ impl Planner<'_> {
         Ok(flow)
     }
 
-    /// Plans the scan of one relation in a join, applying the conditions that refer to no other
-    /// relation. `kept` lists the columns that later operators need.
+    /// Plans the scan of one relation in a join. The conditions in the join `step` that involve
+    /// only this relation are pushed down into the scan. `kept` lists the columns that later
+    /// operators need.
     fn read(&mut self, relation: &Relation, step: &Step, kept: &[usize]) -> Result<Pipeline> {
         let exprs: Vec<_> = step.own.iter().map(|condition| condition.expr.clone()).collect();
         let filters = conditions(&relation.scope, &exprs, "WHERE")?;
@@ -160,9 +162,9 @@ impl Planner<'_> {
         Ok(Pipeline { tree: Box::new(Read(position)), scans: vec![scan] })
     }
 
-    /// Tells whether objects decoded from topics must also keep their JSON text. They must if the
-    /// query uses a whole object as JSON. In ksqlDB's dialect that requires a cast to `JSON`, since
-    /// an object is otherwise a struct.
+    /// Tells whether the query uses a whole object from a topic as JSON, so that decoding must keep
+    /// the object's JSON text. In ksqlDB's dialect an object is a struct, so only a query with a
+    /// cast to `JSON` can need the text.
     fn needs_json(&self) -> bool {
         let is_cast = |expr: &Expr| matches!(&expr.kind, ExprKind::Cast { to, .. } if to.is(Label::Json));
         self.scope.whole_objects.load(Ordering::Relaxed) > 0
@@ -258,7 +260,8 @@ fn choose_next(steps: &mut [Step], all: &[Relation], pool: &[Condition], placed:
     }
 }
 
-/// Splits the expressions at `AND` into compiled conditions, noting the relations that each reads.
+/// Splits `exprs` at each `AND` and compiles the parts, noting which relations of `from` each part
+/// reads. `clause`, such as `WHERE`, is for error messages.
 fn split_conditions(from: &Relations, exprs: &[Expr], clause: &str) -> Result<Vec<Condition>> {
     let relations = |expr: &Expr, compiled: &Expression| {
         let bit =
@@ -298,8 +301,9 @@ impl Condition {
         !self.is_late && self.relations == 1 << relation
     }
 
-    /// Returns which side of an equality, 0 or 1, can be the hash join key of `relation`. That side
-    /// must read only `relation`, and the other side only other relations.
+    /// Returns which operand of this equality, 0 for left or 1 for right, can key a hash table of
+    /// the joined table number `relation`. That operand must read only that table, and the other
+    /// operand only other tables.
     fn build_side(&self, relation: usize) -> Option<usize> {
         let sides = self.sides.filter(|_| !self.is_late)?;
         (0..2).find(|side| {
@@ -314,9 +318,9 @@ impl Step {
         !self.keeps_probing && !self.keeps_held
     }
 
-    /// Turns suitable equality conditions of this join into hash join keys, and removes them from
-    /// its conditions. Build keys are compiled in `own`, the scope of the relation being added.
-    /// Probe keys are compiled in the scope `joined`.
+    /// Replaces this join's equality conditions with hash join keys where possible. `own` is the
+    /// scope of the relation being added, which is the build side. `joined` is the scope for the
+    /// probe side.
     fn take_keys(&mut self, joined: &Scope, own: &Scope) -> Result<()> {
         for condition in std::mem::take(&mut self.on) {
             if let Some(side) = condition.build_side(self.relation)
@@ -333,8 +337,8 @@ impl Step {
     }
 }
 
-/// Returns the common type of the two sides of a join key. It is `timestamptz` instead of a date or
-/// timestamp if one side is a string that holds times with a zone.
+/// Returns the type in which both sides of a join key are compared, if there is one. A date or
+/// timestamp is promoted to `timestamptz` if either side is a string of times with a time zone.
 fn key_type(sides: [Expression; 2]) -> Option<Type> {
     let has_instants = sides.iter().filter_map(Expression::times).any(|times| times.is(Label::Zoned));
     match standard_type(sides[0].ty()?, sides[1].ty()?)? {
@@ -344,8 +348,8 @@ fn key_type(sides: [Expression; 2]) -> Option<Type> {
 }
 
 impl Relation {
-    /// Tells whether the relation's rows are the elements of an expression, as with `UNNEST`, which
-    /// makes its join lateral.
+    /// Tells whether this `FROM` item expands an expression into rows, as `UNNEST` does. Its join
+    /// is then lateral: it is evaluated for each row on its left.
     fn is_lateral(&self) -> bool {
         matches!(self.source, Source::Elements { .. })
     }

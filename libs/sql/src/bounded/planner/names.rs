@@ -44,7 +44,9 @@ impl Namespace {
         Self { scope: scope.clone(), merged: Vec::new(), elements: Vec::new(), row: None }
     }
 
-    /// Resolves a name to a qualified expression. `a.b` may also be a field of the struct `a`.
+    /// Resolves the column reference `source.name` or `name` to a fully qualified expression. If
+    /// `source` names a struct column instead of a table, the result reads that struct's field
+    /// `name`.
     pub(super) fn find(&self, source: Option<&Name>, name: &Name) -> Result<Expr> {
         match source {
             None if let Some((_, merged)) =
@@ -194,9 +196,9 @@ impl Planner<'_> {
         Extension::Outer(slot, ty, times).into()
     }
 
-    /// Plans the subquery with index `block`, which may refer to the enclosing query's columns in
-    /// `space`. Also returns the values that it reads from enclosing queries, each as a slot number
-    /// and an expression.
+    /// Plans the subquery with index `block`. `space` holds the enclosing query's columns. Also
+    /// returns the correlated references to outer queries, each as a parameter slot and the
+    /// expression that fills the slot.
     pub(super) fn plan_subquery(
         &mut self,
         space: &Rc<Namespace>,
@@ -213,9 +215,9 @@ impl Planner<'_> {
         Ok((planned, outer))
     }
 
-    /// Registers a planned subquery, and returns the expression that runs it. `outer` holds the
-    /// values that it reads from enclosing queries; without any, its rows are computed only once.
-    /// `sought` holds the values that are compared with its rows, as by `IN`.
+    /// Registers a planned subquery, and returns the expression that runs it. `outer` holds its
+    /// correlated references to enclosing queries; without any, its rows are computed only once.
+    /// `sought` holds the values compared with its rows, such as `x` in `x IN (SELECT …)`.
     pub(super) fn register_subquery(
         &mut self,
         usage: SubqueryUsage,
@@ -242,7 +244,8 @@ impl Planner<'_> {
     }
 }
 
-/// Rewrites `GENERATE_SERIES` to give rows, as in PostgreSQL, instead of ksqlDB's array.
+/// Rewrites a call of `GENERATE_SERIES` so that it yields one row for each value, as in PostgreSQL.
+/// ksqlDB's function of that name returns an array.
 pub(super) fn as_table_function(call: &mut Expr) {
     if let ExprKind::Call { name, .. } = &mut call.kind
         && name.text == "GENERATE_SERIES"

@@ -40,7 +40,8 @@ struct BoundSelect {
 }
 
 impl Planner<'_> {
-    /// Plans one `SELECT` block, from `FROM` to `LIMIT`.
+    /// Plans one `SELECT` block, from `FROM` to `LIMIT`. `demand` holds the columns that the outer
+    /// query needs and the filters that it pushes down.
     pub(super) fn selection(
         &mut self,
         query: &Query,
@@ -163,9 +164,9 @@ impl Planner<'_> {
         )
     }
 
-    /// Returns the name that PostgreSQL gives the result column for `expr`. `Err` is not a failure:
-    /// it holds a fallback name such as `?column?`, which an enclosing cast replaces with the name
-    /// of its type.
+    /// Returns the name that PostgreSQL gives the result column for `expr`. `Ok` is a real name,
+    /// such as a column's or a function's. `Err` is no failure, but a fallback such as `?column?`,
+    /// which an enclosing cast replaces with its type's name.
     fn postgres_name(&self, expr: &Expr) -> Result<String, String> {
         match (&expr.kind, expr.extension()) {
             (ExprKind::Column { name, .. } | ExprKind::Field { name, .. }, _) => Ok(name.text.clone()),
@@ -203,8 +204,9 @@ impl Planner<'_> {
         }
     }
 
-    /// Resolves a sort or `DISTINCT ON` key to its index in `bound.exprs`, adding it if needed. A
-    /// bare name refers to a select item first.
+    /// Returns the index of an `ORDER BY` or `DISTINCT ON` key among the expressions that the
+    /// `SELECT` computes, appending the key if it is new. A bare name is looked up in the select
+    /// list before the input columns.
     fn resolve_sort_key(&mut self, bound: &mut BoundSelect, key: &Expr, from: &Relations) -> Result<usize> {
         let named = match &key.kind {
             ExprKind::Column { source: None, name } => self
@@ -224,8 +226,9 @@ impl Planner<'_> {
         }))
     }
 
-    /// Plans a `SELECT` from its `FROM` clause up to its select list. The expressions that run
-    /// after `FROM` are compiled first, since they determine which columns to read.
+    /// Plans a `SELECT` from its `FROM` clause through grouping and windows to its select list.
+    /// Output columns that are not `needed` become NULL. `FROM` is planned last, since the other
+    /// clauses determine which columns to read.
     fn project(
         &mut self,
         from: &Relations,

@@ -136,7 +136,8 @@ impl Planner<'_> {
         Ok(ty)
     }
 
-    /// Returns the expression for a `RANGE` bound: the sort key plus or minus `offset`.
+    /// Builds the expression for a window frame's `RANGE offset PRECEDING` or `FOLLOWING` bound:
+    /// the sort key plus or minus `offset`.
     fn edge_value(&self, order: &[Order], offset: Expr, is_following: bool) -> Result<Expr> {
         let [key] = order else {
             return Err(Error::invalid("RANGE with an offset needs one key in ORDER BY."));
@@ -222,16 +223,17 @@ impl Windows {
             })
     }
 
-    /// Compiles a window's sort expressions into columns of the rows buffered for window functions.
-    /// Returns the sort keys that refer to those columns.
+    /// Compiles the sort order of a window function into sort keys. Each expression becomes a
+    /// column of the rows that the window operator buffers.
     fn keys(&mut self, keys: &[Order]) -> Result<Vec<SortKey>> {
         keys.iter()
             .map(|key| Ok(SortKey::new(self.buffer_expression(self.scope.compile(&key.expr)?), key)))
             .collect()
     }
 
-    /// Makes the window operator output the input columns in `used`, which later operators need.
-    /// Then extends `used` with the columns that the window functions themselves read.
+    /// Prunes the columns that pass through the window operator. On entry, `used` has the columns
+    /// that later operators need, and only those are passed on. On return, it also has the columns
+    /// that the window functions read.
     pub(super) fn keep(&mut self, used: &mut BTreeSet<usize>) {
         for &column in used.range(..self.scope.columns().len()) {
             let node = Node { operation: Operation::Column(column), ..Node::NULL };
@@ -248,9 +250,9 @@ impl Windows {
         self.scope.columns().len()
     }
 
-    /// Builds the rule for a top-N operator that keeps only the rows ranked up to `greatest`. The
-    /// query's sole window function must be `ROW_NUMBER` or `RANK`, or `DENSE_RANK` if only the
-    /// first rank is kept. Returns `None` otherwise, or if `greatest` exceeds `TopN::COUNT_MAX`.
+    /// Plans a filter such as `ROW_NUMBER() OVER (...) <= greatest` as a top-N operator. Returns
+    /// `None` unless the query's only window function is `ROW_NUMBER`, `RANK`, or `DENSE_RANK` with
+    /// just the first rank kept. Also returns `None` if `greatest` exceeds `TopN::COUNT_MAX`.
     fn top_n(&self, greatest: i64) -> Option<Rule> {
         let count = usize::try_from(greatest.max(1)).ok().filter(|count| *count <= TopN::COUNT_MAX)?;
         let [call] = &self.calls[..] else { return None };
@@ -264,8 +266,9 @@ impl Windows {
         Some(Rule { key_columns, order: call.order.clone(), count, keeps_ties })
     }
 
-    /// Builds the operators that compute the window functions on top of `input`. If the only
-    /// function is a ranking, they may drop rows ranked beyond `greatest`.
+    /// Builds the operators that compute SQL window functions over `input`. `greatest` is the
+    /// highest rank that the query needs: if the only function is a ranking, rows beyond that rank
+    /// may be dropped early.
     pub(super) fn tree(self, input: Tree, greatest: i64, account: MemoryReservation) -> Tree {
         let (top_n, width) = (self.top_n(greatest), self.first_column());
         let mut input = Project::tree(input, self.held);

@@ -38,8 +38,9 @@ impl Registration {
     }
 }
 
-/// Derives columns from the schema whose id the source names, or else from its subject's latest
-/// schema. Names keep their case only if the id is given.
+/// Derives a stream's or table's key or value columns from the schema registry. With
+/// `KEY_SCHEMA_ID` or `VALUE_SCHEMA_ID`, it uses that schema and keeps the names' case. Otherwise
+/// it uses the subject's latest schema and upper-cases the names.
 pub(crate) fn columns(
     source: &mut Source,
     is_key: bool,
@@ -200,8 +201,8 @@ fn fetch_schema(
     Ok(Some(FetchedSchema { id, definition, parsed }))
 }
 
-/// Derives the name of a source's key record, such as `PageViewsKey` from `PAGE_VIEWS`, so that
-/// generated classes do not clash.
+/// Derives the record name in the key schema of a stream or table, such as `PageViewsKey` from
+/// `PAGE_VIEWS`. Distinct names keep the classes generated from the schemas from clashing.
 fn key_record_name(source: &str) -> String {
     let capitalized = |word: &str| {
         let mut letters = word.chars().filter(char::is_ascii_alphanumeric);

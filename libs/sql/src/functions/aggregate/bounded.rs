@@ -195,8 +195,8 @@ impl Aggregator for ArgMinMax {
     }
 }
 
-/// An exact `SUM` or `AVG`. The state is the sum and the count. An integer sum becomes a decimal on
-/// overflow.
+/// A `SUM` or `AVG` aggregate that adds without rounding. Its state is the sum and the count. An
+/// integer sum that overflows continues as a decimal.
 #[derive(Debug)]
 struct ExactSum {
     is_mean: bool,

@@ -28,8 +28,8 @@ impl CountDistinct {
     }
 }
 
-/// Takes the bytes out of a `COUNT_DISTINCT` state, leaving NULL. They hold sorted hashes or
-/// HyperLogLog registers.
+/// Moves the bytes out of a `COUNT_DISTINCT` aggregate's state, leaving NULL. The bytes are either
+/// the sorted hashes of the values seen or a HyperLogLog sketch.
 fn take(state: &mut Value) -> Vec<u8> {
     if let Value::Bytes(bytes) = std::mem::take(state) { bytes.into() } else { Vec::new() }
 }

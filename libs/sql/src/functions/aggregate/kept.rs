@@ -23,13 +23,13 @@ fn pair_array_type(first: (&str, Type), second: (&str, Type)) -> Type {
     Type::array(Type::Struct([first, second].map(|(name, ty)| (name.to_owned(), ty)).into()))
 }
 
-/// Returns the field at `index` of a value kept in an aggregate's state. Returns the value itself
-/// if it has no such field.
+/// Returns the field at `index` of `entry`, an element of an aggregate function's state. If there
+/// is no such field, as in a scalar, returns `entry` itself.
 fn field(entry: &Value, index: usize) -> &Value {
     items(entry).get(index).unwrap_or(entry)
 }
 
-/// The aggregate `MAX` if its ordering is `Greater`, or `MIN` if it is `Less`.
+/// The SQL aggregate `MIN` or `MAX`. The first field is `Less` for `MIN` and `Greater` for `MAX`.
 #[derive(Debug)]
 pub(super) struct MinMax(
     pub Ordering,
@@ -74,7 +74,8 @@ pub(super) struct Collect {
 }
 
 impl Collect {
-    /// Creates `COLLECT_SET` or `COLLECT_LIST` with its configured size limit.
+    /// Creates the aggregator for a call of SQL's `COLLECT_SET` or `COLLECT_LIST`, with the
+    /// configured limit on its elements.
     pub(super) fn bind(binding: &mut Binding<'_>, is_set: bool) -> Result<Box<dyn Aggregator>> {
         let rules = binding.rules;
         let limit =
@@ -84,8 +85,8 @@ impl Collect {
         Ok(Box::new(Collect { is_set: is_set && !rules.is_standard, limit }))
     }
 
-    /// Tells whether `input` is to be added to `kept`, the values collected so far. It is not if
-    /// the size limit is reached, or if a set is being collected and already has it.
+    /// Tells whether `COLLECT_LIST` or `COLLECT_SET` should add `input` to `kept`, the values so
+    /// far. Returns false at the size limit, or for a duplicate in a set.
     fn should_add(&self, kept: &[Value], input: &Value) -> bool {
         kept.len() < self.limit && !(self.is_set && kept.contains(input))
     }
@@ -131,7 +132,9 @@ pub(super) struct ByOffset {
 }
 
 impl ByOffset {
-    /// Creates `LATEST_BY_OFFSET` or `EARLIEST_BY_OFFSET` from the call's constant arguments.
+    /// Creates the aggregator for `LATEST_BY_OFFSET`, or for `EARLIEST_BY_OFFSET` if `is_latest` is
+    /// false. `has_count` tells whether the SQL call has the optional argument for the number of
+    /// values to keep.
     pub(super) fn bind(
         binding: &mut Binding<'_>,
         is_latest: bool,
@@ -175,8 +178,8 @@ impl Aggregator for ByOffset {
     }
 }
 
-/// The aggregate function `TOPK` or `TOPKDISTINCT`, which keeps the largest values. Its state holds
-/// the values or structs in descending order, and is also its result.
+/// The aggregate function `TOPK` or `TOPKDISTINCT`. Its state, which is also its result, lists the
+/// K largest inputs so far in descending order.
 #[derive(Debug)]
 pub(super) struct TopK {
     count: usize,
@@ -184,7 +187,8 @@ pub(super) struct TopK {
 }
 
 impl TopK {
-    /// Creates `TOPK` or `TOPKDISTINCT`. With several columns its result is an array of structs.
+    /// Creates the aggregator for a call of SQL's `TOPK` or `TOPKDISTINCT`. If the call passes
+    /// several columns, its result type becomes an array of structs.
     pub(super) fn bind(binding: &mut Binding<'_>, is_distinct: bool) -> Result<Box<dyn Aggregator>> {
         let count = binding.count()?;
         if binding.arguments.len() > 1 {
@@ -227,21 +231,24 @@ impl Aggregator for TopK {
     }
 }
 
-/// The aggregate `HISTOGRAM` or `ATTR`, whose state holds each distinct value with its count.
+/// The aggregator that counts how often each distinct value occurs. It implements ksqlDB's
+/// aggregate functions `HISTOGRAM` and `ATTR`.
 #[derive(Debug)]
 pub(super) struct ValueCounts {
     is_histogram: bool,
 }
 
 impl ValueCounts {
-    /// Creates the aggregate `HISTOGRAM`, or `ATTR` if not `is_histogram`, and sets the type of its
-    /// state.
+    /// Creates an aggregator that counts how often each value occurs, and declares its state's type
+    /// in `binding`. It implements ksqlDB's `HISTOGRAM` function if `is_histogram`, and otherwise
+    /// `ATTR`.
     pub(super) fn bind(binding: &mut Binding<'_>, is_histogram: bool) -> Result<Box<dyn Aggregator>> {
         binding.state_type = Some(pair_array_type(("VALUE", binding.input_type()), ("COUNT", Type::BigInt)));
         Ok(Box::new(ValueCounts { is_histogram }))
     }
 
-    /// Adds `more` to the count of `input`. Returns true if that created a new entry.
+    /// Adds `more`, which may be negative, to the number of occurrences of `input` in the
+    /// aggregate's `state`. Returns true if `input` was stored as a new value.
     fn add_count(&self, state: &mut Value, input: &Value, more: i64) -> bool {
         let kept = items_mut(state);
         let position = kept.iter().position(|entry| field(entry, 0) == input);

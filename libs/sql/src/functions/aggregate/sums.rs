@@ -108,6 +108,8 @@ impl Sum {
         Ok(())
     }
 
+    /// Builds the error message for a `SUM` that overflows its type, with advice on which wider
+    /// type to cast to.
     fn overflow_message(&self) -> String {
         let wider = if self.ty == Type::Integer { "BIGINT" } else { "a wider DECIMAL" };
         format!("the sum is too large for the type {}; cast its terms to {wider}", self.ty)
@@ -179,14 +181,15 @@ fn sums(state: &Value) -> Sums {
 }
 
 impl Moments {
-    /// Creates the aggregate that computes `statistic`, with an array of doubles as its state.
+    /// Creates the aggregator for a call of a statistical SQL function, such as a standard
+    /// deviation. Records in `binding` that its intermediate state is an array of doubles.
     pub(super) fn bind(binding: &mut Binding<'_>, statistic: Statistic) -> Result<Box<dyn Aggregator>> {
         binding.state_type = Some(Type::array(Type::Double));
         Ok(Box::new(Moments { statistic, is_standard: binding.rules.is_standard }))
     }
 
-    /// Updates the running sums of a statistical aggregate in `state`, adding to each the
-    /// corresponding entry of `terms` multiplied by `sign`.
+    /// Adds `terms` element by element to a statistical aggregate's running sums in `state`. `sign`
+    /// is 1 to add them, or −1 to subtract them.
     fn add_terms(&self, state: &mut Value, terms: Sums, sign: f64) {
         for (sum, term) in super::items_mut(state).iter_mut().zip(terms) {
             *sum = (sum.as_f64().unwrap_or(0.0) + sign * term).into();

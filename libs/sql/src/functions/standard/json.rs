@@ -62,8 +62,8 @@ pub(in crate::functions) const OPERATORS: &[Function] = &[
     JSON.function("FIELD_GET_TEXT", "", &[form("struct ANY, position BIGINT -> STRING", |call| field(call, text))]),
 ];
 
-/// Extracts a field from the struct in the call's first argument; the second argument is the
-/// field's index. The field is turned into JSON, which `result` converts to the return value.
+/// Reads a field of a SQL struct as if the struct were a JSON object. The call's arguments are the
+/// struct and the field's index. `result` converts the field's JSON to the SQL value to return.
 fn field(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
     let position = usize::try_from(call.integer(1))?;
     let (Value::Struct(values), Some((name, ty))) =
@@ -88,7 +88,7 @@ fn text(value: &Json) -> Value {
     if value.is_null() { Value::Null } else { value.as_str().map_or_else(|| json(value), Value::from) }
 }
 
-/// Serialises the argument at `index` as JSON.
+/// Serialises the SQL function's argument at `index` as JSON text.
 fn argument(call: &Call<'_>, index: usize) -> String {
     postgres::format_json(call.value(index), call.ty(index), &call.context.zone)
 }
@@ -98,9 +98,9 @@ fn parse_any(call: &Call<'_>) -> Result<Json, EvaluationError> {
     Ok(call.value(0).as_str().map_or_else(|| Json::parse(argument(call, 0)), Json::parse)?)
 }
 
-/// Tells whether `field`, taken from the JSON form of the call's first argument, exists in that
-/// argument. A null field counts as missing if the argument is a struct that has not kept its
-/// original JSON.
+/// Tells whether `field` really occurs in the call's first argument, from whose JSON form it was
+/// taken. A struct stores absent fields as null, so its nulls count as absent unless the original
+/// JSON was kept.
 fn is_present(call: &Call<'_>, field: &Json) -> bool {
     !field.is_null()
         || call.ty(0).is_primitive()
@@ -129,8 +129,9 @@ fn member<'a>(json: &'a Json, name: Option<&str>, position: Option<i64>) -> Opti
     }
 }
 
-/// Looks up a JSON member by name or index and converts it with `result`, giving NULL if it is
-/// missing.
+/// Evaluates a SQL lookup in JSON. The call's first argument is the JSON text, and its second is an
+/// object key or array index. `result` converts the member to a SQL value. A missing member gives
+/// NULL.
 fn get(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
     if call.text(1).starts_with("$.") && !call.context.is_postgres {
         return fail("for a path, use EXTRACTJSONFIELD");
@@ -138,8 +139,9 @@ fn get(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
     Ok(member(&Json::parse(call.text(0))?, call.value(1).as_str(), call.value(1).as_i64()).map(result).into())
 }
 
-/// Follows a list of names and indexes into JSON and converts the value there with `result`, giving
-/// NULL if it is missing.
+/// Extracts a nested value from the JSON in a SQL call's first argument, and converts it with
+/// `result`. The remaining arguments give the path as keys and array indexes. Returns NULL if there
+/// is no such value.
 fn path(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
     if call.array(1).iter().any(Value::is_null) {
         return Ok(Value::Null);
@@ -160,8 +162,8 @@ pub(in crate::functions) fn elements(call: &Call<'_>) -> Result<Vec<Json>, Evalu
     }
 }
 
-/// Parses the call's argument as a JSON object, and returns an array of its fields. `row` builds
-/// each element from a field's name and value.
+/// Parses the SQL function's argument as a JSON object, and converts its fields to an array. `row`
+/// builds each element from a field's name and value.
 fn fields(call: &Call<'_>, row: fn(&str, &Json) -> Value) -> ValueResult {
     let Json::Object(fields) = parse_any(call)? else { return fail("the JSON is no object") };
     Ok(Value::Array(

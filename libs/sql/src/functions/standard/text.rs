@@ -94,15 +94,15 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
         &[form("text STRING, pattern STRING -> STRING", split)]),
 ];
 
-/// Returns a predicate that tells whether a character occurs in the call's second argument, which
-/// defaults to a space.
+/// Returns a predicate that matches the characters to trim from a string. They are given by the SQL
+/// call's second argument, which defaults to a space.
 fn character_matcher<'a>(call: &Call<'a>) -> impl Fn(char) -> bool + 'a {
     let characters = call.value(1).as_str().unwrap_or(" ");
     move |letter| characters.contains(letter)
 }
 
-/// Splits the first argument `n` characters from its start or its end, where `n` is the absolute
-/// value of the second.
+/// Splits the text of an SQL call such as `LEFT(text, n)` in two. The split is `abs(n)` characters
+/// from the start if `is_from_start`, and otherwise from the end.
 fn split_at_count<'a>(call: &Call<'a>, is_from_start: bool) -> (&'a str, &'a str) {
     let (text, count) = (call.text(0), usize::try_from(call.integer(1).unsigned_abs()).unwrap_or(usize::MAX));
     let before = if is_from_start { count } else { text.chars().count().saturating_sub(count) };

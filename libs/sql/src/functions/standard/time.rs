@@ -94,7 +94,8 @@ pub(in crate::functions) const OPERATORS: &[Function] = &[
     TIME.function("EXTRACT", "", &[form("field STRING, time # -> NUMERIC", extract).each(WITH_FIELDS)]),
 ];
 
-/// Returns the current local time in the session's time zone, in milliseconds.
+/// Returns the current wall-clock time in the session's time zone, as epoch milliseconds shifted by
+/// the zone's offset.
 fn now(call: &Call<'_>) -> i64 {
     call.context.zone.clock(call.context.now_ms)
 }
@@ -110,23 +111,25 @@ fn timestamp(ms: Option<i64>) -> ValueResult {
     ms.map(Value::Timestamp).ok_or_else(out_of_range)
 }
 
-/// Converts the result of a checked interval computation to a SQL value. Fails with an out-of-range
-/// error if it is `None`.
+/// Wraps the result of checked interval arithmetic as a SQL value. `None` means overflow, and gives
+/// an out-of-range error.
 fn interval(interval: Option<Interval>) -> ValueResult {
     interval.map(Value::from).ok_or_else(out_of_range)
 }
 
-/// Scales the interval argument at `index` by the given function.
+/// Multiplies or divides a SQL `INTERVAL`, the call's argument at `index`. `scale` does the
+/// arithmetic on the interval's components.
 fn scale_interval(call: &Call<'_>, index: usize, scale: impl Fn(f64) -> f64) -> ValueResult {
     interval(Interval::of(call.value(index)).scaled(scale))
 }
 
-/// Adds the second argument's days, multiplied by `sign`, to the date in the first.
+/// Implements SQL's `date + days` if `sign` is 1, or `date - days` if it is -1.
 fn add_days(call: &Call<'_>, sign: i128) -> ValueResult {
     Ok(Value::Date((i128::from(call.integer(0)) + sign * i128::from(call.integer(1))).try_into()?))
 }
 
-/// Adds the interval argument, multiplied by `sign`, to the argument at `index`.
+/// Evaluates SQL's `value + interval`, or `value - interval` if `sign` is -1. The value is the
+/// call's argument at `index` (0 or 1), and the interval is the other argument.
 fn add_interval(call: &Call<'_>, index: usize, sign: f64) -> ValueResult {
     let length =
         Interval::of(call.value(1 - index)).scaled(|amount| amount * sign).ok_or_else(out_of_range)?;
@@ -192,9 +195,8 @@ fn make_timestamp(call: &mut Call<'_>) -> ValueResult {
     ))
 }
 
-/// Converts a timestamp, the call's second argument, using the time zone named by its first. With
-/// `is_instant` it converts an instant to that zone's local time, and otherwise a local time to an
-/// instant.
+/// Converts a timestamp (the call's second argument) between UTC and a named time zone (the first).
+/// The direction is from UTC to local time if `is_instant`, and otherwise the reverse.
 fn in_zone(call: &Call<'_>, is_instant: bool) -> ValueResult {
     if call.text(0).contains(|character: char| character.is_ascii_digit()) && !call.text(0).contains('/') {
         return fail("name a zone such as 'Asia/Seoul', since databases differ in the sign of an offset");

@@ -55,8 +55,8 @@ impl Parser<'_> {
         self.expect(")").map(|()| block)
     }
 
-    /// Parses a whole query with its `WITH`, set operations, order and limit. Adds it to the
-    /// statement's list of query blocks, and returns its index there.
+    /// Parses a query or subquery, including `WITH`, set operations such as `UNION`, `ORDER BY` and
+    /// `LIMIT`. Returns its index in the statement's list of query blocks.
     pub(super) fn block(&mut self) -> Result<usize> {
         let visible = self.visible.len();
         if self.eat_all(&["WITH", "RECURSIVE"]) {
@@ -107,8 +107,9 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Parses a left-associative chain of the given set operators, and returns the resulting
-    /// block's index.
+    /// Parses queries joined by any of `operators`, as in `a UNION b EXCEPT c`, grouping from the
+    /// left. `operand` parses each query. Returns the result's index in the statement's list of
+    /// query blocks.
     fn set_operations(
         &mut self,
         operators: &[(&'static str, SetOperator)],
@@ -143,8 +144,8 @@ impl Parser<'_> {
         self.check_size().map(|()| self.select.blocks.len() - 1)
     }
 
-    /// Counts one more `SELECT` or relation in the statement, and fails if there are more than
-    /// `MAX_BLOCKS`.
+    /// Counts one more `SELECT` or relation towards the statement's complexity limit, and fails if
+    /// there are more than `MAX_BLOCKS`.
     pub(super) fn check_size(&mut self) -> Result<()> {
         self.size += 1;
         let message = || format!("A statement has at most {MAX_BLOCKS} SELECTs and relations (MAX_BLOCKS).");

@@ -52,8 +52,9 @@ impl Parser<'_> {
         self.operators(lowest).map(Box::new)
     }
 
-    /// Parses an expression whose operators bind at least as tightly as `lowest`. It also tracks
-    /// the tree's height: each operator wraps everything parsed before it, and so adds one level.
+    /// Parses an expression by precedence climbing, consuming the operators that bind at least as
+    /// tightly as `lowest`. Each operator adds a level to the syntax tree, whose height is tracked
+    /// so that it can be limited.
     fn operators(&mut self, lowest: Precedence) -> Result<Expr> {
         let outer_height = std::mem::take(&mut self.height);
         let expr = self.nested(|parser| {
@@ -81,8 +82,8 @@ impl Parser<'_> {
         expr
     }
 
-    /// Builds an expression that spans from `start` to here. Fails if the tree grows higher than
-    /// `MAX_DEPTH`.
+    /// Builds an expression whose source span runs from `start` to the last token parsed. Fails if
+    /// expressions nest deeper than `MAX_DEPTH`.
     pub(super) fn node(&mut self, kind: ExprKind, start: Span) -> Result<Expr> {
         self.height += 1;
         if self.height > MAX_DEPTH {
@@ -129,7 +130,8 @@ impl Parser<'_> {
         })
     }
 
-    /// Parses the rest of a chain of `AND` or `OR` operands.
+    /// Parses the rest of `a AND b AND …` or `a OR b OR …` after its `first` operand. `precedence`
+    /// selects the operator.
     fn logic(&mut self, first: Expr, precedence: Precedence) -> Result<ExprKind> {
         let is_or = precedence == Precedence::Or;
         let mut operands = vec![first];
@@ -254,8 +256,8 @@ impl Parser<'_> {
         Ok(Expr::from(Extension::Quantified(value, operator, is_all, array)).kind)
     }
 
-    /// Parses a parenthesised subquery into an expression that uses its rows as `usage` says.
-    /// `values` are those that `IN` looks for.
+    /// Parses a parenthesised subquery as an expression. `usage` says how its rows are used, as by
+    /// `EXISTS` or `IN`. For `IN`, `values` is the left-hand side.
     fn subquery_as(&mut self, usage: SubqueryUsage, values: Vec<Expr>) -> Result<ExprKind> {
         Ok(Expr::from(Extension::Subquery(usage, self.subquery()?, values)).kind)
     }
@@ -379,8 +381,8 @@ impl Parser<'_> {
         if self.is_select && !self.is(0, "FROM") { self.word() } else { self.name() }
     }
 
-    /// Parses one operand with any prefix operator. `NOT` is accepted only if it binds at least as
-    /// tightly as `lowest`.
+    /// Parses one operand of an expression, with any leading sign or `NOT`. `lowest` is the weakest
+    /// operator precedence allowed here, which may rule out `NOT`.
     fn operand(&mut self, lowest: Precedence) -> Result<Expr> {
         let start = self.span();
         let kind = if let Some(literal) = self.literal()? {

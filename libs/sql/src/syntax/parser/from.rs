@@ -76,8 +76,8 @@ impl Parser<'_> {
         Ok(Some(Join { kind: kind.unwrap_or(Inner), relation, within, on, span: self.since(start) }))
     }
 
-    /// Parses one relation of `FROM`: a name, a subquery or a function call. Returns its name and
-    /// alias. Also adds an entry to `items` that says where its rows come from.
+    /// Parses one item of `FROM`: a table name, a subquery or a function call. Appends the parsed
+    /// item to `items`, and returns the name and alias by which the query refers to it.
     fn relation(&mut self, items: &mut Vec<FromItem>) -> Result<Relation> {
         self.check_size()?;
         let is_lateral =
@@ -127,8 +127,8 @@ impl Parser<'_> {
         Ok((schema, name))
     }
 
-    /// Resolves a relation to a `WITH` query, which shadows a topic of the same name, or else
-    /// registers it as an input.
+    /// Resolves a table name in `FROM`. A `WITH` query of that name takes precedence over a topic.
+    /// Any other name is added to the inputs that the statement reads.
     fn origin(&mut self, relation: &Relation) -> Origin {
         let is_it = |at: &&usize| {
             relation.schema.is_none()

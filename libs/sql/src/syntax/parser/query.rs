@@ -113,8 +113,9 @@ impl Parser<'_> {
         Ok(if sets.len() > 1 || keys.is_empty() { sets } else { Vec::new() })
     }
 
-    /// Parses one element of `GROUP BY`, appends its expressions to `keys`, and returns its
-    /// grouping sets as indexes into `keys`.
+    /// Parses one `GROUP BY` element, appending its expressions to `keys`. Returns its grouping
+    /// sets as indexes into `keys`. For example, a leading `ROLLUP(a, b)` gives `[[0, 1], [0],
+    /// []]`.
     fn grouping_sets(&mut self, keys: &mut Vec<Expr>) -> Result<Vec<Vec<usize>>> {
         if self.eat_all(&["GROUPING", "SETS"]) {
             let mut count = 0;

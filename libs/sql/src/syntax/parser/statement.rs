@@ -11,6 +11,7 @@ const SOURCE: &[(&str, SourceKind)] = &[("STREAM", SourceKind::Stream), ("TABLE"
 const SOURCES: &[(&str, SourceKind)] = &[("STREAMS", SourceKind::Stream), ("TABLES", SourceKind::Table)];
 
 impl Parser<'_> {
+    /// Parses one SQL statement of any kind, such as `SELECT`, `CREATE` or `SHOW`.
     pub(super) fn statement(&mut self) -> Result<Statement> {
         if self.is(0, "SELECT") {
             self.is_select = true;
@@ -69,6 +70,7 @@ impl Parser<'_> {
         if self.eat("ALL") { Ok(None) } else { self.name().map(Some) }
     }
 
+    /// Consumes the keywords `IF NOT EXISTS` if they come next, and tells whether they did.
     fn if_not_exists(&mut self) -> bool {
         self.eat_all(&["IF", "NOT", "EXISTS"])
     }
@@ -178,8 +180,9 @@ impl Parser<'_> {
         self.values("VALUES").map(Statement::InsertValues)
     }
 
-    /// Parses `name (columns) VALUES (values)`, as in an `INSERT`, with `keyword` in the place of
-    /// `VALUES`. The column list is optional, and only one row is allowed.
+    /// Parses the `name (columns) VALUES (values)` part of an `INSERT` or a similar statement.
+    /// `keyword` is the word expected before the values, usually `VALUES`. The column list is
+    /// optional, and only one row is allowed.
     fn values(&mut self, keyword: &'static str) -> Result<Values> {
         let target = self.source_name()?;
         let columns = if self.is(0, "(") { self.parenthesised(Self::name)? } else { Vec::new() };

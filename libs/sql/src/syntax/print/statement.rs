@@ -117,7 +117,8 @@ fn with(properties: &[Property]) -> impl Display {
     parenthesised(" WITH ", properties)
 }
 
-/// Formats a row as `target (columns) keyword (values)`, for `INSERT` and `ASSERT`.
+/// Formats the row of an `INSERT` or `ASSERT` statement as SQL, such as `t (a, b) VALUES (1, 2)`.
+/// `keyword` is the word before the list of values.
 fn values(row: &Values, keyword: &str) -> String {
     format!("{}{} {keyword} ({})", row.target, parenthesised(" ", &row.columns), list(&row.values))
 }

@@ -17,8 +17,9 @@ pub fn hash(value: &impl Serde) -> Result<Hash> {
     Ok(value.serialize()?.as_deref().map(murmur3))
 }
 
-/// The action that a left row requests from the right table's task in a foreign-key join: whether
-/// to cancel its subscription, and whether to respond.
+/// The instruction in a foreign-key join's subscription message, which a left table row sends to
+/// the task holding the right row that it references. It says whether to unsubscribe from that
+/// row's changes, and whether to reply.
 #[derive(Clone, Copy)]
 pub enum Instruction {
     Cancel = 0,
@@ -93,15 +94,15 @@ impl<V: Serde> Serde for Response<V> {
     }
 }
 
-/// Returns the first byte of a foreign-key join's message: the format version, with the `NO_HASH`
-/// flag set if the message carries no hash.
+/// Encodes the first byte of a foreign-key join's message: the format version, plus `NO_HASH` if
+/// there is no `hash`. The hash, of the left row's value, serves to detect stale responses.
 fn first_byte(version: u8, hash: Hash) -> u8 {
     if hash.is_some() { version } else { version | NO_HASH }
 }
 
-/// Reads the hash of the left row from `rest`, the remainder of a foreign-key join message. There
-/// is none if the message's `first` byte has the `NO_HASH` flag. Fails if the version in that byte
-/// exceeds `version_max`.
+/// Reads a foreign-key join message's optional hash of the left row, by which stale responses are
+/// detected. `first` is the message's first byte, which holds its version and whether a hash is
+/// present. `rest` is the unread input. Fails if the version exceeds `version_max`.
 fn take_hash(first: u8, version_max: u8, rest: &mut &[u8]) -> Result<Hash> {
     if first & !NO_HASH > version_max {
         return Err(unreadable("it is of a later version of the foreign key join"));

@@ -4,6 +4,7 @@ const SEED: u64 = 104_729;
 const C1: u64 = 0x87c3_7b91_1142_53d5;
 const C2: u64 = 0x4cf5_ad43_2745_937f;
 
+/// Computes the 128-bit x64 MurmurHash3 of `bytes`, with the seed that Kafka Streams uses.
 pub fn murmur3(bytes: &[u8]) -> [u8; 16] {
     let (mut a, mut b) = (SEED, SEED);
     let (blocks, tail) = bytes.as_chunks::<16>();

@@ -22,8 +22,8 @@ pub struct Unmatched {
     pub has_both_sides: bool,
 }
 
-/// The key in a join's store of unmatched records: timestamp, side and record key, so that it sorts
-/// by time.
+/// The key under which a stream join stores records that have no match yet. It consists of the
+/// timestamp, the join side and the record key, so the store sorts by time.
 #[derive(Clone)]
 pub struct Slot {
     pub timestamp: i64,
@@ -31,13 +31,14 @@ pub struct Slot {
     pub key: Bytes,
 }
 
-/// The value in a join's store of unmatched records. Each element is a byte for the join side, then
-/// a record's value.
+/// A state store entry that lists a stream-stream join's records that have no match yet. Each
+/// element is one byte for the left or right side, followed by the record's serialised value.
 #[derive(Clone, Default)]
 struct UnmatchedValues(Vec<Bytes>);
 
-/// In-memory time bounds that let a join skip or shorten scans of its store of unmatched records.
-/// They begin unknown, since a restored store may hold any time.
+/// Cached bounds on the timestamps of a stream join's unmatched records, used to skip or shorten
+/// scans for those whose window has closed. The bounds start as unknown, since a restored store may
+/// hold records of any age.
 #[derive(Clone, Default)]
 struct ScanBounds {
     /// The next scan waits for the window of this time to close.
@@ -55,9 +56,9 @@ impl Unmatched {
         self.window_extents_ms().into_iter().fold(0, i64::max).saturating_add(self.windows.grace_ms)
     }
 
-    /// Returns how many milliseconds the join window extends past the timestamp of a left record
-    /// and of a right record, in that order. A left join stores only left records, so both entries
-    /// then hold the value for the left side.
+    /// Returns how far the join window reaches past an unmatched record's timestamp, in ms, as
+    /// `[left, right]` for the two sides. A left join keeps no unmatched right records, so it
+    /// returns the left value twice.
     fn window_extents_ms(self) -> [i64; 2] {
         [true, !self.has_both_sides].map(|is_left| self.windows.extent_ms(is_left))
     }
@@ -97,16 +98,16 @@ impl Unmatched {
         }
     }
 
-    /// Forces a scan of the store at the next search for unmatched records whose join windows have
-    /// closed. Such searches otherwise skip some scans, as in Java's Kafka Streams, and so may not
-    /// notice that the earliest window has closed.
+    /// Makes the join's next check for expired unmatched records scan their store. As in Java's
+    /// Kafka Streams, that check otherwise skips some scans, and so may miss a window that has just
+    /// closed.
     pub fn scan_again(self, task: &mut Task) {
         task.notes::<ScanBounds>(self.store).awaited = None;
     }
 
-    /// Removes and returns the unmatched records whose join windows have closed by `stream_time`,
-    /// allowing for the grace period. `by_left` is true if the call comes from the processor of the
-    /// join's left stream.
+    /// Removes and returns the records that can no longer find a join partner, because their window
+    /// and grace period ended before `stream_time`. `by_left` tells whether the left stream's
+    /// processor is calling, which matters only for reproducing Java's behaviour.
     pub fn take_closed(self, task: &mut Task, by_left: bool, stream_time: i64) -> Result<Vec<(Slot, Bytes)>> {
         let open_from = stream_time - self.windows.grace_ms;
         let closed = match task.plan.settings.has_watermarks {
@@ -117,8 +118,9 @@ impl Unmatched {
         Ok(closed)
     }
 
-    /// Finds all unmatched records whose join windows end before `open_from`. Their number is not
-    /// limited, since downstream nodes rely on the result being complete.
+    /// Returns the records of a stream-stream join that found no partner and whose windows end
+    /// before the time `open_from`. All are returned at once, since downstream nodes rely on the
+    /// result being complete.
     fn all_closed(self, task: &mut Task, open_from: i64) -> Result<Vec<(Slot, Bytes)>> {
         let ScanBounds { first_end, oldest, .. } = *task.notes(self.store);
         let mut closed = Vec::new();
@@ -147,9 +149,10 @@ impl Unmatched {
         Ok(closed)
     }
 
-    /// Scans the store for unmatched records whose join windows end before `open_from`. Returns
-    /// nothing in the cases where Java's Kafka Streams skips this scan, so that both emit results
-    /// at the same moments.
+    /// Returns the records that found no join partner in a window that ended before the time
+    /// `open_from`. `by_left` says that a left-side record triggered the check. The check is
+    /// skipped whenever Java's Kafka Streams skips it, so that both emit results at the same
+    /// moments.
     fn closed_as_in_java(self, task: &mut Task, by_left: bool, open_from: i64) -> Result<Vec<(Slot, Bytes)>> {
         let is_open = |timestamp: i64, is_left| self.window_end(timestamp, is_left) >= open_from;
         let ScanBounds { awaited, oldest, .. } = *task.notes(self.store);

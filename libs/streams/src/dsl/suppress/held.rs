@@ -24,8 +24,8 @@ pub struct Held {
 }
 
 impl Held {
-    /// Returns the header `v`, which marks a record in the suppression buffer's changelog as having
-    /// format version 3.
+    /// Returns the record headers for the suppression buffer's changelog. The only header, `v`,
+    /// gives the format version, 3.
     pub fn version() -> Headers {
         vec![("v".into(), Some(Bytes::from_static(&[3])))]
     }

@@ -17,9 +17,9 @@ pub(super) fn path(config: &BrokerConfig, name: &str) -> PathBuf {
     Path::new(&config.metadata_log_dir).join(name)
 }
 
-/// Adjusts `config` according to the marker files that `ottla recover` has left. Fails if that
-/// command was interrupted. If a marker declares the node's missing replicas lost, returns its
-/// path. The caller deletes that file once the shards have set up their replicas.
+/// Applies the outcome of `ottla recover` at startup, failing if that command was interrupted. If
+/// it left a marker file that declares missing replicas lost, sets `ottla.log.lost` in `config` and
+/// returns the file's path. The caller deletes the file once the shards have set up their replicas.
 pub(crate) fn apply_markers(config: &mut BrokerConfig) -> Result<Option<PathBuf>, String> {
     if path(config, UNFINISHED).exists() {
         return Err(format!("ottla recover was interrupted in {}: run it again", config.metadata_log_dir));

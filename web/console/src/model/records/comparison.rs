@@ -103,7 +103,8 @@ fn is_keyword(word: &str) -> bool {
         || ["or", "||", "not", "like", "in", "is"].iter().any(|keyword| word.eq_ignore_ascii_case(keyword))
 }
 
-/// Parses the field path before an operator, and returns its steps with the remaining text.
+/// Parses the field path at the start of a record filter, such as `user.age` in `user.age > 30`.
+/// Returns the path's components, and the text from the operator onwards.
 fn path(mut text: &str) -> Option<(Vec<String>, &str)> {
     let mut steps = Vec::new();
     while !text.starts_with(SIGNS) {

@@ -116,8 +116,8 @@ impl DecodeOptions {
         if side == Side::Key { self.formats.key } else { self.formats.value }
     }
 
-    /// Extracts the schema id and the payload of a key or value that is to be decoded through the
-    /// registry, or else returns `None`. That schema has to be fetched before
+    /// Splits a record's key or value into its schema registry id and its payload. Returns `None`
+    /// if it is not to be decoded with a registry schema. The caller must fetch the schema before
     /// [`DecodeOptions::content`] can use it.
     pub(crate) fn framed<'a>(&self, record: &'a Record, side: Side) -> Option<Framed<'a>> {
         let format = self.format(side);
@@ -215,8 +215,9 @@ fn group_record(record: &Record, side: Side) -> Option<String> {
     Some(json)
 }
 
-/// Splits a Kafka Streams time-windowed key into its text and the window's start, which is in the
-/// last eight bytes. Returns `None` unless that time lies in this century.
+/// Tries to read a key as a Kafka Streams windowed key: text followed by the window's start, in
+/// eight bytes of epoch ms. Returns `None` unless that time lies in this century, so that other
+/// binary keys are not mistaken for one.
 pub(crate) fn windowed_key(bytes: &[u8]) -> Option<(&str, i64)> {
     const CENTURY_MS: std::ops::Range<i64> = 946_684_800_000..4_102_444_800_000;
     let (text, start) = bytes.split_last_chunk()?;

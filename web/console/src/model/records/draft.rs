@@ -132,8 +132,9 @@ pub(crate) fn batches_of(rows: &[Row], now_ms: i64) -> Vec<(i32, usize, Bytes)> 
     batches
 }
 
-/// Builds a `kafka-console-producer.sh` command, and returns it with whether the records are piped
-/// into it. They are left out if any cannot be written as an input line of that tool.
+/// Builds a shell command that pipes `records` into `kafka-console-producer.sh`. If any record
+/// cannot be expressed as an input line, the command pipes in nothing and the returned flag is
+/// false.
 pub(crate) fn producer_command(topic: &str, records: &[&Record]) -> (Command, bool) {
     let has_key = records.iter().any(|record| record.key.is_some());
     let has_headers = records.iter().any(|record| !record.headers.is_empty());

@@ -113,8 +113,8 @@ impl Iterator for FetchedRecords {
     }
 }
 
-/// Returns codecs that only decompress, and panic if asked to compress. The console writes only
-/// uncompressed batches, and so need not download the encoders.
+/// Returns codecs that only decompress, and panic if asked to compress. Leaving out the encoders
+/// shrinks the console's download, and it writes only uncompressed batches.
 pub(super) fn decompressors() -> Compressors {
     let Compressors { gzip, snappy, lz4, zstd, limits } = Compressors::default();
     let only = |codec: Codec| Codec { compress: |_, _, _| unreachable!("nothing is compressed"), ..codec };

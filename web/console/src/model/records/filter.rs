@@ -28,8 +28,9 @@ pub(crate) enum Filter {
 }
 
 impl Filter {
-    /// Builds a record filter from the URL parameters `in` and `q`, or returns `None` if `text` is
-    /// empty. The error is a message for the user.
+    /// Builds a filter that searches records for `text`, or returns `None` if that is empty. `kind`
+    /// is `key`, `value`, `header`, `regex` or `field`; anything else searches the whole record.
+    /// The error is a message for the user.
     pub(crate) fn parse(kind: &str, text: &str) -> Result<Option<Self>, String> {
         let owned = text.to_owned();
         Ok(Some(match kind {
@@ -49,6 +50,8 @@ impl Filter {
         }))
     }
 
+    /// Tells whether the record matches the user's search. `reading` says how to decode its key and
+    /// value to text.
     pub(crate) fn matches(&self, record: &Record, reading: &DecodeOptions) -> bool {
         let in_side = |side, test: &dyn Fn(&str) -> bool| {
             let content = reading.content(record, side);

@@ -102,13 +102,14 @@ impl Query {
     }
 }
 
-/// Formats a page's offsets for the URL parameter `at`: `0-17.2-4` is offset 17 of partition 0 and
-/// offset 4 of partition 2.
+/// Formats the position of a page of records for the URL parameter `at`, as `partition-offset`
+/// pairs joined by dots. For example, `0-17.2-4`.
 pub(crate) fn write_page(offsets: &[(i32, i64)]) -> String {
     offsets.iter().map(|(partition, offset)| format!("{partition}-{offset}")).collect::<Vec<_>>().join(".")
 }
 
-/// Parses the partition and offset pairs of a page's URL, such as `0-15.1-42`.
+/// Parses the URL parameter that locates a page of records. `0-15.1-42` means offset 15 of
+/// partition 0, and offset 42 of partition 1.
 fn read_page(text: &str) -> Option<Vec<(i32, i64)>> {
     let read = |pair: &str| pair.split_once('-').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
     text.split('.').map(read).collect()

@@ -119,8 +119,9 @@ impl Scan {
         self.readers.get_mut(at)
     }
 
-    /// Moves matching records from the partitions' readers to the page, in timestamp order. It
-    /// stops when the page is full, or a record not yet fetched might come next.
+    /// Fills the page of search results by merging the partitions' matching records in timestamp
+    /// order. Stops when the page is full, or when a partition must be fetched further before the
+    /// next record is known.
     pub(crate) fn merge(&mut self) {
         while !self.page.is_full(self.limit) {
             let order = self.order;
@@ -133,8 +134,9 @@ impl Scan {
         }
     }
 
-    /// Returns the records for the current page of search results. If the page is not yet full, it
-    /// is filled up with the other matches found so far, whose order may still change.
+    /// Returns the records to show on the current page of search results. Matches whose position is
+    /// final come first. Any room left is filled with provisional matches, which may move as the
+    /// search continues.
     pub(crate) fn rows(&self) -> Vec<Rc<Row>> {
         let mut rows: Vec<_> = self.page.rows.iter().cloned().collect();
         if !self.page.is_full(self.limit) {
@@ -189,7 +191,8 @@ impl Scan {
 }
 
 impl Order {
-    /// Maps a timestamp to a number that is higher for records that come earlier on a page.
+    /// Returns a record's display priority from its timestamp, for newest-first or oldest-first
+    /// order. Higher ranks are shown first.
     fn rank(self, timestamp: i64) -> i64 {
         if self == Self::NewestFirst { timestamp } else { !timestamp }
     }
@@ -202,9 +205,9 @@ impl Order {
 }
 
 impl Reader {
-    /// Creates a reader that searches the offsets `unread` of one partition. `share` is its limit
-    /// on buffered matching records. When reading newest first, it begins with the last `window`
-    /// offsets.
+    /// Creates a reader that searches the offsets `unread` of one partition, buffering matches up
+    /// to the limit `share`. A newest-first search works backwards in chunks, the first of which
+    /// spans `window` offsets.
     fn new(partition: i32, unread: Range<i64>, order: Order, share: Limit, window: i64) -> Self {
         let mut reader = Self {
             partition,
@@ -227,8 +230,8 @@ impl Reader {
         reader
     }
 
-    /// Advances the reader's position to `offset`, marking the offsets in between as read. Returns
-    /// false if the rest of the fetch is not needed.
+    /// Marks the partition as searched up to `offset`. Returns whether to keep reading the current
+    /// fetch: false at the end of the range, or once enough matches have been found.
     pub(crate) fn advance_to(&mut self, offset: i64) -> bool {
         self.empty_fetches = 0;
         self.position = offset.min(self.unread.end).max(self.position);
@@ -241,9 +244,9 @@ impl Reader {
         goes_on && !self.found.is_full(self.share)
     }
 
-    /// Advances the search past a fetched record, and adds it to the results if `is_match`.
-    /// [`Reader::advance_to`] must have accepted its offset. Returns `false` if the remaining
-    /// fetched records are not needed.
+    /// Advances the search past a fetched record, which becomes a result if `is_match`. Call it
+    /// only after [`Reader::advance_to`] has returned `true` for the record's offset. Returns
+    /// `false` if the remaining fetched records are not needed.
     pub(crate) fn take(&mut self, record: &Record, is_match: bool) -> bool {
         let row = is_match.then(|| Rc::new(Row::detached(self.partition, record)));
         if self.order == Order::OldestFirst {
@@ -261,18 +264,17 @@ impl Reader {
         self.advance_to(record.offset.saturating_add(1))
     }
 
-    /// Handles a Fetch response that had room for this partition's records but held none. After
-    /// `EMPTY_FETCHES_MAX` empty fetches it skips the rest of the offset range being read, since
-    /// compaction or truncation must have removed those records.
+    /// Gives up on the rest of the offset range after `EMPTY_FETCHES_MAX` fetches have returned no
+    /// records, since compaction or truncation must have removed them. Call it when a Fetch
+    /// response is empty for this partition although its size limit left room.
     pub(crate) fn on_empty_fetch(&mut self) {
         if self.empty_fetches >= EMPTY_FETCHES_MAX {
             self.advance_to(self.unread.end);
         }
     }
 
-    /// Moves the reader forward to `log_start` after retention has deleted older records. Returns
-    /// false if the reader was already at or past that offset, which tells the caller that
-    /// retention did not cause its fetch to fail.
+    /// Skips records that retention has deleted, by moving the reader forward to `log_start`.
+    /// Returns false if there was nothing to skip, so a failed fetch must have had another cause.
     pub(crate) fn skip_to_log_start(&mut self, log_start: i64) -> bool {
         let is_behind = self.position < log_start;
         if is_behind {
@@ -309,16 +311,16 @@ impl Reader {
         PartitionFetch { partition: self.partition, offset: self.position, bytes_max: self.fetch_bytes }
     }
 
-    /// Chooses the next range of offsets to fetch in a newest-first scan. The range is the newest
-    /// part of the partition that is still unread, and `offsets` is its maximum length.
+    /// Steps a newest-first scan back to its next range to fetch: the newest unread part of the
+    /// partition, at most `offsets` long.
     fn open_window(&mut self, offsets: i64) {
         self.window_start = self.unread.end.saturating_sub(offsets).max(self.unread.start);
         self.position = self.window_start;
     }
 
-    /// Finishes one range of offsets in a newest-first scan, and queues its matching records,
-    /// newest first. Then moves to the preceding range. If the finished range held under
-    /// `WINDOW_BYTES`, the next is four times as wide.
+    /// Finishes the current window, one chunk of offsets in a newest-first scan, and moves back to
+    /// the preceding chunk. Its matches are queued newest first. If it held under `WINDOW_BYTES`,
+    /// the next window is four times as wide, to save fetches.
     fn close_window(&mut self) {
         while let Some(row) = self.window_matches.pop_back() {
             self.found.push_back(row);
@@ -332,13 +334,14 @@ impl Reader {
 }
 
 impl Rows {
+    /// Appends a scanned record's row, and adds its estimated size to the total.
     pub(crate) fn push_back(&mut self, row: Rc<Row>) {
         self.bytes += estimated_size(&row.record);
         self.rows.push_back(row);
     }
 
-    /// Removes and returns the first row if the rows' count or total size exceeds `limit`. The size
-    /// limit never removes the only row.
+    /// Evicts and returns the first row if the rows exceed `limit` in number or total size. A lone
+    /// row is never evicted for its size.
     pub(crate) fn pop_excess(&mut self, limit: Limit) -> Option<Rc<Row>> {
         let is_over = self.rows.len() > limit.rows || (self.bytes > limit.bytes && self.rows.len() > 1);
         if is_over { self.pop_front() } else { None }
@@ -349,10 +352,12 @@ impl Rows {
         self.rows.iter().rev().cloned().collect()
     }
 
+    /// Removes and returns the first of the scanned records held for display.
     fn pop_front(&mut self) -> Option<Rc<Row>> {
         self.rows.pop_front().inspect(|row| self.bytes -= estimated_size(&row.record))
     }
 
+    /// Removes and returns the last of the scanned records held for display.
     fn pop_back(&mut self) -> Option<Rc<Row>> {
         self.rows.pop_back().inspect(|row| self.bytes -= estimated_size(&row.record))
     }

@@ -193,7 +193,8 @@ async fn create(grant: Grant) -> Outcome<()> {
     })
 }
 
-/// Deletes the ACL for each of the grant's operations, in one DeleteAcls request.
+/// Revokes a grant, which is a group of ACLs that differ only in their operation. All are deleted
+/// in one DeleteAcls request.
 async fn remove(grant: Grant) -> Outcome<()> {
     let filter = |operation: &i8| DeleteAclsFilter {
         resource_type_filter: grant.resource_type,

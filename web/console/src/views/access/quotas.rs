@@ -46,7 +46,7 @@ fn entity(quota: &Quota) -> String {
     quota.entity.iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns a callback that opens the dialog for editing the quota, or for adding one if it is
+/// Returns a callback that opens the dialog for editing `quota`, or for adding a quota if it is
 /// `None`.
 pub(super) fn opens(dialogs: &Dialogs, quota: Option<&Quota>) -> Callback<()> {
     let quota = quota.cloned().unwrap_or_default();

@@ -124,7 +124,7 @@ fn Password(PasswordProps { user, scram, on_close }: &PasswordProps) -> Html {
     ConfirmDialog::new(title, t("저장", "Save"), command, run).ready(is_ready).view(on_close.clone(), fields)
 }
 
-/// Derives a SCRAM credential from the password and a new random salt.
+/// Builds the AlterUserScramCredentials entry that sets a user's password, with a new random salt.
 fn upsertion(user: &str, scram: Scram, password: &str) -> ScramCredentialUpsertion {
     let mut salt = [0; SALT_BYTES];
     fill_randomly(&mut salt);

@@ -105,8 +105,9 @@ pub(super) fn view(report: &Report) -> Html {
     section(t("복제본 배치", "Balance"), el("div", "balance", [el("div", "row", [state, left]), reasons]))
 }
 
-/// Returns a Korean explanation of a cause in the balancer's report, or an empty string for an
-/// unknown one. The controller's own message, which names the partitions, is in English.
+/// Returns a Korean explanation of a cause code in the balancer's report, such as `draining`, or an
+/// empty string for an unknown code. It is needed because the controller's own messages are in
+/// English.
 fn in_korean(cause: &str) -> &'static str {
     match cause {
         "copying" | "catching_up" => "복제본이 리더를 따라잡는 중입니다.",

@@ -23,8 +23,9 @@ pub(super) struct Finding {
     pub route: Option<Route>,
 }
 
-/// Renders the cluster's problems, the worst first, or a headline that there are none. Without
-/// `knows_groups`, that headline claims nothing about consumer groups.
+/// Renders the cluster's problems, the worst first, or else an all-clear headline. If the state of
+/// consumer groups is unknown (`knows_groups` is false), the all-clear covers only brokers and
+/// partitions.
 pub(super) fn view(mut findings: Vec<Finding>, knows_groups: bool) -> Html {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.tone));
     let Some(worst) = findings.first() else {

@@ -50,7 +50,8 @@ pub(super) async fn describe() -> Outcome<Vec<Voter>> {
     Ok(voters.collect())
 }
 
-/// Reports an unreachable quorum, or else each unresponsive voter.
+/// Returns the console's health warnings about the KRaft quorum: a single warning if no controller
+/// answers, and otherwise one for each unresponsive voter.
 pub(super) fn findings(quorum: &Load<Vec<Voter>>) -> Vec<Finding> {
     if let Some(problem) = quorum.problem().filter(Problem::is_transient) {
         let sentence = t!("컨트롤러가 응답하지 않습니다", "No controller answers");

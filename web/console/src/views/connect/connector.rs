@@ -10,6 +10,7 @@ use crate::views::dialogs::{Call, ConfirmDialog, Dialogs, link_button, name_link
 /// The tasks of one connector mostly fail alike.
 const TRACES_MAX: usize = 3;
 
+/// Renders the page of the connector named in the URL, with its status, tasks and configuration.
 #[component]
 pub(crate) fn ConnectorPage() -> Html {
     let (name, dialogs) = (use_route().get("name").to_owned(), use_dialogs());
@@ -75,7 +76,8 @@ fn job_name(job: &JobStatus) -> String {
     }
 }
 
-/// Renders the traces of distinct failures and then the warnings, up to `TRACES_MAX` of each.
+/// Renders the stack traces of a connector and its tasks, one for each distinct cause of failure,
+/// followed by their warnings. Shows at most `TRACES_MAX` of each.
 fn failures(connector: &Connector) -> Html {
     let mut shown: Vec<&JobStatus> = Vec::new();
     for job in connector.jobs.iter().filter(|job| job.state == "FAILED") {
@@ -120,8 +122,9 @@ fn summary(connector: &Connector, topics: &[String]) -> Html {
     facts(all)
 }
 
-/// Builds the confirmation dialog for a REST call to the connector's path followed by `rest`. Its
-/// button is labelled `verb`.
+/// Builds a dialog that asks the user to confirm an action on the connector `name`. `verb` labels
+/// the button. Confirming sends an HTTP `method` request to the connector's REST path with the
+/// suffix `rest`.
 fn confirm_dialog(name: &str, verb: &'static str, method: &'static str, rest: &str) -> ConfirmDialog {
     let call = Call::new(Part::Connect, method, connector_path(name) + rest, None);
     ConfirmDialog::rest(format!("{verb}: {name}"), verb, call)

@@ -6,6 +6,8 @@ use crate::model::settings::{CLASS, Config, NAME, Setting, is_secret, is_secret_
 use crate::prelude::*;
 use crate::views::dialogs::details;
 
+/// Renders the page for creating or editing a connector. If the URL names neither a connector nor a
+/// class, it lists the plugins to choose from.
 #[component]
 pub(crate) fn ConnectorForm() -> Html {
     let route = use_route();
@@ -274,8 +276,9 @@ struct MoreKeysProps {
     on_add: Callback<Config>,
 }
 
-/// Renders a text area that adds pasted properties or JSON to the form. It takes a whole file, or
-/// keys that the plugin does not define, such as those of converters and clients.
+/// Renders a text area for pasting settings, as properties or JSON, into the connector form. It
+/// lets the user import a whole file, or set keys that the plugin does not define, such as
+/// converter and client settings.
 #[component]
 fn MoreKeys(props: &MoreKeysProps) -> Html {
     let (pasted, error) = (use_state(String::new), use_state(|| None));

@@ -17,8 +17,8 @@ pub(super) struct DrawingProps {
     pub picture: Rc<LoadedFlow>,
 }
 
-/// Renders the flow graph as SVG, both horizontally and vertically; the style sheet shows one of
-/// the two.
+/// Renders the data flow graph as two SVG images, one laid out horizontally and one vertically. The
+/// style sheet shows only one of them.
 #[component]
 pub(super) fn Drawing(DrawingProps { picture }: &DrawingProps) -> Html {
     let places = picture.flow.layout(&picture.shown);
@@ -132,8 +132,8 @@ fn label(class: &'static str, (x, y): (usize, usize), text: &str) -> Html {
     html! { <text {class} x={x.to_string()} y={y.to_string()}>{ text }</text> }
 }
 
-/// Formats the label that one reader's or writer's edges share: their total lag, or else their
-/// total rate.
+/// Formats one label for all edges of a consumer or producer in the data flow diagram. It shows
+/// their total lag, or their total rate if none has a lag.
 fn total(edges: &[&Edge]) -> String {
     let lag = edges.iter().filter_map(|edge| edge.lag).reduce(i64::saturating_add);
     let rate = edges.iter().filter_map(|edge| edge.rate).reduce(|a, b| a + b);

@@ -79,9 +79,9 @@ async fn ask(part: Part, path: String, body: Option<Json>) -> Outcome<Json> {
 }
 
 impl LoadedFlow {
-    /// Selects which nodes of the data flow graph to draw, around the topic node `centre`. If
-    /// `centre` is `None`, a small graph is shown whole, and a large one is centred on the topic
-    /// with the least healthy reader. Returns the centre used, or `None` if all nodes are shown.
+    /// Selects the nodes of the data flow graph to draw: those near the topic `centre`. Without a
+    /// `centre`, a small graph is shown whole, and a large graph is centred on the topic with the
+    /// least healthy consumer. Returns the centre used, if any.
     fn choose(&mut self, centre: Option<usize>) -> Option<usize> {
         let Flow { nodes, edges, .. } = &self.flow;
         let worst = || {
@@ -109,7 +109,8 @@ impl LoadedFlow {
         })
     }
 
-    /// Fetches the connectors, SQL queries, lake tables and groups, and adds them to the graph.
+    /// Adds to the data flow graph what reads and writes the topics. Fetches the connectors, SQL
+    /// queries, lake tables and consumer groups for this.
     async fn add_parts_and_groups(&mut self) {
         let statements = Json::object([("ksql", "SHOW QUERIES EXTENDED; SHOW STREAMS; SHOW TABLES;".into())]);
         let asked = [

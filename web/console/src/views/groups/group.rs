@@ -143,8 +143,8 @@ fn delete_dialog_opener(dialogs: &Dialogs, group: GroupId) -> Callback<()> {
     dialogs.confirm_opener(request.note(note).typed(&id).then(Route::to("groups")))
 }
 
-/// Renders a button for deleting the group's offsets of each topic that no member is assigned.
-/// There are no buttons for a share group, or for an empty group with only one topic.
+/// Renders a "Delete the offsets" button for each of the group's topics that no member is
+/// consuming. Renders none for a share group, or for an empty group with only one topic.
 fn stale_offsets(dialogs: &Dialogs, group: &GroupStatus) -> Html {
     let topics = group.partitions.chunk_by(|a, b| a.topic == b.topic);
     let stale = topics.filter(|all| {

@@ -57,6 +57,7 @@ pub(super) struct CommittedOffset {
 }
 
 impl GroupId {
+    /// Extracts a group's id and type from its status. An unknown type counts as classic.
     pub(super) fn from_status(group: &GroupStatus) -> Self {
         let kind = match &*group.group_type {
             "consumer" => Kind::Consumer,
@@ -148,15 +149,16 @@ pub(super) async fn members(group: GroupId) -> Outcome<Vec<Member>> {
     Ok(members)
 }
 
-/// Appends a topic or subtopology and its partitions to the text of a member's assignment.
+/// Appends an entry such as `orders: 0, 1` to the text that shows a group member's assignment.
+/// `name` is a topic or a subtopology.
 fn add_share(assignment: &mut String, name: &str, partitions: &[i32]) {
     let partitions: Vec<_> = partitions.iter().map(i32::to_string).collect();
     let separator = if assignment.is_empty() { "" } else { "; " };
     *assignment += &format!("{separator}{name}: {}", partitions.join(", "));
 }
 
-/// Decodes a classic group member's assignment. It is empty for a protocol other than the
-/// consumers', such as Connect's.
+/// Decodes a classic group member's assignment bytes. The result is empty if they are not in the
+/// consumer protocol's format, as for a Connect worker.
 fn embedded(assignment: &Bytes) -> ConsumerProtocolAssignment {
     let mut input = Decoder::new(assignment.clone());
     // Later versions only add to the first.
@@ -198,8 +200,8 @@ pub(super) async fn fetch_offsets(group: &GroupId) -> Outcome<Vec<CommittedOffse
     Ok(found)
 }
 
-/// Commits the new offsets of a reset, or sets a share group's start offsets. `moves` must be
-/// ordered by topic.
+/// Resets a group's offsets to the per-partition targets in `moves`, which must be ordered by
+/// topic. For a share group, the start offsets are set instead of committed offsets.
 pub(super) async fn commit(group: GroupId, moves: Rc<Vec<Move>>) -> Outcome<()> {
     let (to, group_id) = (kafka::coordinator(&group.id).await?, group.name());
     let by_topic =

@@ -114,8 +114,8 @@ fn target_options(kind: Kind) -> Vec<(&'static str, &'static str)> {
     ways
 }
 
-/// Renders an integer field, and returns it with the target that `read` makes of its input, or
-/// `None` if that is invalid.
+/// Renders an integer input of the offset reset form. `read` converts the typed number to a reset
+/// target. Returns that target, or `None` for invalid input, together with the HTML.
 fn number_field(
     label: &str,
     typed: &UseStateHandle<String>,

@@ -60,8 +60,9 @@ pub(crate) fn Subject() -> Html {
     page(&name, Some(back), actions.unwrap_or_default(), fragment([body, dialogs.view()]))
 }
 
-/// Fetches a subject's version numbers, the version `wanted` (the latest if empty) and the version
-/// `against` (the preceding one if empty).
+/// Fetches the version list of the subject `name`, and two of its schemas to compare. `wanted` is
+/// the version to show, or empty for the latest. `against` is the version to compare with, or empty
+/// for the preceding version.
 async fn versions([name, wanted, against]: [String; 3]) -> Outcome<Versions> {
     let path = subject_path(&name) + "/versions";
     let numbers: Vec<_> = items(&http::get(Part::Registry, &path).await?).iter().map(display_text).collect();

@@ -34,6 +34,8 @@ pub(super) struct Output {
 }
 
 impl Run {
+    /// Creates the idle state for running the SQL editor's script. `redraw` renders the view again
+    /// when that state changes.
     pub(super) fn new(redraw: UseForceUpdateHandle) -> Self {
         let (session, outputs, is_running, is_redraw_due) = Default::default();
         Self { session, outputs, is_running, is_redraw_due, redraw }
@@ -45,7 +47,8 @@ impl Run {
         self.redraw.force_update();
     }
 
-    /// Clears the outputs and runs the script's statements in order until one fails.
+    /// Runs a SQL script's statements in order, stopping at the first failure. Their outputs
+    /// replace those of the previous run.
     pub(super) async fn all(self: Rc<Self>, script: String) {
         self.outputs.take();
         self.is_running.set(true);

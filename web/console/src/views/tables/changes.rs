@@ -16,7 +16,8 @@ const SETTINGS: [(&str, &str, &[&str]); 7] = [
     ("partition.by", "--partition-by", &[]),
 ];
 
-/// Builds the command `ottla lake VERB TOPIC`, pointed at the lake through the console's server.
+/// Builds the command line `ottla lake VERB TOPIC`, with a `--url` that reaches the lake's API
+/// through the console's server.
 pub(super) fn lake_command(verb: &str, topic: &str) -> Command {
     let server = server();
     let command =

@@ -94,7 +94,8 @@ pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Ht
     form(class, on_submit, parts.map(|(class, part)| el("div", class, [part])).to_vec())
 }
 
-/// Lists the `(value, label)` options for where reading starts.
+/// Lists the `(value, label)` choices for where the console starts reading a topic, such as the
+/// oldest record or a given time.
 fn start_options() -> [(&'static str, &'static str); 5] {
     [
         ("", t("최신부터", "Newest")),

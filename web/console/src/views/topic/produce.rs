@@ -81,8 +81,8 @@ async fn write(
     Ok(())
 }
 
-/// Returns the console producer command for writing these records, and a note if it cannot include
-/// them or choose their partition.
+/// Returns the `kafka-console-producer` command that would write `records`. The `Html` is a caveat
+/// if the command cannot express the records or their partition, and is otherwise empty.
 fn in_a_terminal(topic: &str, records: &[&Record], placing: Partitioning) -> (Command, Html) {
     let (command, is_whole) = producer_command(topic, records);
     let note = match (is_whole, placing) {
@@ -175,9 +175,9 @@ pub(super) fn Produce(ProduceProps { topic, on_written, on_close }: &ProduceProp
     }
 }
 
-/// Switches the draft's key and value to schema encoding, each if it has a schema and is not in
-/// hex. An empty field is filled with a sample of its schema. Text that the user has already typed
-/// is kept.
+/// Sets up the form for producing a record to use `schemas`, the key's and the value's. An input
+/// that has no schema or is set to hex is left alone. An empty input gets a sample of its schema,
+/// and typed text is kept.
 fn apply_schemas(draft: &mut Draft, schemas: Rc<[Option<Serializer>; 2]>) {
     for (typed, schema) in [&mut draft.key, &mut draft.value].into_iter().zip(&*schemas) {
         let Some(schema) = schema.as_ref().filter(|_| typed.encoding != Encoding::Hex) else { continue };
@@ -188,9 +188,9 @@ fn apply_schemas(draft: &mut Draft, schemas: Rc<[Option<Serializer>; 2]>) {
     }
 }
 
-/// Renders the input for a key, a value or a header's value, with the choice of its encoding.
-/// `rows` determines the input's height, down to a single line. Typing into a null field makes it
-/// non-null.
+/// Renders the form field for a record's key, value or header value, with a selector for its
+/// encoding: text, hex, null or `schema`. `rows` determines the field's height. Typing into a null
+/// field makes it non-null.
 fn encoded_input(
     label: &str,
     typed: &EnteredText,

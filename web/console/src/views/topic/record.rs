@@ -17,8 +17,8 @@ const BRIEF_BYTES: usize = 400;
 /// A narrower screen has room for eight bytes on a line of a dump.
 const WIDE_PX: f64 = 700.0;
 
-/// Renders a key or value for a table cell, cut to `BRIEF_BYTES`. The markers for null, empty and
-/// hex are framed, so that no record's text can be mistaken for them.
+/// Renders a record's key or value for a table cell, cut to `BRIEF_BYTES`. Labels such as "null",
+/// "empty" and "hex" get a border, to tell them from a record that contains those words.
 pub(super) fn content_preview(content: &Content<'_>) -> Html {
     let readable = content.text().and_then(unescaped).map(|text| Content::Text(text.into()));
     render_content(readable.as_ref().unwrap_or(content), BRIEF_BYTES)
@@ -67,7 +67,7 @@ pub(super) fn dialog(
     html! { <Dialog title={t!("파티션 {partition} · 오프셋 {offset}", "Partition {partition} · offset {offset}")} {on_close}>{ body }</Dialog> }
 }
 
-/// Renders the record's key or value in detail, with its size and notes on its decoding.
+/// Renders the record's key or value, as `side` selects, with its size and notes on its decoding.
 fn side(title: &str, row: &Row, reading: &DecodeOptions, side: Side) -> Html {
     let content = reading.content(&row.record, side);
     let length = side.of(&row.record).map_or(0, |bytes| bytes.len());

@@ -215,7 +215,8 @@ fn pager(route: &Route, previous: Option<&Route>, next: Option<&Route>) -> Html 
 }
 
 impl RecordBrowser {
-    /// Creates the browser and starts fetching the records that `query` selects.
+    /// Creates the web console's viewer of a topic's records, and starts fetching the records that
+    /// `query` selects.
     fn start(query: Query, task: Task, redraw: UseForceUpdateHandle) -> Rc<Self> {
         let (paused, is_pausing, shown) = Default::default();
         let browsing = Rc::new(Self { query, task, redraw, paused, is_pausing, shown });
@@ -271,8 +272,9 @@ impl RecordBrowser {
         Ok(())
     }
 
-    /// Merges the search's newly read records into the page. In live mode it appends them to the
-    /// list of latest records instead, and drops the oldest beyond that list's limit.
+    /// Adds the records that `search` has just read to the displayed page. When the browser is
+    /// tailing the topic live, they are appended, and the oldest records beyond the display limit
+    /// are dropped.
     fn merge_from(&self, search: &mut Search) {
         if !self.is_live() {
             return search.scan.merge();

@@ -44,6 +44,7 @@ pub(super) fn Settings(TopicProps { topic }: &TopicProps) -> Html {
     ])
 }
 
+/// The properties of the dialog that adds partitions to a topic.
 #[derive(PartialEq, Properties)]
 struct AddPartitionsProps {
     topic: Rc<Topic>,

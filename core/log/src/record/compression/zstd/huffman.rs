@@ -23,8 +23,8 @@ pub(super) struct HuffmanTable {
 }
 
 impl HuffmanTable {
-    /// Reads a table's description. Returns the table and the bytes after it; `None` if it is
-    /// corrupt.
+    /// Decodes a zstd Huffman table from the start of `bytes`. Returns it with the remaining bytes,
+    /// or `None` if the data is corrupt.
     pub fn read(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (&header, bytes) = bytes.split_first()?;
         let mut weights = Vec::with_capacity(WEIGHTS_MAX.saturating_add(1));

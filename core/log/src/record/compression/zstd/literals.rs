@@ -17,8 +17,9 @@ impl LiteralsDecoder {
         &self.bytes
     }
 
-    /// Decodes the literals of a block. Returns the sections after them; `None` if they are
-    /// corrupt.
+    /// Decodes the literals section at the start of a zstd `block` into this decoder's buffer, and
+    /// returns the rest of the block. Returns `None` if the literals are corrupt or exceed
+    /// `literals_max` bytes.
     pub fn read<'a>(&mut self, block: &'a [u8], literals_max: usize) -> Option<&'a [u8]> {
         let first = *block.first()?;
         let (kind, format) = (first & 3, first >> 2 & 3);

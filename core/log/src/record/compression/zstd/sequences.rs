@@ -191,8 +191,9 @@ fn read_count(cursor: &mut Cursor<'_>) -> Option<usize> {
     })
 }
 
-/// Sets `table` as the low two bits of `mode` say: predefined, a single symbol, read from `cursor`,
-/// or kept from an earlier block. Returns `None` if the input is corrupt.
+/// Loads the FSE decoding table for a zstd block's sequences into `table`. The low two bits of
+/// `mode` select a predefined table, a single symbol, a table read from `cursor`, or the previous
+/// block's table. Returns `None` if the input is corrupt.
 fn read_table(
     table: &mut Option<FseTable>,
     mode: u8,
@@ -215,8 +216,9 @@ fn read_table(
     Some(())
 }
 
-/// Decodes a literal or match length from its code. A code below `plain` stands for `code + base`.
-/// For a higher one, `codes` gives the baseline and the number of extra bits to read.
+/// Decodes the literal length or match length of a zstd sequence. The first `plain` codes directly
+/// stand for `code + base`. Higher codes index the table `codes`, which gives a baseline and how
+/// many extra bits to read and add.
 #[inline]
 fn decode_length(
     code: u8,

@@ -61,8 +61,8 @@ enum Stage {
     Idle,
 }
 
-/// Validates a ShareFetch or ShareAcknowledge request, and asks shard 0 to update its share
-/// session.
+/// Starts handling a ShareFetch request, or a ShareAcknowledge converted to that form. Validates
+/// it, and then asks shard 0, which keeps the share sessions, to update the member's session.
 pub fn begin<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -140,8 +140,8 @@ fn member_of(asked: &ShareFetchRequest) -> Result<ShareMember, ErrorCode> {
 }
 
 impl<S: LogStore> Delivery<S> {
-    /// Returns when this ShareFetch stops waiting for records, or sends its delayed error about the
-    /// session limit. Returns `None` while it waits for neither.
+    /// Returns when this waiting ShareFetch must be answered. It waits either for records, or to
+    /// delay the error that the share session limit is reached. Returns `None` at any other stage.
     pub fn deadline(&self) -> Option<Instant> {
         matches!(self.stage, Stage::NoRoom | Stage::Idle).then_some(self.until)
     }
@@ -181,8 +181,8 @@ impl<S: LogStore> Delivery<S> {
         }
     }
 
-    /// Groups the session's readable partitions by shard. Each request starts at another partition,
-    /// so that a busy one does not starve the others.
+    /// Groups the partitions that a ShareFetch may read by the shard that serves them. Successive
+    /// requests start at different partitions, so that a busy partition does not starve the others.
     fn plan(&mut self, env: &Env<'_, '_, S>, request: &Request, mut partitions: Vec<TopicIdPartition>) {
         if self.appetite.records <= 0 || partitions.is_empty() {
             return;
@@ -201,8 +201,9 @@ impl<S: LogStore> Delivery<S> {
         self.shards.sort_by_key(|(_, parts)| parts.first() != partitions.first());
     }
 
-    /// Sends each partition's acknowledgements to its shard, or records an error if they are
-    /// malformed or it is not led here.
+    /// Passes a share consumer's acknowledgements, listed by partition in `words`, to the shards
+    /// that serve those partitions. A partition gets an error instead if this broker is not its
+    /// leader, or if its entry is `None`, which means malformed.
     fn acknowledge(
         &mut self,
         env: &mut Env<'_, '_, S>,
@@ -223,10 +224,9 @@ impl<S: LogStore> Delivery<S> {
         self.stage = Stage::Acknowledging { waiting };
     }
 
-    /// Continues a ShareFetch request by asking the shard at index `next` to acquire records for
-    /// the member. After the last shard, responds if there are results or the deadline has passed.
-    /// Otherwise the request waits, or starts again at the first shard if a partition has changed
-    /// meanwhile.
+    /// Acquires records for a ShareFetch request from one shard at a time, continuing with the
+    /// shard at index `next`. After the last shard, responds if there are results or the deadline
+    /// has passed. Otherwise waits until a partition has changed, then asks the shards again.
     fn acquire(mut self, env: &mut Env<'_, '_, S>, request: &Request, next: usize) -> Outcome<S> {
         let is_late = env.cx.now.monotonic >= self.until;
         if next == 0 && is_late {
@@ -257,8 +257,9 @@ impl<S: LogStore> Delivery<S> {
     }
 }
 
-/// Requires Read on a partition's topic. Every ShareFetch checks its whole session, so that a
-/// revoked permission takes effect before records are locked.
+/// Checks that the client has the `Read` permission on a partition's topic. Every ShareFetch checks
+/// all partitions of its session, so that a revoked permission takes effect before more records are
+/// acquired.
 fn require_read(access: Access<'_>, id: TopicIdPartition) -> Result<(), ApiError> {
     match access.image.topic_by_id(id.topic_id) {
         Some(topic) if !access.allows(Operation::Read, Resource::Topic(&topic.name)) => {

@@ -49,8 +49,8 @@ pub struct Job {
     waiting: usize,
 }
 
-/// A stage of an operation on a share group's state: the group coordinator records the intent, the
-/// share coordinators act, or the outcome is recorded.
+/// The progress of a change to a share group's stored state. First the group coordinator logs the
+/// intended change, then the share coordinators apply it, and finally the outcome is logged.
 #[derive(Clone, Copy, Debug)]
 enum JobStage {
     Intent,
@@ -71,8 +71,8 @@ impl Jobs {
         Self { goal, open: jobs.into(), done: Vec::new() }.advance(env, request)
     }
 
-    /// Passes the awaited event to the current operation on a share group's state, and continues
-    /// handling the request.
+    /// Continues a share group request after the `event` that it was waiting for. The event goes to
+    /// the request's first unfinished operation.
     pub fn resume<S: LogStore>(
         mut self,
         env: &mut Env<'_, '_, S>,
@@ -117,23 +117,24 @@ impl Job {
         }
     }
 
-    /// Adds partitions of a topic to those whose share group state this job acts on. Their start
-    /// offset is -1, meaning none.
+    /// Includes a topic's `partitions` in this operation on share group state, without specifying a
+    /// start offset.
     pub fn add(&mut self, topic_id: Uuid, partitions: impl IntoIterator<Item = i32>) {
         self.partitions
             .extend(partitions.into_iter().map(|partition| (TopicIdPartition { topic_id, partition }, -1)));
     }
 
-    /// Returns the job's result for a topic: the first failure among its partitions, if any; `None`
-    /// if the job had none of them.
+    /// Returns the result of this share state operation for one topic: the first error among its
+    /// partitions, or else `Ok`. Returns `None` if the operation did not cover the topic.
     pub fn outcome_of(&self, topic_id: Uuid) -> Option<Result<(), ApiError>> {
         let all =
             TopicIdPartition { topic_id, partition: 0 }..=TopicIdPartition { topic_id, partition: i32::MAX };
         self.states.range(all).map(|(_, state)| state.clone().map(drop)).reduce(Result::and)
     }
 
-    /// Sends the job's next requests to the group or share coordinators, unless responses are
-    /// outstanding. Returns whether the job is finished.
+    /// Continues an operation on a share group's stored state, and returns whether it has finished.
+    /// The next round of requests goes to the coordinators only once the previous round is
+    /// answered.
     fn advance<S: LogStore>(&mut self, env: &mut Env<'_, '_, S>, request: &Request) -> bool {
         while self.waiting == 0 && self.outcome.is_ok() {
             self.next_round = match self.next_round {

@@ -134,8 +134,8 @@ pub fn delete<S: LogStore>(
     Jobs::run(env, request, Goal::Delete(asked), vec![job])
 }
 
-/// Creates the state of a request that modifies a share group's offsets. Its outcome is already an
-/// error if share groups are disabled or the group id is empty.
+/// Creates the job that applies `operation` to a share group's offsets. The job starts out as
+/// failed if share groups are disabled or the group id is empty.
 fn modification_job<S: LogStore>(env: &Env<'_, '_, S>, group: &Str, operation: Operation) -> Job {
     let mut job = Job::new(group, operation, None);
     let is_named = if group.is_empty() { Err(ApiError::standard(ErrorCode::InvalidGroupId)) } else { Ok(()) };
@@ -149,8 +149,9 @@ fn id_of(image: &MetadataImage, topic: &str) -> Uuid {
 }
 
 impl Goal {
-    /// Completes the client's request from the finished operations on share group state.
-    /// DeleteGroups is instead passed on to the group coordinators, which delete the groups.
+    /// Builds the client's response from `jobs`, the finished operations on share group state.
+    /// DeleteGroups gets no response yet: it continues to the group coordinators, which delete the
+    /// groups themselves.
     pub fn finish<S: LogStore>(
         self,
         env: &mut Env<'_, '_, S>,

@@ -32,9 +32,9 @@ impl<S: LogStore> Default for PartitionOutcome<S> {
 }
 
 impl<S: LogStore> PartitionOutcome<S> {
-    /// Tells whether this partition's records or error make a waiting ShareFetch respond now.
-    /// `TopicAuthorizationFailed` does not: the topic stays in the share session, so it would end
-    /// every wait.
+    /// Tells whether a waiting ShareFetch should respond now, because this partition has records or
+    /// an error. `TopicAuthorizationFailed` is excepted, since it recurs on every fetch of the
+    /// session and would prevent any waiting.
     pub fn ends_wait(&self) -> bool {
         match &self.fetched {
             Some(Err(error)) => error.code != ErrorCode::TopicAuthorizationFailed,

@@ -27,7 +27,8 @@ use crate::request::repeats::drop_repeats;
 /// The first version that brokers send each other, for several transactions at once.
 const BROKERS_VERSION: i16 = 4;
 
-/// Splits the request into one validated coordinator request for each transaction.
+/// Splits an AddPartitionsToTxn request into one validated coordinator request for each
+/// transaction.
 pub fn steps(
     image: &MetadataImage,
     version: i16,
@@ -72,8 +73,9 @@ fn coordinator_request(
     Ok(TransactionRequest::Step(id.detached(), Step::Add(add)))
 }
 
-/// Builds the coordinator request that adds a group's partition of `__consumer_offsets` to a
-/// transaction. If that topic does not exist yet, its configured partition count is used.
+/// Turns AddOffsetsToTxn into a coordinator request that adds the group's `__consumer_offsets`
+/// partition to the transaction. If that topic does not exist yet, the partition is computed from
+/// `offsets.topic.num.partitions`.
 pub fn of_group<S: LogStore>(env: &Env<'_, '_, S>, asked: &AddOffsetsToTxnRequest) -> TransactionRequest {
     let partition = match internal_topics::coordinator(env.image(), OFFSETS_TOPIC, &asked.group_id) {
         Some((id, _)) => id.partition,

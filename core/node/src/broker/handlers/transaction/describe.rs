@@ -27,12 +27,13 @@ pub fn ids(mut asked: DescribeTransactionsRequest) -> Vec<Str> {
     asked.transactional_ids
 }
 
-/// Builds one describe request for the coordinator of each transactional id.
+/// Splits DescribeTransactions into one coordinator request for each transactional id.
 pub fn questions(ids: &[Str]) -> Vec<ValidatedRequest> {
     ids.iter().map(|id| Ok(TransactionRequest::Describe(id.clone()))).collect()
 }
 
-/// Builds the response from the coordinators' results, in the order of `ids`.
+/// Builds the DescribeTransactions response from the coordinators' results, in the order of the
+/// transactional ids in `ids`.
 pub fn described(ids: &[Str], answers: Vec<TransactionResponse>) -> DescribeTransactionsResponse {
     let mut by_id = BTreeMap::new();
     for answer in answers {
@@ -68,8 +69,8 @@ pub fn coordinators_here<S: LogStore>(env: &Env<'_, '_, S>) -> Vec<TopicIdPartit
     led.map(|(partition, _)| TopicIdPartition { topic_id: topic.id, partition: *partition }).collect()
 }
 
-/// Builds the response from the transactions that pass the request's filters and that the principal
-/// may describe.
+/// Builds the ListTransactions response from the coordinators' `answers`. It includes only
+/// transactions that pass the request's filters and that the principal may describe.
 pub fn listed(
     asked: &ListTransactionsRequest,
     access: Access<'_>,

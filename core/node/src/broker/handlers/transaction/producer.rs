@@ -14,8 +14,8 @@ use crate::coordinator::transaction::{EPOCH_BUMP_VERSION, Step, TransactionReque
 /// The first version of EndTxn whose producer expects a new epoch (KIP-890).
 const END_TXN_EPOCH_VERSION: i16 = 5;
 
-/// Validates an InitProducerId request for the coordinator. Returns `None` for a producer that is
-/// only idempotent: it needs an id, and no coordinator.
+/// Validates an InitProducerId request for the transaction coordinator. Returns `None` if it has no
+/// transactional id, since such a producer gets its producer id without a coordinator.
 pub fn init(config: &BrokerConfig, asked: &InitProducerIdRequest) -> Option<ValidatedRequest> {
     let refuse = |error| Some(Err(TransactionResponse::Producer(Err(error))));
     let current = match (asked.producer_id, asked.producer_epoch) {
@@ -39,7 +39,7 @@ pub fn init(config: &BrokerConfig, asked: &InitProducerIdRequest) -> Option<Vali
     }
 }
 
-/// Converts an EndTxn request into a request for the coordinator.
+/// Converts a client's EndTxn request into the transaction coordinator's internal request type.
 pub fn end(version: i16, asked: &EndTxnRequest) -> TransactionRequest {
     let step = Step::End {
         producer: Producer { id: asked.producer_id, epoch: asked.producer_epoch },
@@ -49,7 +49,7 @@ pub fn end(version: i16, asked: &EndTxnRequest) -> TransactionRequest {
     TransactionRequest::Step(asked.transactional_id.detached(), step)
 }
 
-/// Builds the InitProducerId response from the coordinator's result.
+/// Builds the InitProducerId response from the transaction coordinator's result.
 pub fn initialized(request: &Request, answers: &[TransactionResponse]) -> InitProducerIdResponse {
     let (error_code, Producer { id, epoch }) = outcome(request, answers);
     InitProducerIdResponse { error_code, producer_id: id, producer_epoch: epoch, ..Default::default() }

@@ -50,8 +50,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Sends a batch of dead letters, or the request that creates their topic. Returns the
-    /// request's number and the offsets that it covers, or `None` if it has to wait.
+    /// Sends a share partition's undeliverable records to the dead-letter topic. If that topic is
+    /// missing, requests its creation instead. Returns the request's id and the records' offsets,
+    /// or `None` if nothing can be sent yet.
     fn try_send_dead_letters(
         &mut self,
         cx: &mut Cx<'_, S>,

@@ -18,7 +18,8 @@ const RETRY_MS: i64 = 50;
 /// a client's request timeout.
 const PATIENCE_MS: i64 = 15_000;
 
-/// A request in flight to the share coordinator, and the token for its final response.
+/// A request about a share partition's state that awaits the share coordinator's response. It holds
+/// a deadline, and a token that identifies who gets the final response.
 #[derive(Clone, Debug)]
 pub(in crate::broker::shard) struct PendingStateRequest {
     token: Token,
@@ -27,8 +28,8 @@ pub(in crate::broker::shard) struct PendingStateRequest {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Sends a request about a share-partition's stored state to the share coordinator, retrying
-    /// for up to `PATIENCE_MS`.
+    /// Sends the share coordinator a request to read or change a share-partition's stored state,
+    /// retrying for up to `PATIENCE_MS`. `token` identifies who receives the result.
     pub(super) fn persist(&mut self, cx: &mut Cx<'_, S>, token: Token, request: StateRequest) {
         self.attempt_state_request(
             cx,

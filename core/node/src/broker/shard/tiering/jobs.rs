@@ -76,6 +76,7 @@ enum Step {
 }
 
 impl<S: LogStore> Jobs<S> {
+    /// Creates an empty set of tiered storage jobs, which copy, delete or verify remote segments.
     pub fn new() -> Self {
         Self { running: BTreeMap::new(), queues: Default::default(), last: 0 }
     }
@@ -272,8 +273,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Continues a tiered storage job once its write to `__remote_log_metadata` has been read back.
-    /// The next step depends on the state that the segment has there.
+    /// Resumes the tiered storage job `number` once this shard has consumed the job's own write to
+    /// `__remote_log_metadata`. The segment's recorded state decides whether to upload, delete,
+    /// retry or finish.
     pub(super) fn job_read_back(&mut self, cx: &mut Cx<'_, S>, number: u64) {
         let Some(job @ &Job { step: Step::Write(written), .. }) = self.tiering.jobs.running.get(&number)
         else {
@@ -340,8 +342,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Ends the verification of a segment's copy in remote storage. Warns if the store is
-    /// unavailable, or if the copy is bad and retention has not deleted it.
+    /// Handles the result of verifying a segment's copy in remote storage. Warns if the store is
+    /// unavailable or the copy is bad. A bad copy is ignored if retention has meanwhile deleted the
+    /// log up to `end`.
     fn finish_verification_job(
         &mut self,
         cx: &mut Cx<'_, S>,

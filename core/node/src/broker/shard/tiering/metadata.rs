@@ -64,13 +64,13 @@ impl MetadataReader {
         metadata_partition(id, self.topic.map_or(1, |(_, count)| count.max(1)))
     }
 
-    /// Registers `waiter` to be resumed after the next complete read of the `__remote_log_metadata`
-    /// partition that holds the records about `id`.
+    /// Parks `waiter` until the remote segment metadata of partition `id` is up to date. That is
+    /// when the matching partition of `__remote_log_metadata` has next been read to its end.
     pub fn wait(&mut self, id: TopicIdPartition, waiter: Waiter) {
         self.cursors.entry(self.index_of(id)).or_default().waiting.insert(waiter);
     }
 
-    /// Requests a read of those partitions of `__remote_log_metadata` whose leader is `broker`.
+    /// Schedules a read of each partition of `__remote_log_metadata` that `broker` leads.
     pub fn wait_for_led(&mut self, image: &MetadataImage, broker: i32) {
         let partitions = image.topic(METADATA_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
         for (index, _) in partitions.filter(|(_, partition)| partition.leader == broker) {
@@ -88,8 +88,8 @@ impl MetadataReader {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// Starts reading to its end each partition of `__remote_log_metadata` that has waiters and is
-    /// not being read already.
+    /// Starts catching up on each partition of `__remote_log_metadata` whose latest records are
+    /// being waited for. A partition that is already being read is skipped.
     pub(super) fn read_remote_metadata(&mut self, cx: &mut Cx<'_, S>) {
         let reader = &mut self.tiering.metadata;
         let mut due = reader

@@ -25,8 +25,8 @@ pub(super) struct OffsetLookup {
     deadline: Instant,
 }
 
-/// A pending reset of a follower's log, needed because `offset` has moved to tiered storage. The
-/// log will start again at the end of the remote segment that holds that offset.
+/// A pending reset of a follower's log, needed because the offset that it fetches has moved to
+/// tiered storage. The log will restart at the end of the remote segment that holds that offset.
 #[derive(Clone, Debug)]
 pub(super) struct Restore {
     leader_epoch: i32,
@@ -49,8 +49,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Makes a leader that has lost its local files continue after its last remote segment, so that
-    /// it reuses none of those offsets. Wakes the waiting requests if the log has changed.
+    /// Moves a leader's log end past its last remote segment if its local files were lost, so that
+    /// no tiered offset is reused. Wakes the waiting requests if the log has changed.
     pub(super) fn continue_after_tier(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if let Some(partition) = self.partitions.get_mut(&id)
             && partition.continue_after_tier(cx, self.tiering.remote(id))
@@ -73,8 +73,8 @@ impl<S: LogStore> Shard<S> {
         self.continue_offset_lookup(cx, OffsetLookup { token, isolation, open, found: Vec::new(), deadline });
     }
 
-    /// Tries the unresolved partitions of an offset lookup. Responds if none is left, and otherwise
-    /// keeps the lookup waiting.
+    /// Resumes a ListOffsets request that waits for remote storage. Responds once every partition
+    /// has a result, and otherwise queues the request again.
     fn continue_offset_lookup(&mut self, cx: &mut Cx<'_, S>, mut lookup: OffsetLookup) {
         lookup.open.retain_mut(|(part, from)| {
             let listed = match self.partitions.get_mut(&part.partition) {
@@ -97,9 +97,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Schedules a reset of a follower's log, so that the log starts at the end of the remote
-    /// segment that holds `offset`. A reset that is already under way keeps its original offset. If
-    /// it followed each new offset, it might never finish with a slow remote store.
+    /// Schedules a reset of a follower's log because `offset` has moved to tiered storage. The log
+    /// will restart at the end of the remote segment that holds `offset`. A pending reset is not
+    /// replaced, or it might never finish with a slow remote store.
     pub(in crate::broker::shard) fn begin_restore(
         &mut self,
         cx: &Cx<'_, S>,
@@ -113,9 +113,10 @@ impl<S: LogStore> Shard<S> {
         self.tiering.schedule(cx.now.monotonic, id);
     }
 
-    /// Restores a follower's log from a remote segment, picked at random among those that contain
-    /// the needed offset. After an unclean election, that segment's records may differ from the
-    /// leader's. The next fetch then reports a divergence, and the follower picks again.
+    /// Restores a follower's log from a remote segment that contains the needed offset. After an
+    /// unclean election, several segments may do so with different records, so one is picked at
+    /// random. If it differs from the leader's log, the next fetch reports a divergence and the
+    /// follower picks again.
     pub(super) fn choose_restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, log)) = self.tiering.restores.get_mut(&id).zip(self.tiering.logs.get(&id)) else {
             return;
@@ -126,9 +127,9 @@ impl<S: LogStore> Shard<S> {
         self.restore(cx, id);
     }
 
-    /// Continues to rebuild a follower from remote storage, so that its log restarts at the end of
-    /// the chosen remote segment. A failed attempt is dropped, and the fetcher's next error starts
-    /// another.
+    /// Continues to rebuild a follower's state from tiered storage, so that its local log can begin
+    /// where a remote segment ends. A failed attempt is abandoned; the follower's next fetch error
+    /// starts a new one.
     fn restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, partition)) = self.tiering.restores.remove(&id).zip(self.partitions.get_mut(&id))
         else {

@@ -23,8 +23,8 @@ use crate::coordinator::group::{
 };
 
 impl GroupCoordinator {
-    /// Returns a working copy of the consumer group (KIP-848) with this id, for a request to
-    /// change; `None` if there is no such group or it has no members.
+    /// Returns a working copy of the consumer group (KIP-848) `id`, for a request to change.
+    /// Returns `None` if the group does not exist or has no members.
     pub(crate) fn living_consumer_group(&self, cx: &Cx<'_>, id: &Str) -> Option<Draft> {
         let group = cx
             .tip
@@ -61,7 +61,8 @@ impl GroupCoordinator {
         self.apply_draft(draft).and(GroupDecision::reply(token, GroupResponse::SyncGroup(response)))
     }
 
-    /// Handles a classic member's Heartbeat request in a consumer group.
+    /// Handles a Heartbeat request from a member that uses the classic protocol in a KIP-848
+    /// consumer group.
     pub(crate) fn beat_in_consumer_group(
         &mut self,
         mut draft: Draft,
@@ -219,8 +220,9 @@ impl Draft {
         })
     }
 
-    /// Tells whether a classic member may join: migration must be enabled, and all classic members
-    /// need a common protocol in case of a downgrade.
+    /// Tells whether a classic-protocol member may join this consumer-protocol group. Group
+    /// migration must be enabled. The member must also share an assignor with all other classic
+    /// members, in case the group is downgraded.
     fn accepts_protocols(&self, request: &JoinGroupRequest) -> bool {
         let mut common = request.protocols.iter().map(|protocol| &protocol.name).into_set();
         for member in self.group.members.values().filter(|member| member.is_classic()) {

@@ -102,9 +102,9 @@ impl Draft {
         })
     }
 
-    /// Returns a member's heartbeat interval. It is shortened to the assignment interval while the
-    /// member waits for a target assignment, or for another member to release partitions. Otherwise
-    /// each step of a rebalance would take a whole heartbeat interval.
+    /// Returns how often a member should send heartbeats. To speed up rebalances, the interval is
+    /// shortened to `assignment.interval.ms` while the member waits for a target assignment, or for
+    /// another member to release partitions.
     fn heartbeat_interval_ms(&self, current: &CurrentAssignment) -> i32 {
         let usual = self.setting("heartbeat.interval.ms");
         let waits = self.group.needs_targets() || current.state == MemberState::Unreleased;

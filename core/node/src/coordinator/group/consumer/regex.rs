@@ -49,8 +49,8 @@ impl Draft {
     }
 }
 
-/// Compiles a subscription's regular expression. Kept for API compatibility: the node itself
-/// matches with [`Re2Pattern`].
+/// Compiles the RE2 pattern of a topic subscription. This remains only for outside users of the
+/// crate: the node itself uses [`Re2Pattern`].
 pub fn topic_regex(text: &str) -> Result<regex_lite::Regex, String> {
     let pattern = Re2Pattern::new(text).map_err(|error| error.to_string())?;
     regex_lite::Regex::new(pattern.translated()).map_err(|error| error.to_string())

@@ -12,8 +12,8 @@ use crate::metadata::MetadataImage;
 /// Levelling one pool can unbalance another that shares members with it; this bounds the work.
 const ROUNDS_MAX: usize = 16;
 
-/// Balances partitions over the members with few moves. With equal subscriptions, loads differ by
-/// at most one partition.
+/// Runs the `uniform` assignor, and returns each member's partitions. It balances the group while
+/// moving few partitions. With equal subscriptions, members differ by at most one partition.
 pub fn uniform(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let mut pools = pools(group, image);
     let mut loads = vec![0; group.members.size()];
@@ -27,8 +27,9 @@ pub fn uniform(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     targets(group, pools)
 }
 
-/// Runs the `simple` assignor of share groups, and returns each member's partitions. They are
-/// balanced, and shared where needed so that every subscriber has at least one.
+/// Runs the `simple` assignor of share groups, and returns each member's partitions. Partitions are
+/// spread evenly. If there are too few for every subscriber to get one, several members share a
+/// partition.
 pub fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let mut pools = pools(group, image);
     for pool in &mut pools {
@@ -40,7 +41,8 @@ pub fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     targets(group, pools)
 }
 
-/// Assigns consecutive partitions of each topic, so that topics of equal size are co-partitioned.
+/// Runs Kafka's range assignor and returns each member's partitions. A member gets consecutive
+/// partitions of each topic, so that topics of equal size are co-partitioned.
 pub fn range(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let instances: Vec<_> = group.members.values().map(|member| &member.metadata.instance_id).collect();
     let mut targets = vec![Units::new(); instances.len()];
@@ -64,7 +66,8 @@ struct Topic {
     subscribers: Vec<usize>,
 }
 
-/// Returns the subscribed topics that exist. A share group gets only its initialized partitions.
+/// Lists the existing topics to which the group subscribes, with the partitions to assign. For a
+/// share group, only partitions whose share state is initialised are included.
 fn topics(group: &ModernGroup, image: &MetadataImage) -> Vec<Topic> {
     let mut by_name: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
     for (place, member) in group.members.values().enumerate() {
@@ -94,8 +97,9 @@ struct Pool {
     held: BTreeMap<usize, BTreeSet<usize>>,
 }
 
-/// Groups the partitions to assign into pools, one for each distinct set of subscribers. Pools with
-/// fewer subscribers come first. Each member starts out holding its previous target assignment.
+/// Splits a group's partitions into pools for the assignor. The partitions of one pool have the
+/// same subscribed members. Pools with fewer subscribers come first. Each pool starts from the
+/// previous target assignment, so that few partitions move.
 fn pools(group: &ModernGroup, image: &MetadataImage) -> Vec<Pool> {
     let mut by_subscribers: BTreeMap<(usize, Vec<usize>), Vec<Unit>> = BTreeMap::new();
     for Topic { id, partitions, subscribers } in topics(group, image) {
@@ -125,8 +129,9 @@ fn pools(group: &ModernGroup, image: &MetadataImage) -> Vec<Pool> {
 }
 
 impl Pool {
-    /// Assigns the partition at index `place` to a member, if it still needs a consumer and the
-    /// member subscribes to it but does not hold it yet. Returns whether it was assigned.
+    /// Tries to assign the partition at index `place` to `member`, and returns whether it did. The
+    /// partition must still need a consumer. The member must subscribe to it, and not hold it
+    /// already.
     fn try_assign(&mut self, member: usize, place: usize) -> bool {
         let (_, lacking) = &mut self.units[place];
         let is_taken = *lacking > 0 && self.held.get_mut(&member).is_some_and(|held| held.insert(place));
@@ -134,8 +139,8 @@ impl Pool {
         is_taken
     }
 
-    /// Adds to each member's entry in `loads` the number of partitions that the member is assigned
-    /// from this set of topics.
+    /// Adds the number of this pool's partitions that each group member is assigned to that
+    /// member's total in `loads`.
     fn count(&self, loads: &mut [usize]) {
         for (member, held) in &self.held {
             loads[*member] += held.len();
@@ -162,8 +167,9 @@ impl Pool {
         }
     }
 
-    /// Moves partitions from the most to the least loaded member while their loads differ by more
-    /// than one. Returns the number of moves.
+    /// Moves partitions from the most to the least loaded group member while their loads differ by
+    /// more than one. `loads` holds each member's partition count, and is updated. Returns the
+    /// number of moves.
     fn level(&mut self, loads: &mut [usize]) -> usize {
         let (mut by_load, mut moves) = (self.by_load(loads), 0);
         while let (Some(&(least, to)), Some(&(most, from))) = (by_load.first(), by_load.last())

@@ -29,6 +29,7 @@ impl Draft {
         }
     }
 
+    /// Adds a timer that fires in `in_ms` to this pending change of the group.
     pub fn set_timer(&mut self, timer: Timer, in_ms: i32) {
         self.timers.push((timer, self.now.monotonic.plus_ms(in_ms.into())));
     }

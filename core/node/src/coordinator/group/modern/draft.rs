@@ -89,7 +89,8 @@ impl GroupState {
 }
 
 impl GroupCoordinator {
-    /// Wraps the group in a working copy that collects the records and timers of one decision.
+    /// Creates a working copy of the group for handling one request or timeout. The copy collects
+    /// the log records to write and the timers to set.
     pub(crate) fn draft(&self, now: Now, id: &Str, group: ModernGroup) -> Draft {
         Draft {
             id: id.detached(),
@@ -104,8 +105,9 @@ impl GroupCoordinator {
         }
     }
 
-    /// Returns a working copy of the group that a heartbeat names. A joining member creates the
-    /// group, or converts a classic one.
+    /// Returns a working copy of the group `id`, in which a heartbeat's changes are staged. For a
+    /// joining member (`member_epoch` 0), a missing group is created, and a classic group is
+    /// converted to `kind` if possible.
     pub(crate) fn open_draft(
         &self,
         cx: &Cx<'_>,
@@ -133,8 +135,9 @@ impl GroupCoordinator {
         Ok(draft)
     }
 
-    /// Runs the request handler `decide` on a working copy of a group, then adopts the changes and
-    /// responds. On an error the changes are discarded, and `refusal` builds the response.
+    /// Handles a request atomically, by running `decide` on `draft`, a working copy of the group.
+    /// On success, its changes are adopted. On an error they are discarded, and `refusal` builds
+    /// the response.
     pub(crate) fn answer(
         &mut self,
         token: Token,
@@ -198,7 +201,8 @@ impl Draft {
         GroupSettings { broker: &self.cluster.broker, image: self.image(), group: &self.id }
     }
 
-    /// Applies a change to the draft's group and adds its record.
+    /// Applies a change to this working copy of the group, and queues the matching record for
+    /// `__consumer_offsets`.
     pub fn write(&mut self, change: Change) {
         self.group.apply(change.clone());
         self.records.push(GroupRecord::Modern { group: self.id.clone(), kind: self.group.kind, change });
@@ -225,7 +229,8 @@ impl Draft {
         Err(ApiError::new(ErrorCode::GroupMaxSizeReached, sentence))
     }
 
-    /// Writes a member's metadata if it is new or has changed. Returns whether it was written.
+    /// Adds a record with a member's metadata if that is new or has changed, and returns whether it
+    /// did.
     pub fn describe_member(&mut self, member_id: &Str, metadata: MemberMetadata) -> bool {
         let old = self.group.members.get(member_id).map(|member| member.metadata.clone());
         if old.as_deref() == Some(&metadata) {
@@ -236,10 +241,9 @@ impl Draft {
         true
     }
 
-    /// Ensures that a member's join writes to the log, by repeating its metadata record if there is
-    /// no other record. The response then has to wait for a commit. A coordinator that has been
-    /// replaced without noticing cannot commit, so it cannot admit the member and serve stale
-    /// offsets.
+    /// Forces a log write for a join that changes nothing, by repeating the member's metadata
+    /// record. The response then waits for that write to commit. This stops a zombie coordinator,
+    /// which cannot commit, from admitting the member and serving it stale offsets.
     pub fn confirm_join(&mut self, member_id: &Str, member_epoch: i32) {
         if member_epoch == JOIN_EPOCH && self.records.is_empty() {
             let metadata = self.group.members.get(member_id).map(|member| member.metadata.clone());
@@ -252,9 +256,9 @@ impl Draft {
         member_tombstones(member_id).into_iter().for_each(|change| self.write(change));
     }
 
-    /// Removes members, which frees their partitions or tasks at once, and raises the group epoch.
-    /// If only classic members remain and the settings allow it, the epoch is not raised, and the
-    /// group is marked for conversion to a classic group.
+    /// Removes members from the group, freeing their partitions or tasks at once. Normally raises
+    /// the group epoch. If only classic-protocol members remain and the settings allow it, marks
+    /// the group for downgrade to a classic group instead.
     pub fn remove(&mut self, member_ids: &[Str]) {
         for member_id in member_ids {
             let Ok(member) = self.member(member_id) else { continue };
@@ -289,9 +293,10 @@ impl Draft {
         self.update_epoch_to(self.group.epoch, have_changed);
     }
 
-    /// Increments the group epoch if the members (`have_changed`), the subscribed topics' metadata
-    /// or the values in `facts` have changed. `facts` holds the Streams topology epoch and the
-    /// number of standby replicas, which are stored with the group epoch.
+    /// Increments the group epoch if an input of the assignment has changed: the members, the
+    /// subscribed topics' metadata or `facts`. `have_changed` reports a change of members. `facts`
+    /// has the current Streams topology epoch and standby replica count, which are stored with the
+    /// group epoch.
     pub fn update_epoch_to(&mut self, mut facts: GroupEpoch, have_changed: bool) {
         let offset = Some(self.cluster.published.offset);
         if have_changed || self.notes.hashed_at != offset {
@@ -305,8 +310,8 @@ impl Draft {
         }
     }
 
-    /// Makes the next heartbeat recompute the hash of the group's topic metadata, instead of
-    /// trusting the cached check.
+    /// Makes the next heartbeat recompute the hash by which the group detects changes to its
+    /// topics' metadata.
     pub fn doubt_metadata_hash(&mut self) {
         self.notes.hashed_at = None;
     }
@@ -332,8 +337,8 @@ impl Draft {
         self.group.needs_targets() && (last == 0 || !pause().contains(&self.now.wall))
     }
 
-    /// Writes the target assignments that have changed, and the new assignment epoch. `targets` has
-    /// one entry for each member, in the order of their ids.
+    /// Records the group's new target assignment and its epoch, skipping members whose target is
+    /// unchanged. `targets` holds each member's partitions or tasks, in member id order.
     pub fn set_targets(&mut self, targets: Vec<Units>) {
         // Every assignor starts from the group's members, also from those that get nothing.
         debug_assert_eq!(targets.len(), self.group.members.size());

@@ -76,9 +76,9 @@ impl Change {
     }
 }
 
-/// A group's epoch, with the inputs of its assignment other than the members. These are the hash of
-/// its topics and, for a streams group, the topology epoch and number of standby replicas. A change
-/// in any of them raises the epoch.
+/// A group's epoch number, with the values that bump it when they change. Those values are a hash
+/// of the group's topics and, for a streams group, the topology epoch and the number of standby
+/// replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupEpoch {
     /// The epoch itself.
@@ -150,6 +150,7 @@ struct Index {
 }
 
 impl ModernGroup {
+    /// Creates an empty consumer (KIP-848), share or streams group.
     pub(crate) fn new(kind: GroupKind) -> Self {
         Self {
             kind,
@@ -178,7 +179,8 @@ impl ModernGroup {
         }
     }
 
-    /// Tells whether the group has changed since its target assignment was computed.
+    /// Tells whether the group's target assignment must be recomputed, because the group has
+    /// changed since it was made.
     pub fn needs_targets(&self) -> bool {
         self.epoch.number > self.target_epoch.number
     }
@@ -221,8 +223,9 @@ impl ModernGroup {
         self.index.regexes.contains_key(regex)
     }
 
-    /// Hashes a streams group's interactive query endpoints and the tasks behind them, to detect
-    /// changes; 0 without endpoints. Unlike a counter in memory, the hash survives a failover.
+    /// Returns a hash that changes when a streams group's interactive query endpoints, or their
+    /// tasks, change. It is 0 if there are no endpoints. A hash is used because an in-memory
+    /// version counter would not survive a coordinator failover.
     pub fn endpoints_digest(&self) -> i32 {
         self.index.endpoints_digest
     }
@@ -305,7 +308,8 @@ impl Index {
     }
 }
 
-/// Returns the tombstones of a member, in the order that Apache Kafka's replay requires.
+/// Returns the tombstones that delete a group member's current assignment, target assignment and
+/// metadata. Apache Kafka's replay requires that order.
 pub(super) fn member_tombstones(id: &Str) -> [Change; 3] {
     [Change::Current(id.clone(), None), Change::Target(id.clone(), None), Change::Member(id.clone(), None)]
 }

@@ -55,8 +55,8 @@ impl Role {
 }
 
 impl Unit {
-    /// Returns this streams task with its role, such as active or standby, changed from `from` to
-    /// `to`. Returns `None` if this is not a task with the role `from`.
+    /// Returns this Streams task in the role `to`, such as standby instead of active. Returns
+    /// `None` unless it is a task in the role `from`.
     pub fn recast(&self, from: Role, to: Role) -> Option<Self> {
         match &self.source {
             Source::Subtopology(role, id) if *role == from => {
@@ -68,8 +68,8 @@ impl Unit {
 }
 
 impl Source {
-    /// Converts partition numbers to units of assignment: partitions if this is a topic, or tasks
-    /// if it is a subtopology.
+    /// Returns what a group assigns to its members for these partition numbers: topic partitions if
+    /// `self` is a topic, or Streams tasks if it is a subtopology.
     pub fn units(self, partitions: &[i32]) -> impl Iterator<Item = Unit> {
         partitions.iter().map(move |partition| self.unit(*partition))
     }

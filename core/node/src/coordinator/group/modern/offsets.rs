@@ -66,9 +66,9 @@ impl ModernGroup {
             .into_map()
     }
 
-    /// Returns the key under which the group's assignments list a topic's partitions. That is the
-    /// topic's id or, in a streams group, the subtopology that reads it. `readers` maps topics to
-    /// their subtopologies.
+    /// Returns the key under which to look up `topic` in a member's assignment. The key is the
+    /// topic's id, except in a streams group. There it is the subtopology that reads the topic, as
+    /// given by `readers`.
     fn source_of(
         &self,
         image: &MetadataImage,

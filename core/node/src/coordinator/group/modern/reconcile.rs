@@ -15,7 +15,7 @@ use crate::request::ApiError;
 const COPIES: [Role; 2] = [Role::Standby, Role::Warmup];
 
 impl Draft {
-    /// Returns the member that sent a heartbeat, or a blank member if it is new. Fails if the
+    /// Looks up the member that sent a heartbeat; a new member gets a blank entry. Fails if the
     /// member is unknown or its epoch is fenced. `owned` holds the partitions or tasks that the
     /// heartbeat reports, if any.
     pub fn sender(&self, member_id: &Str, epoch: i32, owned: Option<&Units>) -> Result<Member, ApiError> {
@@ -76,9 +76,9 @@ impl Draft {
         next
     }
 
-    /// Computes a member's next assignment on the way to its target assignment. The member must
-    /// first revoke the partitions or tasks that are not in the target. Then it gets those of the
-    /// target that no other member holds.
+    /// Computes a member's next step towards its target assignment. The member first revokes the
+    /// partitions or tasks outside its target. It then receives each target partition or task once
+    /// no other member holds it. `owned` is what the member reports holding.
     fn next_assignment(&self, member_id: &Str, member: &Member, owned: Option<&Units>) -> CurrentAssignment {
         let current = &*member.current;
         let may_own = |units: &BTreeMap<Unit, i32>| {
@@ -133,8 +133,8 @@ impl Draft {
         CurrentAssignment { epoch, previous_epoch, state, assigned, revoking: BTreeMap::new() }
     }
 
-    /// Tells whether the partition or task `unit` cannot be assigned to this member until another
-    /// member has released it. That is never so in a share group.
+    /// Tells whether this member must wait for another to release `unit`, a partition or task.
+    /// Always returns false in a share group, whose members share partitions.
     pub fn is_taken(&self, unit: &Unit, member_id: &Str, member: &Member) -> bool {
         if self.group.kind == GroupKind::Share || self.planted.is(Mutation::AssignedBeforeRevoked) {
             return false;

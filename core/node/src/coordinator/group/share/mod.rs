@@ -16,6 +16,8 @@ use crate::request::ApiError;
 use crate::request::RequestContext;
 
 impl GroupCoordinator {
+    /// Handles ShareGroupHeartbeat, by which a member joins, stays in or leaves a share group.
+    /// Returns the records to write and the response.
     pub(super) fn share_group_heartbeat(
         &mut self,
         cx: &Cx<'_>,

@@ -109,8 +109,9 @@ impl GroupCoordinator {
 }
 
 impl Draft {
-    /// Records that the share group's state for some partitions is being initialised or deleted, or
-    /// that this has finished. Refuses to begin either while the group has members.
+    /// Updates the share group's record of which partitions have state in the share coordinator.
+    /// `change` marks the start or end of an initialisation or deletion. Starting either fails with
+    /// `NON_EMPTY_GROUP` while the group has members.
     fn change_share_state(&mut self, change: ShareStateChange) -> Result<ShareGroupView, ApiError> {
         let is_empty = self.group.members.is_empty();
         let mut state = (*self.group.share_partitions).clone();
@@ -177,8 +178,8 @@ impl Draft {
         self.set_share_partitions(state);
     }
 
-    /// Writes a record that sets the partitions for which the share group has delivery state. Does
-    /// nothing if they already equal `state`.
+    /// Sets the partitions for which the share group keeps delivery state, by adding a record for
+    /// the coordinator's log. Does nothing if they are unchanged.
     fn set_share_partitions(&mut self, state: SharePartitions) {
         if state != *self.group.share_partitions {
             self.write(Change::SharePartitions(Some(Arc::new(state))));
@@ -188,8 +189,8 @@ impl Draft {
 }
 
 impl SharePartitions {
-    /// Records that a share group's state is being initialised for the partitions in `topics`. Also
-    /// removes those topics from the set whose share state is being deleted.
+    /// Records that a share group's state is being initialised for the partitions in `topics`.
+    /// Those topics are no longer marked as being deleted.
     fn begin(&mut self, topics: &ShareTopics) {
         for (id, topic) in topics {
             add(&mut self.initializing, *id, &topic.name, topic.partitions.iter().copied());
@@ -197,7 +198,7 @@ impl SharePartitions {
         }
     }
 
-    /// Moves the given partitions from initialising to initialised.
+    /// Records that the share group's state has finished initialising for the given partitions.
     fn finish(&mut self, topics: ShareTopics) {
         for (id, done) in topics {
             let Some(ShareTopic { name, partitions }) = self.initializing.remove(&id) else { continue };
@@ -206,6 +207,8 @@ impl SharePartitions {
         }
     }
 
+    /// Reads from a stored record which of a share group's partitions are initialising or
+    /// initialised, and which topics are being deleted.
     pub(crate) fn from_record(value: ShareGroupStatePartitionMetadataValue) -> Self {
         let [initializing, initialized] =
             [value.initializing_topics, value.initialized_topics].map(|listed| {
@@ -220,8 +223,8 @@ impl SharePartitions {
         Self { initializing, initialized, deleting }
     }
 
-    /// Builds the record value that lists a share group's topics whose state is being initialised,
-    /// initialised or being deleted.
+    /// Builds the record value that persists a share group's topics, in three lists by the status
+    /// of their share state: initialising, initialised and deleting.
     pub(crate) fn to_record(&self) -> ShareGroupStatePartitionMetadataValue {
         let entry = |(id, topic): (&Uuid, &ShareTopic)| TopicPartitionsInfo {
             topic_id: *id,

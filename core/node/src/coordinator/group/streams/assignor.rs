@@ -43,7 +43,7 @@ struct MemberTarget<'a> {
     target: Units,
 }
 
-/// An assignment of tasks under construction.
+/// The assignor's working state while it distributes a streams group's tasks among the members.
 #[derive(Default)]
 struct Plan<'a> {
     seats: Vec<MemberTarget<'a>>,

@@ -11,7 +11,8 @@ use crate::coordinator::group::modern::{Member, ModernGroup, Role, Source, by_su
 use crate::metadata::MetadataImage;
 use crate::request::repeats::drop_repeats;
 
-/// Returns the active and standby partitions of each member that has an endpoint.
+/// Lists each streams group member's interactive query endpoint, with the input partitions of its
+/// active and standby tasks. Members without an endpoint are left out.
 pub(super) fn partitions(group: &ModernGroup, image: &MetadataImage) -> Vec<EndpointToPartitions> {
     let read = by_id(&group.topology).into_iter().map(|(id, subtopology)| {
         let mut names: Vec<&Str> = inputs(subtopology).collect();
@@ -39,8 +40,9 @@ pub(super) fn partitions(group: &ModernGroup, image: &MetadataImage) -> Vec<Endp
     entries.collect()
 }
 
-/// Hashes a streams member's interactive query endpoint and assigned tasks, as its part of
-/// [`ModernGroup::endpoints_digest`]. The hash is never negative, and 0 without an endpoint.
+/// Hashes a streams member's interactive query endpoint and assigned tasks, so that a change to
+/// either can be detected. The members' hashes combine into [`ModernGroup::endpoints_digest`]. The
+/// result is never negative, and is 0 without an endpoint.
 pub fn endpoint_digest(member_id: &Str, member: &Member) -> i32 {
     let Some((host, port)) = &member.metadata.endpoint else { return 0 };
     let tasks = member.current.assigned.keys().filter_map(|unit| match &unit.source {

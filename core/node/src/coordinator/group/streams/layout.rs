@@ -68,8 +68,8 @@ struct LayoutBuilder<'a> {
 }
 
 impl LayoutBuilder<'_> {
-    /// Computes the task and partition counts of the topology, or the internal topics that must
-    /// first be created.
+    /// Works out how many tasks each subtopology of a streams group needs, and how many partitions
+    /// each topic has. If internal topics are missing, the result lists them for creation instead.
     fn lay_out(mut self) -> Result<Layout, LayoutError> {
         self.size_sources()?;
         self.size_repartition_topics()?;
@@ -120,7 +120,8 @@ impl LayoutBuilder<'_> {
         self.image.topic(topic).and_then(|topic| topic.partitions.size().try_into().ok())
     }
 
-    /// Returns the partition count worked out for the topic so far, or 0.
+    /// Returns the number of partitions determined so far for a topic of the Streams topology, or 0
+    /// if it is not yet known.
     fn partition_count(&self, topic: &Str) -> i32 {
         self.partitions.get(topic).copied().unwrap_or(0)
     }
@@ -239,7 +240,8 @@ impl LayoutBuilder<'_> {
     }
 }
 
-/// Resolves a copartition group's indices to topics.
+/// Returns the members of a copartition group, which a Streams topology gives as `indexes` into
+/// `topics`. Fails if an index is out of range.
 fn resolve_indexes<'a, T>(topics: &'a [T], indexes: &[i16]) -> Result<Vec<&'a T>, LayoutError> {
     let picked = indexes.iter().map(|index| {
         let topic = usize::try_from(*index).ok().and_then(|index| topics.get(index));
@@ -264,7 +266,7 @@ fn creatable_topic(topic: &TopicInfo, num_partitions: i32) -> CreatableTopic {
     }
 }
 
-/// Formats the first three names and the number of the others.
+/// Lists up to three topic names for a message, as in `a, b, c and 2 additional topics`.
 fn summarize_names<'a>(mut names: impl Iterator<Item = &'a Str>) -> String {
     let shown = names.by_ref().take(3).map(Str::as_str).collect::<Vec<_>>().join(", ");
     match names.count() {

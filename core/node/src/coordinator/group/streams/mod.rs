@@ -45,7 +45,8 @@ pub enum StreamsStatus {
 }
 
 impl StreamsStatus {
-    /// Builds a heartbeat response's status from this code and a message.
+    /// Builds a status entry of a StreamsGroupHeartbeat response, from this status code and the
+    /// message `detail`.
     fn with(self, detail: impl Into<Str>) -> Status {
         Status { status_code: self as i8, status_detail: detail.into() }
     }
@@ -187,8 +188,8 @@ impl Draft {
         }
     }
 
-    /// Returns a status naming the tags for rack-aware assignment that the member lacks, if there
-    /// are any.
+    /// Builds the heartbeat status that tells a streams member which client tags it lacks for
+    /// rack-aware assignment. Returns `None` if it has them all.
     fn missing_tags(&self, member: &MemberMetadata) -> Option<Status> {
         let mut tags: Vec<String> = self.settings().value("streams.rack.aware.assignment.tags");
         tags.retain(|tag| !member.client_tags.contains_key(tag.as_str()));
@@ -201,7 +202,8 @@ impl Draft {
         })
     }
 
-    /// Collects the statuses to report in a member's heartbeat response.
+    /// Lists the conditions to report in a Streams group member's heartbeat response, such as a
+    /// stale topology, a delayed assignment or a requested shutdown.
     fn statuses(&self, topology_epoch: i32, layout: &Layout, missing_tags: Option<Status>) -> Vec<Status> {
         let stale = (topology_epoch < self.group.topology.epoch).then(|| {
             StreamsStatus::StaleTopology.with(format!(
@@ -268,7 +270,8 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Units> {
     Some(owned)
 }
 
-/// Refuses tasks that the topology does not have.
+/// Checks that every task which a streams member reports as `owned` exists in the topology. Fails
+/// with `InvalidRequest` otherwise.
 fn check_tasks(layout: &Layout, owned: Option<&Units>) -> Result<(), ApiError> {
     for unit in owned.filter(|_| layout.obstacle.is_none()).into_iter().flatten() {
         let Source::Subtopology(_, id) = &unit.source else { continue };

@@ -13,8 +13,9 @@ use crate::coordinator::group::modern::{Change, Draft};
 use crate::request::ApiError;
 
 impl Draft {
-    /// Stores the topology of a new streams group. For an existing group, refuses a topology with a
-    /// newer epoch, or a different one with the same epoch.
+    /// Adopts a joining member's topology if the streams group is new. Otherwise refuses any
+    /// attempt to update the topology, which is unsupported: a higher epoch, or different contents
+    /// at the same epoch.
     pub(super) fn accept_topology(&mut self, topology: &request::Topology) -> Result<(), ApiError> {
         let subtopologies = topology.subtopologies.iter().map(subtopology).collect();
         let brought = StreamsGroupTopologyValue { epoch: topology.epoch, subtopologies };

@@ -24,16 +24,16 @@ const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reports(Map<Str, Arc<Report>>);
 
-/// One streams member's reported offsets and end offsets, each summed over a task's changelogs and
-/// keyed by subtopology and partition.
+/// A streams group member's report of how far it has restored each task's state. It gives a current
+/// offset and an end offset per task, each summed over the task's changelogs.
 #[derive(Debug, Default, PartialEq)]
 struct Report {
     offsets: BTreeMap<(Str, i32), i64>,
     ends: BTreeMap<(Str, i32), i64>,
 }
 
-/// Returns the changelog lag up to which a member's task counts as caught up, as set by its client
-/// tag; `None` if the member does not use warm-up tasks.
+/// Returns the largest changelog lag at which a member's warm-up task counts as caught up. The
+/// member declares it in a client tag. `None` means that the member does not use warm-up tasks.
 pub(super) fn acceptable_lag(member: &MemberMetadata) -> Option<i32> {
     member.client_tags.get(ACCEPTABLE_LAG_TAG)?.parse().ok().filter(|lag| *lag >= 0)
 }
@@ -77,14 +77,15 @@ impl Draft {
 }
 
 impl Reports {
-    /// Returns the changelog offsets and end offsets that a member last reported, by subtopology
-    /// and partition.
+    /// Returns how far a streams member last reported its tasks' state to be restored. The first
+    /// map has the changelog offsets reached, and the second the changelogs' end offsets. Both are
+    /// keyed by subtopology and partition.
     pub(crate) fn of(&self, member_id: &Str) -> Option<[&BTreeMap<(Str, i32), i64>; 2]> {
         self.0.get(member_id).map(|report| [&report.offsets, &report.ends])
     }
 
-    /// Adjusts the new target assignments so that an active task stays with its current owner until
-    /// the member that is to take it over has caught up on its state.
+    /// Adjusts the target assignments so that an active task moves only once its new owner has
+    /// caught up on the task's state. Until then it stays with its current owner.
     pub(super) fn delay_moves(&mut self, group: &ModernGroup, targets: &mut [Units]) {
         let present = self.0.iter().filter(|(id, _)| group.members.contains_key(*id));
         self.0 = present.map(|(id, report)| (id.clone(), report.clone())).collect();
@@ -124,9 +125,9 @@ impl Reports {
             && self.is_behind(group, next, task, end).unwrap_or_else(is_warming_up)
     }
 
-    /// Tells whether the member `id` lags too far behind the changelogs of `task`, measured against
-    /// its acceptable lag. The changelogs' end offset is taken from the member's report, or else
-    /// from `end`. Returns `None` if the member or that offset is unknown.
+    /// Tells whether member `id`'s copy of the state of `task` trails the changelogs by more than
+    /// the acceptable recovery lag. `end` is the changelog end offset to use if the member has
+    /// reported none. Returns `None` if the member or the end offset is unknown.
     fn is_behind(&self, group: &ModernGroup, id: &Str, task: Task<'_>, end: Option<i64>) -> Option<bool> {
         let Some(acceptable) = acceptable_lag(&group.members.get(id)?.metadata) else { return Some(false) };
         let (report, task) = (self.0.get(id), (task.0.clone(), task.1));

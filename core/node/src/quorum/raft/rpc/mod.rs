@@ -81,8 +81,7 @@ pub struct LeaderView {
     pub endpoints: Endpoints,
 }
 
-/// The error code and the responder's view of the leader, which the responses between Raft replicas
-/// have in common.
+/// The fields common to Raft responses: the error code, and the leader as the responder knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// The error code of the partition.

@@ -16,7 +16,8 @@ use crate::quorum::raft::voters::ReplicaKey;
 /// The result of a voter change. An error has a code, and a message where Kafka has one.
 pub type Outcome = Result<(), (ErrorCode, Option<String>)>;
 
-/// Converts an outcome to a response's error code and message.
+/// Converts the outcome of a change to the Raft voter set into the response's error code and
+/// message.
 fn split(outcome: Outcome) -> (i16, Option<Str>) {
     match outcome {
         Ok(()) => (0, None),
@@ -54,8 +55,9 @@ pub fn add_response(outcome: Outcome) -> AddRaftVoterResponse {
     AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
 }
 
-/// Builds the RemoveRaftVoter request for the voter `key`. Auto-join uses it for a voter that has
-/// this node's id and another directory.
+/// Builds the RemoveRaftVoter request for the voter `key`. A node that joins the quorum
+/// automatically uses it to remove its own stale entry, which has its node id but an old directory
+/// id.
 pub fn remove_request(config: &QuorumConfig, key: ReplicaKey) -> RemoveRaftVoterRequest {
     RemoveRaftVoterRequest {
         cluster_id: Some(config.cluster_id.clone()),

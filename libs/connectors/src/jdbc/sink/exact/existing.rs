@@ -2,7 +2,8 @@
 
 use super::CopyState;
 
-/// A table found in the target database: its OID, and any reason why a copy must not write to it.
+/// A table that already exists in the JDBC sink's database: its OID, and any reason why replicating
+/// the source table into it is unsafe.
 pub(crate) struct ExistingTable {
     pub(crate) oid: String,
     /// Why writing to it would change other data, or give other values than the source's.
@@ -25,14 +26,15 @@ impl ExistingTable {
         LATERAL (SELECT c.oid || ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid))) tree(parts)
         WHERE c.oid = to_regclass($1)";
 
-    /// Creates the table's description from a query's row: its OID, and the reason why it must not
-    /// be written to, which is empty if there is none.
+    /// Describes a table that already exists in the sink's database. `oid` is its PostgreSQL object
+    /// id. `obstacle` says why the sink must not write to it, or is empty if it may.
     pub(crate) fn new([oid, obstacle]: [String; 2]) -> Self {
         Self { oid, obstacle: (!obstacle.is_empty()).then_some(obstacle) }
     }
 
-    /// Returns whether `state` records that the sink created or filled this table. The OIDs are
-    /// compared, so a table that was dropped and recreated under the same name does not count.
+    /// Returns whether this is the table that the sink created or filled, according to its saved
+    /// `state`. OIDs are compared, so a table that was dropped and recreated under the same name
+    /// does not count.
     pub(crate) fn belongs_to(&self, state: &CopyState) -> bool {
         state.is_owned && state.table_oid.as_ref().is_none_or(|oid| *oid == self.oid)
     }

@@ -63,9 +63,9 @@ pub(super) fn create_schema(name: &str, driver: &mut dyn Driver) -> Result<()> {
 }
 
 impl Table {
-    /// Creates the empty staging table named `gathered`, which collects the rows of a new full copy
-    /// of the source table `definition`. Returns the target table's definition. A column type that
-    /// the target database lacks becomes `text`.
+    /// Starts a full copy of the source table `definition` by creating an empty staging table,
+    /// whose name is in `gathered`. Returns the target table's definition. Column types that the
+    /// target database lacks become `text`.
     pub(super) fn begin_copy(
         definition: &Definition,
         gathered: &str,
@@ -107,8 +107,8 @@ impl Table {
             .map(ExistingTable::new))
     }
 
-    /// Looks the table up in the target database. Fails if it does not exist, or if it is
-    /// unsuitable as the target of an exact copy.
+    /// Looks the table up in the target database. Fails if it does not exist, or cannot be kept
+    /// identical to its source table, as `ottla.exact.copies` requires.
     pub(super) fn find_writable(&self, driver: &mut dyn Driver) -> Result<ExistingTable> {
         match self.find(driver)? {
             None => Err(self.table_error("does not exist")),
@@ -192,8 +192,8 @@ impl Table {
         self.key.iter().map(|place| self.columns[*place].clone()).collect()
     }
 
-    /// Converts the row in an event's `field`, such as `after`, to values in PostgreSQL's text
-    /// format. `texts` overrides them by column name, for values that the event's schema could not
+    /// Extracts the `before` or `after` row of a change event, as `field` selects, in PostgreSQL's
+    /// text format. `texts` supplies `(column, text)` for values that the event's schema could not
     /// represent. Fails if the row's columns differ from the table's.
     pub(super) fn row(&self, event: &SchemaAndValue, field: &str, texts: &[(String, String)]) -> Result<Row> {
         let fields = event
@@ -278,9 +278,10 @@ fn join_columns(columns: &[Column], text: fn(&Column) -> String) -> String {
     Vec::from_iter(columns.iter().map(text)).join(", ")
 }
 
-/// Returns the `ALTER TABLE` clauses that give an empty table the `wanted` columns, in that order.
-/// A column is renamed only if it was renamed in the source table. Otherwise a new column would
-/// inherit the grants and views of a dropped one.
+/// Returns the `ALTER TABLE` clauses that change an empty table's `existing` columns into the
+/// `wanted` columns, in order. `RENAME` is used only where the source table renamed a column. Other
+/// columns are dropped and added, so that a new column does not inherit an old column's grants and
+/// views.
 fn alter_clauses(existing: Vec<Column>, wanted: &[Column]) -> Vec<String> {
     let has = |columns: &[Column], name: &str| columns.iter().any(|column| column.name == name);
     let (mut left, mut clauses) = (VecDeque::from(existing.clone()), Vec::new());
@@ -326,7 +327,8 @@ fn unnest_clauses(columns: &[Column]) -> (String, String) {
     (values, format!("FROM ROWS FROM ({arrays}) given({})", list(&|number, _| format!("c{number}"))))
 }
 
-/// Runs a statement with one array parameter per column of `rows`, unless there are no rows.
+/// Runs `sql` once for all `rows`, passing each column's values as one array parameter. Does
+/// nothing if there are no rows.
 fn run_with_arrays(sql: &str, rows: &[Row], driver: &mut dyn Driver) -> Result<()> {
     let Some(first) = rows.first() else { return Ok(()) };
     let column = |place: usize| Cell::Text(array(rows.iter().map(|row| row[place].as_deref())).into());

@@ -58,7 +58,8 @@ const TRANSACTIONS: &str = "SELECT virtualtransaction,
     WHERE l.pid IS DISTINCT FROM pg_backend_pid() AND mode <> 'SIReadLock' GROUP BY 1
     HAVING bool_or(datid = d.oid AND usesysid IS NOT NULL OR a.pid IS NULL AND database = d.oid)";
 
-/// How far a poll may read.
+/// The limit up to which a JDBC source may poll a table without skipping rows that open
+/// transactions have yet to commit.
 pub(super) enum Readable {
     Nothing,
     UpTo(Position),
@@ -66,8 +67,9 @@ pub(super) enum Readable {
     All,
 }
 
-/// A reader's wait for open transactions. Call `readable` before each query and `finish_query`
-/// after it. After an error it must be dropped, as the next connection may reach another server.
+/// A limit on how far a JDBC source may read, so that it does not skip rows that open transactions
+/// have yet to commit. Call `readable` before each query and `finish_query` after it. Drop it after
+/// an error, as the next connection may reach another server.
 #[derive(Default)]
 pub(super) struct Ceiling {
     shows_writers: Option<bool>,
@@ -86,7 +88,8 @@ pub(super) struct Ceiling {
 }
 
 impl Ceiling {
-    /// Returns how far `rows` may be read now, first finding a ceiling if there is none.
+    /// Returns how far a poll may read the table's new `rows` without skipping a row that an open
+    /// transaction has yet to commit.
     pub(super) fn readable(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<Readable> {
         let dialect = rows.settings.database.dialect;
         if self.shows_writers.is_none() {
@@ -111,24 +114,32 @@ impl Ceiling {
         Ok(self.cleared.map_or(Readable::Nothing, Readable::UpTo))
     }
 
-    /// Notes that the cleared rows were read, unless a `LIMIT` has ended the query at `cut_at`.
+    /// Records that a poll has read up to the ceiling, the last row known to be safe to read, so
+    /// that the next poll finds a new ceiling. Does nothing if a `LIMIT` stopped the query short of
+    /// it, at `cut_at`.
     pub(super) fn finish_query(&mut self, cut_at: Option<Position>) {
         let read = self.cleared.take_if(|cleared| cut_at.is_none_or(|position| position >= *cleared));
         self.target = self.target.filter(|(target, _)| read != Some(*target));
     }
 
-    /// Returns the pause before the next check, if rows below the ceiling are still unread.
+    /// Returns how long to wait before checking again for open transactions that may still commit
+    /// rows below the ceiling. The ceiling is the last row that the poll has seen. Returns `None`
+    /// if no rows are waiting to be read.
     pub(super) fn pause(&self) -> Option<Duration> {
         let waited = self.waiting.as_ref().map_or(Duration::ZERO, |(_, since)| since.elapsed());
         self.target.map(|_| (waited / 4).clamp(Duration::from_millis(20), Duration::from_secs(5)))
     }
 
-    /// Names the transaction that the reader has awaited for long, if there is one.
+    /// Names the open database transaction that has blocked the JDBC source for longer than
+    /// `WARN_AFTER`, if any. The source waits for open transactions so that it does not skip their
+    /// rows.
     pub(super) fn long_awaited(&self) -> Option<&str> {
         self.waiting.as_ref().filter(|(_, since)| since.elapsed() > WARN_AFTER).map(|(name, _)| name.as_str())
     }
 
-    /// Clears the ceiling in PostgreSQL, or returns the name of a transaction to wait for.
+    /// Returns the name of an open PostgreSQL transaction that may still commit a row below the
+    /// ceiling, which is the last visible row's position. A poll must wait for it, or could skip
+    /// that row. If there is none, marks the rows up to the ceiling as safe to read.
     fn check_locks(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<Option<String>> {
         let is_new = self.target.is_none();
         let Some((target, _)) = self.find_target(rows, driver)? else { return Ok(None) };
@@ -162,8 +173,9 @@ impl Ceiling {
         Ok(awaited)
     }
 
-    /// Clears the positions before MySQL's first uncommitted row, or returns what to wait for. A
-    /// row that a statement has yet to write cannot be seen, so the result is never certain.
+    /// Determines how far a poll may read a MySQL table without skipping an uncommitted row. If no
+    /// new row is safe to read, returns a description of what blocks the poll. This is best effort,
+    /// since a row that a running statement has yet to write is invisible.
     fn check_uncommitted_rows(
         &mut self,
         rows: &NewRows<'_>,
@@ -194,7 +206,9 @@ impl Ceiling {
         Ok(self.cleared.is_none().then(|| "a transaction in information_schema.innodb_trx".to_owned()))
     }
 
-    /// Returns the ceiling, looking for a new one if the last was reached.
+    /// Returns the position up to which the JDBC source will read once open transactions end, and
+    /// when it was chosen. If none is set, it is taken from the last row now visible. Returns
+    /// `None` if there are no new rows.
     fn find_target(
         &mut self,
         rows: &NewRows<'_>,
@@ -209,16 +223,19 @@ impl Ceiling {
     }
 }
 
-/// Lowers a ceiling whose timestamp can still be given to new rows at the time `end`. A timestamp's
-/// trailing zeros tell how coarse its column may be, up to whole seconds.
+/// Moves the read limit `last` back by a microsecond if rows written at the time `end` could still
+/// get the same timestamp, and so be missed. For example, a column of whole seconds still stores 7
+/// s at 7.4 s. The column's precision is guessed from the timestamp's trailing zeros, up to whole
+/// seconds.
 fn before_current_tick(last: Position, end: Option<i64>) -> Position {
     let Some((micros, end)) = last.timestamp.zip(end) else { return last };
     let is_current = (1..=6).map(|zeros| 10_i64.pow(zeros)).any(|tick| micros == end - end.rem_euclid(tick));
     if is_current { Position { timestamp: Some(micros - 1), incrementing: None } } else { last }
 }
 
-/// Queries the positions of `rows` up to `ceiling`, each with the value of the SQL `count`. `rest`
-/// follows the `WHERE` clause.
+/// Queries the positions, meaning the timestamp or incrementing column values, of the new rows up
+/// to `ceiling`. Each maps to the value of the SQL expression `count`. `rest` is trailing SQL, such
+/// as `ORDER BY`.
 fn positions(
     rows: &NewRows<'_>,
     count: &str,
@@ -241,7 +258,9 @@ fn positions(
     failure.map(|()| found.into_iter().collect())
 }
 
-/// Returns whether the server shows its writers. One that only speaks the protocol may not.
+/// Tells whether other transactions' uncommitted writes can be detected on this database: through
+/// lock listings in PostgreSQL, or dirty reads in MySQL. SQLite cannot show them, and a server that
+/// merely emulates either protocol may not.
 fn shows_writers(dialect: Dialect, driver: &mut dyn Driver) -> database::Result<bool> {
     let shows = match dialect {
         Dialect::Postgres => driver.texts::<1>(LISTS_LOCKS, &[]).map(|rows| !rows.is_empty()),

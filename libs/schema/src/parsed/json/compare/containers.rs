@@ -15,15 +15,16 @@ use crate::parsed::shortened;
 const PATTERN_STEPS: usize = 200_000;
 const MATCH_STEPS: usize = 2_000;
 
-/// A schema's content model: its rule for a property or an item that it does not name.
+/// What a JSON Schema allows for properties or array items that it does not list, as with
+/// `additionalProperties`: anything, only what matches a subschema, or nothing.
 enum ContentModel {
     Open,
     Partly(Id),
     Closed,
 }
 
-/// The keyword paths and rule names for reporting incompatibilities in either an object's
-/// properties or an array's items.
+/// The names used to report an incompatible change to the members of a JSON Schema object or array.
+/// They let one comparison serve both `additionalProperties` and `additionalItems`, for example.
 struct ContainerRules {
     additional: (&'static str, [&'static str; 2]),
     unevaluated: (&'static str, [&'static str; 2]),
@@ -94,8 +95,9 @@ impl<'a> Diff<'a> {
         self.compare_additional(&PROPERTIES, reader.rest, writer.rest, found)
     }
 
-    /// Checks the compatibility of a property that only the reader's schema declares. `content`
-    /// says which undeclared properties the writer's schema allows.
+    /// Adds to `found` the incompatibilities caused by a property that the reader's JSON Schema
+    /// declares and the writer's does not. `read` is the property's subschema. `content` says which
+    /// undeclared properties the writer's schema allows.
     fn check_added_property(
         &mut self,
         path: &str,
@@ -126,7 +128,8 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
-    /// Reports the property dependencies that the reader has added or tightened.
+    /// Reports the JSON Schema `dependencies` that the reader's schema adds or tightens, compared
+    /// with the writer's.
     fn compare_dependencies(
         &mut self,
         reader: &ObjectShape<'a>,
@@ -226,9 +229,9 @@ impl<'a> Diff<'a> {
         }
     }
 
-    /// Checks that the reader's schema accepts a property or item that only the writer's schema
-    /// declares. `content` says how the reader treats undeclared ones. Any incompatibility is added
-    /// to `found`.
+    /// Checks that dropping a property or array item from a JSON Schema is compatible, and adds any
+    /// violation to `found`. `written` is its schema on the writer's side. `content` says which
+    /// undeclared properties or items the reader accepts.
     fn check_removed(
         &mut self,
         words: &ContainerRules,
@@ -249,9 +252,10 @@ impl<'a> Diff<'a> {
         Ok(())
     }
 
-    /// Checks a property or array item that only the reader's schema declares. `read` is the
-    /// reader's schema for it, and `written` is the writer's schema for undeclared properties or
-    /// items. Reports an incompatibility unless `read` accepts everything that `written` allows.
+    /// Checks that a property or array item declared only by the reader accepts whatever the writer
+    /// may have put there. `read` is the reader's schema for it. `written` is the writer's schema
+    /// for undeclared members, such as `additionalProperties`. Any incompatibility is added to
+    /// `found`.
     fn added_to_partly_open(
         &mut self,
         words: &ContainerRules,

@@ -13,7 +13,8 @@ use crate::coordinator::group::modern::{
 };
 use crate::coordinator::group::{GroupRecord, SharePartitions};
 
-/// Decodes a record of a consumer, share or streams group; `None` for any other or retired type.
+/// Decodes a `__consumer_offsets` record about a consumer, share or streams group. Returns `None`
+/// for other record types, including obsolete ones.
 pub fn decode(key: Key, value: Option<Value>) -> Option<GroupRecord> {
     let (kind, group, change) = match key {
         Key::ConsumerGroupMetadata(key) => (Consumer, key.group_id, Change::Epoch(epoch(value))),
@@ -142,7 +143,8 @@ fn member(value: Option<Value>) -> Option<Arc<MemberMetadata>> {
     }))
 }
 
-/// Reads a target assignment metadata record; `None` for a tombstone or another record type.
+/// Extracts the epoch and timestamp of a group's target assignment from a target assignment
+/// metadata record. Returns `None` for a tombstone or another record type.
 fn target_epoch(value: Option<Value>) -> Option<TargetEpoch> {
     let (number, timestamp) = match value? {
         Value::ConsumerGroupTargetAssignmentMetadata(it) => (it.assignment_epoch, it.assignment_timestamp),
@@ -224,8 +226,8 @@ fn current_assignment(value: Option<Value>) -> Option<Arc<CurrentAssignment>> {
     Some(Arc::new(CurrentAssignment { epoch, previous_epoch, state, assigned, revoking }))
 }
 
-/// Maps each partition or task in a current assignment record to the epoch in which it was
-/// assigned, which defaults to the member's epoch.
+/// Returns the epoch at which each partition or task in a group member's stored assignment was
+/// assigned. `member_epoch` is used where the record gives none.
 fn assignment_epochs(entries: Vec<Entry>, member_epoch: i32) -> BTreeMap<Unit, i32> {
     let mut held = BTreeMap::new();
     for (source, partitions, epochs) in entries {

@@ -14,8 +14,8 @@ use crate::coordinator::group::modern::{
 };
 
 /// Encodes a change to a consumer, share or streams group as the key and value of a
-/// `__consumer_offsets` record. A value of `None` is a tombstone, and all other values have
-/// version 0.
+/// `__consumer_offsets` record. The value is `None` for a tombstone. Values are to be written in
+/// schema version 0.
 pub fn encode(group: &Str, kind: GroupKind, change: &Change) -> (GroupKey, Option<GroupValue>) {
     let value = match change {
         Change::Epoch(value) => value.map(|value| epoch(kind, value)),
@@ -124,7 +124,8 @@ fn member(kind: GroupKind, member: MemberMetadata) -> GroupValue {
     }
 }
 
-/// Builds the value of a target assignment metadata record.
+/// Builds the value of the `__consumer_offsets` record that stores the epoch and timestamp of a
+/// group's target assignment.
 fn target_epoch(kind: GroupKind, value: TargetEpoch) -> GroupValue {
     let TargetEpoch { number: assignment_epoch, timestamp: assignment_timestamp } = value;
     match kind {
@@ -138,7 +139,8 @@ fn target_epoch(kind: GroupKind, value: TargetEpoch) -> GroupValue {
     }
 }
 
-/// Builds the value of a member's target assignment record.
+/// Builds the value of the `__consumer_offsets` record that stores a member's target assignment.
+/// `units` are the assigned partitions, or tasks in a streams group.
 fn target_assignment(kind: GroupKind, units: &Units) -> GroupValue {
     match kind {
         Consumer => {
@@ -200,7 +202,8 @@ fn current_assignment(kind: GroupKind, current: &CurrentAssignment) -> GroupValu
     }
 }
 
-/// Groups a member's partitions by topic, with their assignment epochs.
+/// Converts a group member's partitions to their stored form, grouped by topic. `held` maps each
+/// partition to the epoch in which it was assigned.
 fn held_partitions(held: &BTreeMap<Unit, i32>) -> Vec<HeldPartitions> {
     by_topic(held.keys(), |topic_id, partitions| {
         let assignment_epochs = Some(epochs(held, Source::Topic(topic_id), &partitions));
@@ -208,7 +211,9 @@ fn held_partitions(held: &BTreeMap<Unit, i32>) -> Vec<HeldPartitions> {
     })
 }
 
-/// Groups a member's tasks of one role by subtopology, with assignment epochs for active tasks.
+/// Converts a Streams group member's tasks of one `role`, such as standby, to their stored form,
+/// grouped by subtopology. Only active tasks keep their assignment epochs, since only they commit
+/// offsets.
 fn held_tasks(held: &BTreeMap<Unit, i32>, role: Role) -> Vec<HeldTasks> {
     by_subtopology(held.keys(), role, |subtopology_id, partitions| {
         // Only active tasks commit offsets, so only their epochs are recorded.
