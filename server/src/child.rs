@@ -94,7 +94,7 @@ pub(crate) fn is_child() -> bool {
 /// Sets this process up as a child service of `ottla up` or `ottla test`. The child reads any
 /// settings from standard input, and stops when that input closes. Returns `None` if the process is
 /// no such child, or its settings cannot be read.
-pub(crate) fn become_part() -> Option<()> {
+pub(crate) fn init_as_child() -> Option<()> {
     if std::env::var_os(IS_CHILD)? == HAS_SETTINGS {
         let (settings, routes): InheritedSettings =
             serde_json::from_str(&io::stdin().lines().next()?.ok()?).ok()?;

@@ -173,7 +173,7 @@ fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool
     }
     if !is_zookeeper {
         let topics = variables.topics();
-        let secured = if topics.is_empty() { None } else { as_a_broker(path, &overrides) };
+        let secured = if topics.is_empty() { None } else { inter_broker_dialer(path, &overrides) };
         let (servers, dialer) = secured.unwrap_or_else(|| (variables.own_address(), Dialer::default()));
         std::thread::spawn(move || create_topics(topics, &servers, &dialer));
     }
@@ -229,7 +229,7 @@ fn create_topics(mut topics: Vec<Vec<String>>, servers: &str, dialer: &Dialer) {
 /// Prepares to connect to this broker as another broker would. Returns its inter-broker address,
 /// and a dialer with the credentials from its configuration `file`. Returns `None` if no listener
 /// has TLS or SASL, or if the configuration is unusable.
-fn as_a_broker(file: &Path, overrides: &[String]) -> Option<(String, Dialer)> {
+fn inter_broker_dialer(file: &Path, overrides: &[String]) -> Option<(String, Dialer)> {
     let config = serve::configuration(Some(file), overrides).ok()?.config;
     config.listeners.iter().find(|listener| listener.security_protocol != SecurityProtocol::Plaintext)?;
     let own = config

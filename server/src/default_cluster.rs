@@ -38,17 +38,20 @@ pub(crate) fn tool_arguments(tool: &str, arguments: &[String]) -> Result<Vec<Str
 /// Adds the address and client properties of the default cluster, which `OTTLA_CONFIG` sets, to the
 /// arguments of a command such as `ottla lag` or `ottla sql`. A command that starts a server keeps
 /// its arguments unchanged.
-pub(crate) fn part_arguments(command: &str, arguments: &[String]) -> Result<Vec<String>, String> {
+pub(crate) fn with_default_cluster_arguments(
+    command: &str,
+    arguments: &[String],
+) -> Result<Vec<String>, String> {
     Ok(match (command, arguments) {
         ("console" | "ksql", _) if has_positional(arguments) => arguments.to_vec(),
         ("lag" | "console" | "sql" | "import", _) => {
             [&options_for_brokers(command, arguments, &["bootstrap-server"], &["command-config"])?, arguments]
                 .concat()
         }
-        ("demo" | "capture", _) => with_url("ottla.console.url", "--url=", CONFIG_OPTION, arguments)?,
-        ("ksql", _) => with_url("ottla.sql.url", "", "--config-file", arguments)?,
+        ("demo" | "capture", _) => with_default_url("ottla.console.url", "--url=", CONFIG_OPTION, arguments)?,
+        ("ksql", _) => with_default_url("ottla.sql.url", "", "--config-file", arguments)?,
         ("lake", [verb, rest @ ..]) if ["add", "list", "remove"].contains(&verb.as_str()) => {
-            [vec![verb.clone()], with_url("ottla.lake.url", "--url=", CONFIG_OPTION, rest)?].concat()
+            [vec![verb.clone()], with_default_url("ottla.lake.url", "--url=", CONFIG_OPTION, rest)?].concat()
         }
         _ => arguments.to_vec(),
     })
@@ -99,7 +102,7 @@ fn options_for_brokers(
 /// Points a command at the default cluster, unless its arguments already give a URL. The URL is
 /// read from the property `key` of that cluster's configuration file, and is prepended as
 /// `url_option`. The file's path is prepended as `file_option`.
-fn with_url(
+fn with_default_url(
     key: &str,
     url_option: &str,
     file_option: &str,

@@ -102,15 +102,16 @@ pub(crate) fn run(command: &Command, arguments: &[String]) -> ExitCode {
         let keys = tables().find(|table| table.commands.contains(&command.name)).map(help_on_keys);
         return print_success(&format!("{}\n{}", command.help.trim_end(), keys.unwrap_or_default()));
     }
-    if child::is_child() && child::become_part().is_none() {
+    if child::is_child() && child::init_as_child().is_none() {
         return print_failure("ottla up has ended before it gave this part its settings");
     }
     if command.name == LAKE.command {
         // Its writers move between threads, and each would keep the buffers of a commit.
         ottla_broker::memory::keep_few_heaps();
     }
-    let ended = ottla_http::logging::start()
-        .and_then(|()| (command.run)(&default_cluster::part_arguments(command.name, arguments)?));
+    let ended = ottla_http::logging::start().and_then(|()| {
+        (command.run)(&default_cluster::with_default_cluster_arguments(command.name, arguments)?)
+    });
     ended.map_or_else(|sentence| print_failure(&sentence), |()| ExitCode::SUCCESS)
 }
 

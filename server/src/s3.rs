@@ -118,7 +118,7 @@ impl S3 {
         request: impl AsyncFnOnce(&Path) -> Result<T, Error>,
     ) -> Result<T, StoreFailure> {
         let outcome = self.runtime.block_on(async { request(&Path::parse(key)?).await });
-        outcome.map_err(|error| self.failure(key, &error))
+        outcome.map_err(|error| self.classify_error(key, &error))
     }
 
     /// Sends one upload request with a checksum, which S3 Object Lock requires. If the store
@@ -185,7 +185,7 @@ impl S3 {
     /// Classifies an S3 error about the object `key` as a refusal, such as bad credentials, or as
     /// an outage. An outage's message omits `key`, so that repeats are identical and logged only
     /// once.
-    fn failure(&self, key: &str, error: &Error) -> StoreFailure {
+    fn classify_error(&self, key: &str, error: &Error) -> StoreFailure {
         let causes = || std::iter::successors(error.source(), |cause| (*cause).source());
         let status = causes().find_map(|cause| cause.downcast_ref::<RetryError>()?.status());
         let cause = causes().last().map_or_else(|| error.to_string(), ToString::to_string);

@@ -97,7 +97,7 @@ fn start(name: &str, arguments: &[String]) -> ExitCode {
 /// Implements the `-daemon` option: starts the script `name` in the background. Its output goes to
 /// the same file as in Kafka, such as `logs/kafkaServer.out`.
 fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
-    let logs = std::env::var_os("LOG_DIR").map_or_else(|| installation(name).join("logs"), PathBuf::from);
+    let logs = std::env::var_os("LOG_DIR").map_or_else(|| installation_dir(name).join("logs"), PathBuf::from);
     let out = logs.join(match name {
         KAFKA_START => "kafkaServer.out".to_owned(),
         ZOOKEEPER_START => "zookeeper.out".to_owned(),
@@ -119,7 +119,7 @@ fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
 
 /// Returns the installation directory `DIR` if the program was invoked as `DIR/bin/{name}`. If it
 /// was invoked under another name, returns an empty path, meaning the working directory.
-fn installation(name: &str) -> PathBuf {
+fn installation_dir(name: &str) -> PathBuf {
     let called = called();
     let is_script = called.file_stem().is_some_and(|stem| stem == name);
     let bin = called

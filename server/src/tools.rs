@@ -130,12 +130,12 @@ fn try_run(
         None => return Ok(end(Exit::not_found(name))),
     };
     prepare(&mut tool)?;
-    let properties = (&security::client_keys(&arguments, &environment)).into();
+    let properties = (&security::client_properties(&arguments, &environment)).into();
     for warning in ottla_tools::client_config::warnings(name, &properties) {
         print(&Output { stdout: String::new(), stderr: format!("WARN {warning}\n") });
     }
     let dialer = match (tool.zookeeper(), tls_file.as_deref()) {
-        (Some(connect), file) => zookeeper::choose(connect, zookeeper::dialer(file)?, dialer),
+        (Some(connect), file) => zookeeper::choose_dialer(connect, zookeeper::dialer(file)?, dialer),
         (None, file) if name == ZOOKEEPER_SHELL => zookeeper::dialer(file)?,
         (None, Some(_)) => {
             let option = zookeeper::TLS_OPTION;
@@ -146,7 +146,7 @@ fn try_run(
         (None, None) => dialer,
     };
     let asks_zookeeper = tool.zookeeper().is_some() || name == ZOOKEEPER_SHELL;
-    Ok(exit_code(drive(tool, dialer, asks_zookeeper)))
+    Ok(exit_code(run_event_loop(tool, dialer, asks_zookeeper)))
 }
 
 /// Runs `kafka-dump-log`, which reads files and needs no cluster.
@@ -159,7 +159,7 @@ fn dump_log(arguments: &[String]) -> ExitCode {
     let compressors = compressors();
     let lent = DumpLent { compressors: &compressors, current_directory: &directory.to_string_lossy() };
     let mut said = BufferedOutput::default();
-    let code = tool.run(&mut FileStore::for_reading(), lent, &mut |output| said.say(output));
+    let code = tool.run(&mut FileStore::for_reading(), lent, &mut |output| said.append(output));
     said.flush();
     exit_code(code)
 }
@@ -177,7 +177,7 @@ pub fn check(arguments: &[String]) -> ExitCode {
         Err(stderr) => return end(Exit { stdout: String::new(), stderr: format!("{stderr}\n"), code: 2 }),
     };
     let mut said = BufferedOutput::default();
-    let code = check.run(&mut FileStore::for_reading(), &compressors(), &mut |output| said.say(output));
+    let code = check.run(&mut FileStore::for_reading(), &compressors(), &mut |output| said.append(output));
     said.flush();
     exit_code(code)
 }
@@ -189,7 +189,7 @@ struct BufferedOutput(Output);
 impl BufferedOutput {
     /// Adds a tool's output to the buffer. Flushes once standard output exceeds 64 KiB, or at once
     /// if there is text for standard error.
-    fn say(&mut self, output: Output) {
+    fn append(&mut self, output: Output) {
         self.0.stdout.push_str(&output.stdout);
         self.0.stderr.push_str(&output.stderr);
         if self.0.stdout.len() > 64 << 10 || !self.0.stderr.is_empty() {
@@ -222,7 +222,7 @@ fn environment(arguments: &[String]) -> Result<Environment, String> {
         };
         if let Some(option) = file_option(option) {
             let Some(path) = attached.or_else(|| rest.next().cloned()) else { continue };
-            read_into(&mut files, path, CLIENT_OPTIONS.contains(&option))?;
+            preload_file(&mut files, path, CLIENT_OPTIONS.contains(&option))?;
         }
     }
     let current_directory = std::env::current_dir().unwrap_or_default().to_string_lossy().into_owned();
@@ -233,7 +233,11 @@ fn environment(arguments: &[String]) -> Result<Environment, String> {
 /// marks a client configuration, whose config provider references are resolved. If the file names a
 /// metadata directory, that directory's `meta.properties` is loaded too. A missing file is left for
 /// the tool to report.
-fn read_into(files: &mut BTreeMap<String, String>, path: String, is_of_client: bool) -> Result<(), String> {
+fn preload_file(
+    files: &mut BTreeMap<String, String>,
+    path: String,
+    is_of_client: bool,
+) -> Result<(), String> {
     let Ok(mut text) = text::read(&path) else { return Ok(()) };
     if is_of_client {
         text = providers::expanded(&path, text)?;
@@ -258,7 +262,7 @@ impl From<LinkEvent> for Event {
 
 /// Runs a command-line tool until it ends, and returns its exit code. `asks_zookeeper` says that it
 /// connects to a ZooKeeper port, which adds a hint about TLS to a connection error.
-fn drive(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
+fn run_event_loop(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
     let (events, inbox) = channel();
     let mut links = Links::secured(events.clone(), dialer);
     let (tokens, taken) = sync_channel(LINES_AHEAD);

@@ -66,13 +66,13 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
 /// Runs the node, with the chosen services as child processes, until it is told to stop.
 fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     logging::start(arguments.log.as_deref())?;
-    let (mut given, mut wanted) = read(arguments)?;
+    let (mut given, mut wanted) = load_settings(arguments)?;
     let other_binary = std::env::var_os(PARTS_BINARY).map(PathBuf::from);
     wanted.retain(|wanted| other_binary.is_some() || parts::command(wanted.part.command).is_some());
     let mut launcher = Launcher::of_this_binary()?;
     launcher.binary = other_binary.unwrap_or(launcher.binary);
     let config = given.admit(false)?;
-    let listener = plan::listener(&config, given.file.is_some())
+    let listener = plan::listener_for_services(&config, given.file.is_some())
         .map(|listener| listener.name.clone())
         .unwrap_or_default();
     logins::generate_logins(&config, &listener, &mut wanted, &mut given)?;
@@ -110,11 +110,11 @@ fn reporter(name: &'static str, console: Parts) -> impl FnMut(Event) {
 
 /// Loads the settings for `ottla up` from its arguments and configuration file. Returns the node's
 /// settings, and the services to start beside the node, each with its own settings.
-fn read(
+fn load_settings(
     Arguments { without, overrides, file, join, .. }: &Arguments,
 ) -> Result<(GivenSettings, Vec<PlannedPart>), String> {
     let mut given = GivenSettings::read(file.as_deref(), &overrides.settings)?;
-    let mut wanted = take_parts(&mut given);
+    let mut wanted = take_service_settings(&mut given);
     wanted.retain(|wanted| without.iter().all(|name| name != wanted.part.name));
     crate::join::prepare(&mut given, join.as_deref())?;
     let mut config = given.resolve(false)?.config;
@@ -131,7 +131,7 @@ fn read(
 /// Distributes the settings of `ottla up` among its services, such as the registry and Connect.
 /// Returns every service with the settings prefixed by its name. The broker's settings stay in
 /// `given`.
-pub(crate) fn take_parts(given: &mut GivenSettings) -> Vec<PlannedPart> {
+pub(crate) fn take_service_settings(given: &mut GivenSettings) -> Vec<PlannedPart> {
     let mut wanted = Vec::from(PARTS.map(|part| PlannedPart { part, keys: Keys::default(), login: None }));
     for (name, setting) in std::mem::take(&mut given.settings) {
         let (first, rest) = name.split_once('.').unwrap_or_default();
@@ -160,7 +160,8 @@ mod tests {
         let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         std::fs::write(&path, file).unwrap();
         let words = path.to_str().into_iter().chain(line.split_whitespace()).map(str::to_owned);
-        let (given, wanted) = super::read(&ottla_part::options::parse("up", &Vec::from_iter(words))?)?;
+        let (given, wanted) =
+            super::load_settings(&ottla_part::options::parse("up", &Vec::from_iter(words))?)?;
         Ok((given.resolve(false)?.config, wanted))
     }
 

@@ -75,7 +75,7 @@ struct Driver {
 impl Driver {
     /// Opens a WebSocket to `path` on the server that the page came from. The callback `take`
     /// handles each of the socket's events. Returns `None` if the socket cannot be created.
-    fn open(&self, path: &str, take: impl Fn(&mut Self, Heard) + Clone + 'static) -> Option<Socket> {
+    fn open_socket(&self, path: &str, take: impl Fn(&mut Self, Heard) + Clone + 'static) -> Option<Socket> {
         let me = self.me.clone();
         let hear = move |heard: Heard| {
             if let Some(driver) = me.upgrade() {
@@ -88,7 +88,7 @@ impl Driver {
     /// Opens the WebSocket of the server's event feed.
     fn watch(&mut self) {
         self.lost_at_ms = None;
-        self.events = self.open("/events", Self::handle_feed);
+        self.events = self.open_socket("/events", Self::handle_feed);
     }
 
     /// Handles a message or a state change of the WebSocket on which the server sends its cluster's
@@ -136,7 +136,7 @@ impl Driver {
                 LinkEffect::Open { link, target } => {
                     let node = self.attached.as_ref().map_or(0, |attached| attached.node_of(&target));
                     let take = move |driver: &mut Self, heard: Heard| driver.handle_socket_event(line, heard);
-                    match self.open(&format!("/kafka/{node}"), take) {
+                    match self.open_socket(&format!("/kafka/{node}"), take) {
                         Some(socket) => _ = self.sockets.insert(line, socket),
                         None => {
                             let closed = LinkEvent::Closed(link, "the browser refuses".to_owned());

@@ -368,7 +368,7 @@ impl Lane {
         }
         Self {
             strip: (scale.has_strip && replica.log_end_offset > replica.log_start_offset)
-                .then(|| strip(replica, scale.first, hues)),
+                .then(|| older_records_strip(replica, scale.first, hues)),
             cells,
             high_watermark_x: scale.boundary(replica.high_watermark),
             log_end_x,
@@ -386,7 +386,7 @@ impl Lane {
 
 /// Summarises the replica's records before offset `first` as a row of at most `BARS_MAX` bars in
 /// the diagram, coloured by record key.
-fn strip(replica: &ReplicaView, first: i64, hues: &Hues) -> Strip {
+fn older_records_strip(replica: &ReplicaView, first: i64, hues: &Hues) -> Strip {
     let (start, end) = (replica.log_start_offset, first.min(replica.log_end_offset));
     let count = (end - start).clamp(1, BARS_MAX);
     let bars = (0..count)

@@ -177,7 +177,7 @@ impl Engine {
 
     /// Handles a playback command from the page, such as stepping the simulation, replaying it or
     /// switching to another branch of its timeline. Does nothing if no simulation is running.
-    fn do_in_world(&mut self, command: Command) {
+    fn handle_playback_command(&mut self, command: Command) {
         let Some(session) = &mut self.session else { return };
         match command {
             Command::Step => {
@@ -394,7 +394,7 @@ impl Work for Engine {
             Command::Sheet(sheet) => self.sheet = sheet,
             Command::Files(request) => self.files.handle(request),
             Command::Input(input) => self.input(input),
-            other => self.do_in_world(other),
+            other => self.handle_playback_command(other),
         }
     }
 

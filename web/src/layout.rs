@@ -119,7 +119,7 @@ impl Layout {
         let has_band =
             readers == 0 || view.clients.iter().filter(|client| clients::reads(client)).count() > readers;
         layout.height = layout.foot + if has_band { FOOT } else { 8.0 } + READER * readers as f64;
-        layout.add_columns(view, room, spare);
+        layout.lay_out_brokers(view, room, spare);
         if layout.is_stacked {
             (layout.zoom, layout.width, layout.lane) = (1.0, room.width, room.width - 32.0);
         }
@@ -145,7 +145,7 @@ impl Layout {
 
     /// Lays out the brokers as columns of the cluster diagram, and zooms it to suit the available
     /// `room`. `spare` lists the ids of brokers to leave out.
-    fn add_columns(&mut self, view: &View, room: &Room, spare: &[i32]) {
+    fn lay_out_brokers(&mut self, view: &View, room: &Room, spare: &[i32]) {
         let brokers = || view.brokers.iter().filter(|broker| !spare.contains(&broker.id));
         let topics: Vec<&TopicView> = self.topics.iter().map(|(at, _)| &view.topics[*at]).collect();
         let is_folded = |id: i32| {

@@ -46,7 +46,7 @@ impl Scram {
 
     /// Derives SCRAM's `SaltedPassword` with PBKDF2. The result is as long as one hash.
     pub fn salted(self, password: &[u8], salt: &[u8], iterations: i32) -> Vec<u8> {
-        self.iterate(password, &[salt, &[0, 0, 0, 1]].concat(), iterations)
+        self.iterated_hmac(password, &[salt, &[0, 0, 0, 1]].concat(), iterations)
     }
 
     /// Derives `StoredKey` and `ServerKey` from the salted password.
@@ -68,12 +68,12 @@ impl Scram {
 
     /// Computes an HMAC with this hash function.
     pub fn hmac(self, key: &[u8], text: &[u8]) -> Vec<u8> {
-        self.iterate(key, text, 1)
+        self.iterated_hmac(key, text, 1)
     }
 
     /// Computes the PBKDF2 iteration for SCRAM: the XOR of `rounds` HMACs under `key`. The first
     /// HMAC is of `text`, and each later one is of the previous result.
-    fn iterate(self, key: &[u8], text: &[u8], rounds: i32) -> Vec<u8> {
+    fn iterated_hmac(self, key: &[u8], text: &[u8], rounds: i32) -> Vec<u8> {
         let sum = match self {
             Self::Sha256 => Hmac::<Sha256>::new_from_slice(key).map(|mac| iterate(&mac, text, rounds)),
             Self::Sha512 => Hmac::<Sha512>::new_from_slice(key).map(|mac| iterate(&mac, text, rounds)),

@@ -95,9 +95,9 @@ fn words_of(key: &str) -> Vec<String> {
 pub fn is_secret_statement(text: &str) -> bool {
     let lower = text.to_lowercase();
     let is_padding = |letter: char| letter.is_whitespace() || "'\"`".contains(letter);
-    let assigned = lower.rsplit('=').skip(1).map(|before| name_before(before.trim_end_matches(is_padding)));
+    let assigned = lower.rsplit('=').skip(1).map(|before| trailing_name(before.trim_end_matches(is_padding)));
     WORDS.iter().any(|word| lower.contains(word))
-        || assigned.chain(lower.split('\'').skip(1).map(name_before)).any(is_secret_key)
+        || assigned.chain(lower.split('\'').skip(1).map(trailing_name)).any(is_secret_key)
         || may_hold_password(text)
 }
 
@@ -121,17 +121,17 @@ pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
     let of_oracle = value.find(['@', '/']).filter(|_| lower.trim_start().starts_with("jdbc:oracle:"));
     let mut ranges: Vec<Range<usize>> = Vec::new();
     for (at, mark) in value.match_indices([':', '=', '/']) {
-        let (name, start) = (name_before(value[..at].trim_end_matches([' ', '"', '\''])), at + 1);
+        let (name, start) = (trailing_name(value[..at].trim_end_matches([' ', '"', '\''])), at + 1);
         let rest = &value[start..];
         let found = match mark {
             _ if ranges.last().is_some_and(|last| at < last.end) => None,
-            ":" if rest.starts_with("//") => password_of_url(rest).or_else(|| {
+            ":" if rest.starts_with("//") => url_password_range(rest).or_else(|| {
                 // In HTTP a user without a password is a token.
                 let end = rest[2..].split(['/', '?', ' ', ',']).next()?.rfind('@')?;
                 name.starts_with("http").then_some(2..2 + end)
             }),
             "/" if of_oracle == Some(at) => rest.rfind('@').map(|end| 0..end),
-            ":" if !value[..at].ends_with(['"', '\'']) && !is_header(&value[..at], name) => None,
+            ":" if !value[..at].ends_with(['"', '\'']) && !is_http_header(&value[..at], name) => None,
             "=" if ["?key", "&key", "?code", "&code"].iter().any(|suffix| value[..at].ends_with(suffix)) => {
                 Some(value_range(rest, &['&']))
             }
@@ -148,7 +148,7 @@ pub fn passwords_in(value: &str) -> Vec<Range<usize>> {
 /// Guesses whether `name:` inside a setting's value is an HTTP header, as in `Authorization: …`,
 /// rather than something like `host:port`. A header's value may need redacting. `before` is all the
 /// text up to the colon.
-fn is_header(before: &str, name: &str) -> bool {
+fn is_http_header(before: &str, name: &str) -> bool {
     (name.contains('-')
         || ["authorization", "apikey", "api_key", "cookie"]
             .iter()
@@ -158,7 +158,7 @@ fn is_header(before: &str, name: &str) -> bool {
 
 /// Returns the name with which `text` ends, such as `ssl.key` in `--set ssl.key`. A name consists
 /// of ASCII letters, digits, `.`, `_` and `-`.
-fn name_before(text: &str) -> &str {
+fn trailing_name(text: &str) -> &str {
     text.rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter))
         .next()
         .unwrap_or_default()
@@ -181,7 +181,7 @@ fn value_range(rest: &str, ends: &[char]) -> Range<usize> {
 
 /// Finds the byte range of the password in a URL. `rest` is the text after the scheme, as in
 /// `//user:PASSWORD@host`. The password may contain an unescaped `/`, `?` or `#`.
-fn password_of_url(rest: &str) -> Option<Range<usize>> {
+fn url_password_range(rest: &str) -> Option<Range<usize>> {
     let url = rest.split("://").next()?;
     let end_of_host =
         |from: usize| url[from..].find(['/', '?', ';', ' ']).map_or(url.len(), |length| from + length);

@@ -71,7 +71,7 @@ impl Assignor {
             Self::Sticky => sticky(partitions, members, &mut assignment),
             Self::CooperativeSticky => {
                 sticky(partitions, members, &mut assignment);
-                hold_back_what_moves(members, &mut assignment);
+                withhold_moving_partitions(members, &mut assignment);
             }
         }
         assignment
@@ -195,7 +195,7 @@ fn find_balancing_move(
 
 /// Removes from `assignment` each partition that another member still owns, as cooperative
 /// rebalancing requires. The old owner revokes it, and a second rebalance assigns it.
-fn hold_back_what_moves(members: &BTreeMap<Str, Subscription>, assignment: &mut Assignment) {
+fn withhold_moving_partitions(members: &BTreeMap<Str, Subscription>, assignment: &mut Assignment) {
     let owner: BTreeMap<&TopicPartition, &Str> =
         members.iter().flat_map(|(id, member)| member.owned.iter().map(move |owned| (owned, id))).into_map();
     for (id, mine) in assignment.iter_mut() {

@@ -530,7 +530,7 @@ impl Consumer {
                 self.positions.clear();
             }
         }
-        self.send_chosen_commit(now);
+        self.send_queued_commit(now);
         self.drive_final_commit(now);
     }
 
@@ -577,7 +577,7 @@ impl Consumer {
         if self.closing {
             return self.go_on_closing(at);
         }
-        self.tell_of_topics();
+        self.report_topic_errors();
         if let Some(membership) = &mut self.membership {
             membership.tick(at, &mut self.session);
             for event in membership.take_events() {
@@ -586,9 +586,9 @@ impl Consumer {
         } else if self.has_whole_topics {
             self.adopt_whole_topics();
         }
-        self.send_chosen_commit(at);
+        self.send_queued_commit(at);
         self.drive_final_commit(at);
-        if self.commits_by_itself() && self.next_auto_commit <= at {
+        if self.is_auto_committing() && self.next_auto_commit <= at {
             self.next_auto_commit = at.plus_ms(self.config.auto_commit_interval_ms);
             self.commit(at);
         }
@@ -603,8 +603,8 @@ impl Consumer {
     pub fn deadline(&self) -> Option<Instant> {
         let membership = self.membership.as_ref().and_then(Membership::deadline);
         let membership = membership.filter(|_| !self.closing || self.last_commit.is_some());
-        let commit = self.commits_by_itself().then_some(self.next_auto_commit);
-        let last_commit = self.last_commit_deadline();
+        let commit = self.is_auto_committing().then_some(self.next_auto_commit);
+        let last_commit = self.final_commit_deadline();
         let backoffs = self.positions.values().map(|position| position.not_before);
         let backoffs = backoffs.filter(|at| !self.closing && (1..u64::MAX).contains(&at.0)).min();
         let unreadable = self.needs_tick.then_some(Instant(0)).filter(|_| !self.events.is_empty());
@@ -615,7 +615,7 @@ impl Consumer {
 
     /// Emits a `TopicError` event for each topic whose metadata has a non-retriable error. A topic
     /// that was already reported is skipped.
-    fn tell_of_topics(&mut self) {
+    fn report_topic_errors(&mut self) {
         for (name, topic) in &self.session.cluster().topics {
             if let Some(error) = topic.error.filter(|error| !error.is_retriable())
                 && self.told.insert(name.clone())
@@ -654,19 +654,19 @@ impl Consumer {
                 self.handle_fetch_response(now, &partitions, reply);
             }
             Some(InFlightRequest::ListOffsets(mut partitions)) => {
-                partitions.retain(|partition| self.end_wait(partition, reply));
+                partitions.retain(|partition| self.accept_lookup_reply(partition, reply));
                 self.handle_list_offsets_response(now, &partitions, reply);
             }
             Some(InFlightRequest::Committed(mut partitions)) => {
-                partitions.retain(|partition| self.end_wait(partition, reply));
+                partitions.retain(|partition| self.accept_lookup_reply(partition, reply));
                 self.handle_offset_fetch_response(now, &partitions, reply);
             }
             Some(InFlightRequest::Commit(offsets, generation_id)) => {
                 self.handle_commit_response(now, offsets, generation_id, reply);
             }
             Some(InFlightRequest::EpochEnds(mut asked)) => {
-                asked.retain(|(partition, _)| self.end_wait(partition, reply));
-                self.epoch_ends_found(now, &asked, reply);
+                asked.retain(|(partition, _)| self.accept_lookup_reply(partition, reply));
+                self.handle_epoch_end_offsets(now, &asked, reply);
             }
             None => {}
         }
@@ -684,7 +684,7 @@ impl Consumer {
     /// Handles an out-of-range fetch offset by discarding the partition's position and buffered
     /// records, so that `auto.offset.reset` applies. Without a reset policy, stops fetching the
     /// partition and reports `NoOffset`.
-    fn out_of_range(&mut self, partition: &TopicPartition) {
+    fn handle_out_of_range(&mut self, partition: &TopicPartition) {
         let look_up = self.reset_timestamp();
         if look_up.is_none() {
             self.events.push(ConsumerEvent::NoOffset(partition.clone()));

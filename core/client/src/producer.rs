@@ -25,7 +25,7 @@ use ottla_log::record::{BatchBuilder, Compression, Compressors};
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::{ErrorCode, Str};
 
-use self::accumulator::{TopicUse, UnassignedRecords};
+use self::accumulator::{TopicState, UnassignedRecords};
 use self::fencing::Fences;
 use self::queue::{Batch, PartitionQueue};
 use self::transactions::Transactions;
@@ -259,13 +259,13 @@ pub struct Producer {
     queues: BTreeMap<TopicPartition, PartitionQueue>,
     /// The next sequences of forgotten topics: a broker would take a reused one for a duplicate.
     dormant_sequences: BTreeMap<TopicPartition, i32>,
-    topics: SmallMap<Str, TopicUse>,
+    topics: SmallMap<Str, TopicState>,
     /// The leader and the partitions of each Produce request.
     in_flight: SmallMap<RequestId, (i32, Vec<TopicPartition>)>,
     requests_by_leader: SmallMap<i32, usize>,
     /// Leaders whose links are being opened.
     connecting: SmallSet<i32>,
-    identity: Identity,
+    identity: ProducerIdState,
     is_id_refused: bool,
     fences: Fences,
     next_record: u64,
@@ -285,7 +285,7 @@ pub struct Producer {
 /// The producer's progress in obtaining a producer id and epoch: not needed, still to be requested,
 /// requested or known.
 #[derive(Clone, Debug)]
-enum Identity {
+enum ProducerIdState {
     /// No idempotence.
     Nobody,
     Unknown {
@@ -298,7 +298,7 @@ enum Identity {
     },
 }
 
-impl Identity {
+impl ProducerIdState {
     /// Returns the producer id and epoch, if the producer has them.
     fn known(&self) -> Option<(i64, i16)> {
         match *self {
@@ -312,9 +312,9 @@ impl Producer {
     /// Creates a producer that has no connections or metadata yet.
     pub fn new(config: ProducerConfig, rng: Rng) -> Self {
         let identity = if config.enable_idempotence && config.acks == -1 {
-            Identity::Unknown { not_before: Instant(0) }
+            ProducerIdState::Unknown { not_before: Instant(0) }
         } else {
-            Identity::Nobody
+            ProducerIdState::Nobody
         };
         Self {
             session: Session::new(config.session.clone()),
@@ -366,7 +366,7 @@ impl Producer {
     pub fn send(&mut self, now: Now, record: ProducerRecord) -> RecordId {
         let id = self.next_id();
         if self.accepts_records() {
-            self.keep_unassigned(now.monotonic, id, record);
+            self.queue_unassigned(now.monotonic, id, record);
         } else {
             let outcome = Err(DeliveryError::Refused(ErrorCode::InvalidTxnState));
             self.deliveries.push(BatchDelivery { ids: vec![id], topic: record.topic, outcome });
@@ -480,7 +480,7 @@ impl Producer {
         for (id, topic) in self.unassigned.take_all() {
             self.fail(vec![id], topic, error.clone());
         }
-        self.give_up_batches(now, error, |_| true);
+        self.fail_leading_batches(now, error, |_| true);
     }
 
     /// Handles an event on one of the producer's connections, and then runs the work that is due.
@@ -498,10 +498,10 @@ impl Producer {
             replies.iter().for_each(|reply| self.handle_reply(at, compressors, reply));
             self.assign(now);
             let timeout_ms = self.config.delivery_timeout_ms;
-            self.give_up_batches(at, &DeliveryError::TimedOut, |batch| {
+            self.fail_leading_batches(at, &DeliveryError::TimedOut, |batch| {
                 batch.created.plus_ms(timeout_ms) <= at
             });
-            self.request_identity(at);
+            self.maybe_init_producer_id(at);
             self.drive_transaction(at);
             self.drain(at, compressors);
             if self.config.acks != 0 {
@@ -533,7 +533,7 @@ impl Producer {
             Some(queue.batches.front()?.created.plus_ms(self.config.delivery_timeout_ms))
         });
         let identity = match self.identity {
-            Identity::Unknown { not_before } if self.session.is_ready() => Some(not_before),
+            ProducerIdState::Unknown { not_before } if self.session.is_ready() => Some(not_before),
             _ => self.transactions.as_ref().and_then(|transactions| transactions.retry_at),
         };
         let others = [self.unassigned_deadline(), identity, self.session.deadline()];
@@ -555,7 +555,12 @@ impl Producer {
 
     /// Fails each partition's oldest queued batches with `error`, stopping at the first for which
     /// the predicate `is_meant` is false. Skips partitions that have a batch in flight.
-    fn give_up_batches(&mut self, now: Instant, error: &DeliveryError, is_meant: impl Fn(&Batch) -> bool) {
+    fn fail_leading_batches(
+        &mut self,
+        now: Instant,
+        error: &DeliveryError,
+        is_meant: impl Fn(&Batch) -> bool,
+    ) {
         let mut failed = Vec::new();
         for ((topic, _), queue) in self.queues.iter_mut().filter(|(_, queue)| queue.in_flight == 0) {
             while queue.batches.front().is_some_and(&is_meant) {
@@ -577,20 +582,20 @@ impl Producer {
     fn renew_identity(&mut self, now: Instant) {
         // A transaction is aborted instead, which brings a new epoch.
         if self.transactions.is_none() {
-            self.adopt_identity(Identity::Unknown { not_before: now });
+            self.adopt_identity(ProducerIdState::Unknown { not_before: now });
         }
     }
 
     /// Adopts a producer identity and resets the sequence numbers of all partitions.
-    fn adopt_identity(&mut self, identity: Identity) {
+    fn adopt_identity(&mut self, identity: ProducerIdState) {
         self.identity = identity;
         self.queues.values_mut().for_each(|queue| queue.next_sequence = 0);
         self.dormant_sequences.clear();
     }
 
     /// Sends InitProducerId if a producer id is needed and the backoff has passed.
-    fn request_identity(&mut self, now: Instant) {
-        let Identity::Unknown { not_before } = self.identity else { return };
+    fn maybe_init_producer_id(&mut self, now: Instant) {
+        let ProducerIdState::Unknown { not_before } = self.identity else { return };
         if not_before > now || !self.session.is_ready() {
             return;
         }
@@ -600,40 +605,40 @@ impl Producer {
             ..InitProducerIdRequest::default()
         };
         if let Some(id) = self.session.send(now, &Destination::Any, (0, 5), request) {
-            self.identity = Identity::Asked(id);
+            self.identity = ProducerIdState::Asked(id);
         }
     }
 
     /// Passes a reply to the handler of its request: InitProducerId, a transaction's request, or
     /// Produce.
     fn handle_reply(&mut self, now: Instant, compressors: &Compressors, reply: &Reply) {
-        if matches!(self.identity, Identity::Asked(id) if id == reply.id) {
-            self.handle_identity_response(now, reply);
+        if matches!(self.identity, ProducerIdState::Asked(id) if id == reply.id) {
+            self.handle_producer_id_response(now, reply);
         } else if !self.take_transaction_reply(now, reply) {
             self.take_produce_reply(now, compressors, reply);
         }
     }
 
     /// Handles the InitProducerId response of a non-transactional producer.
-    fn handle_identity_response(&mut self, now: Instant, reply: &Reply) {
+    fn handle_producer_id_response(&mut self, now: Instant, reply: &Reply) {
         let backoff = now.plus_ms(self.config.session.retry_backoff_ms);
         self.identity = match reply.decode::<InitProducerIdResponse>() {
             Ok(answer) if answer.error_code == 0 => {
                 self.is_id_refused = false;
-                Identity::Known { producer_id: answer.producer_id, epoch: answer.producer_epoch }
+                ProducerIdState::Known { producer_id: answer.producer_id, epoch: answer.producer_epoch }
             }
             // A broker from before idempotence.
-            Err(Failure::UnsupportedVersion { .. }) => Identity::Nobody,
+            Err(Failure::UnsupportedVersion { .. }) => ProducerIdState::Nobody,
             Ok(answer) if !ErrorCode::of(answer.error_code).is_retriable() => {
                 self.is_id_refused = true;
                 self.fail_unsent(ErrorCode::of(answer.error_code));
-                Identity::Unknown { not_before: backoff }
+                ProducerIdState::Unknown { not_before: backoff }
             }
-            Ok(_) => Identity::Unknown { not_before: backoff },
+            Ok(_) => ProducerIdState::Unknown { not_before: backoff },
             Err(_) => {
                 // Only a failed refresh makes the session turn to another broker.
                 self.session.refresh_after_backoff(now);
-                Identity::Unknown { not_before: backoff }
+                ProducerIdState::Unknown { not_before: backoff }
             }
         };
     }

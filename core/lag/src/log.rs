@@ -76,7 +76,7 @@ impl Log {
 
     /// Tells whether a consumer at `offset` has reached any of the last [`BURROW_SAMPLES`] sampled
     /// log end offsets, and so counts as recently caught up.
-    pub(crate) fn ended_recently_by(&self, offset: i64) -> bool {
+    pub(crate) fn was_recently_caught_up(&self, offset: i64) -> bool {
         self.recent.iter().rev().take(BURROW_SAMPLES).any(|sample| sample.end <= offset)
     }
 

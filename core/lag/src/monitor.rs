@@ -113,10 +113,10 @@ impl Monitor {
             }
             self.step = match std::mem::replace(&mut self.step, Step::Rest) {
                 Step::Rest => self.begin_round(now.monotonic),
-                Step::Metadata { .. } => self.ask_for_logs(now),
+                Step::Metadata { .. } => self.request_offsets_and_groups(now),
                 Step::Logs => self.begin_reading(now),
                 Step::Commits { reader, .. } => self.end_reading(now, *reader),
-                Step::Members => self.ask_for_records(now),
+                Step::Members => self.queue_timestamp_probes(now),
                 Step::Records => return Some(self.report(now.wall)),
             };
         }

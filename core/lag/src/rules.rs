@@ -85,7 +85,7 @@ impl RuleInput<'_> {
     /// Returns the lag in offsets, or `None` while the leader is unreachable.
     pub(crate) fn lag(&self) -> Option<i64> {
         let end = self.log.end()?;
-        let is_at_end = !self.is_burrow() && self.window.next_record() >= end;
+        let is_at_end = !self.is_burrow() && self.window.next_record_offset() >= end;
         let behind = if is_at_end { 0 } else { end.saturating_sub(self.window.offset()).max(0) };
         Some(self.window.own_lag.unwrap_or(behind))
     }
@@ -110,14 +110,14 @@ impl RuleInput<'_> {
             .check_unsubscribed()
             .or_else(|| self.check_deleted())
             .or_else(|| self.check_abandoned())
-            .or_else(|| self.waiting_for_its_turn())
+            .or_else(|| self.busy_consumer_warning())
         {
             return verdict;
         }
         if let Some(verdict) = self.check_stopped() {
-            return self.naming_a_transaction(verdict);
+            return self.with_open_transaction_cause(verdict);
         }
-        self.check_rewound().unwrap_or_else(|| self.naming_a_transaction(self.evaluate_trend(lag)))
+        self.check_rewound().unwrap_or_else(|| self.with_open_transaction_cause(self.evaluate_trend(lag)))
     }
 
     /// Returns the status to report while lag cannot be measured, because the partition's leader is
@@ -138,10 +138,10 @@ impl RuleInput<'_> {
     /// Returns a warning if the partition's committed offset has stalled while its consumer makes
     /// progress on other partitions. This is not an error, since a slow consumer works through one
     /// partition after another.
-    fn waiting_for_its_turn(&self) -> Option<(Status, Cause)> {
+    fn busy_consumer_warning(&self) -> Option<(Status, Cause)> {
         let is_busy = self.member_busy_at.is_some_and(|at| self.ms_since(at) < STOP_AFTER_MS);
         (is_busy && self.is_stalled() && !self.is_burrow())
-            .then(|| self.naming_a_transaction(self.behind_warning()))
+            .then(|| self.with_open_transaction_cause(self.behind_warning()))
     }
 
     /// Builds the warning that the consumer is behind, with its delay in seconds.
@@ -174,7 +174,7 @@ impl RuleInput<'_> {
     /// Returns an error status if records were deleted before the group read them. The check is
     /// skipped in the mode compatible with the Burrow lag monitor, which has no such rule.
     fn check_deleted(&self) -> Option<(Status, Cause)> {
-        let records = self.log.start?.saturating_sub(self.window.next_record());
+        let records = self.log.start?.saturating_sub(self.window.next_record_offset());
         (records > 0 && !self.is_burrow()).then_some((Status::Err, Cause::Deleted { records }))
     }
 
@@ -193,7 +193,7 @@ impl RuleInput<'_> {
             (self.ms_since(committed_at), committed_at.saturating_sub(self.commits.first()?.timestamp));
         let is_sure = match self.rules.set {
             RuleSet::Ottla => self.is_stalled(),
-            RuleSet::Burrow => !self.log.ended_recently_by(self.window.offset()),
+            RuleSet::Burrow => !self.log.was_recently_caught_up(self.window.offset()),
         };
         ((silent_ms > window_ms || self.commit_interval_ms > 0) && is_sure)
             .then_some((Status::Stop, Cause::Stopped { silent_seconds: silent_ms / 1_000 }))
@@ -234,9 +234,11 @@ impl RuleInput<'_> {
 
     /// Attributes a consumer group's lag to an open transaction if the group is waiting at the last
     /// stable offset. The status is never changed, and under Burrow's rules neither is the cause.
-    fn naming_a_transaction(&self, (status, cause): (Status, Cause)) -> (Status, Cause) {
-        let stable =
-            self.log.last_stable_offset.filter(|at| *at == self.window.next_record() && !self.is_burrow());
+    fn with_open_transaction_cause(&self, (status, cause): (Status, Cause)) -> (Status, Cause) {
+        let stable = self
+            .log
+            .last_stable_offset
+            .filter(|at| *at == self.window.next_record_offset() && !self.is_burrow());
         (status, stable.map_or(cause, |last_stable_offset| Cause::OpenTransaction { last_stable_offset }))
     }
 

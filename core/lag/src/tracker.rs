@@ -150,7 +150,7 @@ impl Tracker {
         let (commit, rules) = (Commit { offset, timestamp: at, observed_at: now, lag: None }, self.rules.set);
         let group = self.groups.entry(group.to_owned()).or_default();
         group.note_commit(&partition, at);
-        if !group.try_open_windows(now, self.spare_windows_used < WINDOWS_MAX) {
+        if !group.try_track_history(now, self.spare_windows_used < WINDOWS_MAX) {
             group.bare_offsets.insert(partition, (offset, at));
             return;
         }
@@ -164,7 +164,7 @@ impl Tracker {
 
     /// Records how often `group` says that it commits. A consumer declares that by putting
     /// `ottla.commit.interval.ms.v1=N` in its offset commit `metadata`.
-    pub(crate) fn read_metadata(&mut self, group: &str, metadata: &str) {
+    pub(crate) fn update_commit_interval(&mut self, group: &str, metadata: &str) {
         let ms = metadata.strip_prefix("ottla.commit.interval.ms.v1=").and_then(|ms| ms.parse::<u32>().ok());
         if let Some(group) = self.groups.get_mut(group).filter(|_| self.rules.set != RuleSet::Burrow) {
             group.commit_interval_ms = ms.unwrap_or(0).into();
@@ -196,7 +196,7 @@ impl Tracker {
                 group.note_commit(partition, now);
             }
         }
-        if !group.try_open_windows(now, self.spare_windows_used < WINDOWS_MAX) {
+        if !group.try_track_history(now, self.spare_windows_used < WINDOWS_MAX) {
             group.bare_offsets = offsets
                 .into_iter()
                 .map(|(partition, (offset, _))| (partition, (offset, group.active_at)))
@@ -240,7 +240,7 @@ impl Tracker {
     /// Evaluates the lag of all consumer groups and returns the report. Call it once after each
     /// round of sampling offsets.
     pub fn report(&mut self, now: Timestamp) -> Report {
-        self.share_out_windows(now);
+        self.allot_commit_histories(now);
         let mut log_ends: BTreeMap<String, Vec<i64>> = BTreeMap::new();
         for ((topic, _), log) in &self.logs {
             log_ends.entry(topic.clone()).or_default().push(log.end().unwrap_or(-1));
@@ -426,7 +426,7 @@ impl Group {
             is_dead,
         };
         if !self.bare_offsets.is_empty() {
-            return self.sum_up_bare_offsets(status, logs);
+            return self.with_inactive_lag(status, logs);
         }
         status.summarize();
         if let Some(total) = status.totallag {

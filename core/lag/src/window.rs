@@ -137,7 +137,7 @@ impl Window {
 
     /// Returns the offset of the next record that the group will read: its committed offset,
     /// advanced past any transaction markers known to follow.
-    pub(crate) fn next_record(&self) -> i64 {
+    pub(crate) fn next_record_offset(&self) -> i64 {
         let offset = self.offset();
         self.probe.filter(|probe| probe.from <= offset).map_or(offset, |probe| probe.next.max(offset))
     }
@@ -145,7 +145,7 @@ impl Window {
     /// Returns the offset of the oldest record that the group has not read, at least the log start
     /// offset.
     fn oldest_unread(&self, log: &Log) -> i64 {
-        self.next_record().max(log.start.unwrap_or(0))
+        self.next_record_offset().max(log.start.unwrap_or(0))
     }
 
     /// Returns when the oldest unread record arrived, if there is one.
@@ -180,7 +180,7 @@ impl Window {
     pub(crate) fn record_probe(&mut self, probe: Probe) {
         // A probe past deleted records says nothing about them, so it only dates the oldest one
         // left.
-        let from = if probe.from == self.next_record() { self.offset() } else { probe.from };
+        let from = if probe.from == self.next_record_offset() { self.offset() } else { probe.from };
         self.probe = Some(Probe { from, ..probe });
     }
 }

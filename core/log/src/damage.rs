@@ -193,7 +193,7 @@ impl<S: LogStore> Log<S> {
             self.segments.get(index).map_or((0, 0), |segment| (segment.base_offset, segment.size));
 
         let end = self.segment_end(index);
-        BatchCheck::new(base_offset..end, size, WINDOW_BYTES).followed_by(self.written_epoch_at(end))
+        BatchCheck::new(base_offset..end, size, WINDOW_BYTES).with_following_epoch(self.written_epoch_at(end))
     }
 
     /// Returns the leader epoch at `offset`, as an upper bound for validating earlier batches.
@@ -255,7 +255,7 @@ impl<F: Clone> Segment<F> {
 
     /// Returns the end of the known corrupt byte range of the segment file that contains
     /// `position`. Returns `position` itself if there is no such range.
-    pub(crate) fn past_damage(&self, position: u64) -> u64 {
+    pub(crate) fn skip_damage(&self, position: u64) -> u64 {
         self.damage_at(position).map_or(position, |damage| damage.positions.end)
     }
 

@@ -84,7 +84,7 @@ impl<S: LogStore> Log<S> {
         let Some(segment) = newest.filter(|segment| segment.newest.timestamp >= 0) else { return Ok(None) };
         let timestamp = segment.newest.timestamp;
         let mut position = segment.position_before(store, segment.newest.offset)?;
-        while let Some(batch) = self.batch_as_new_as(store, segment, position, timestamp)? {
+        while let Some(batch) = self.find_batch_by_timestamp(store, segment, position, timestamp)? {
             let found = self.first_record(store, compressors, segment, &batch, timestamp, i64::MIN)?;
             if found.is_some() {
                 return Ok(found);
@@ -104,7 +104,7 @@ impl<S: LogStore> Log<S> {
     ) -> Result<Option<TimestampAndOffset>, LogError> {
         for segment in self.segments.iter().filter(|segment| segment.largest_timestamp() >= timestamp) {
             let mut position = segment.time_search_position(store, timestamp, self.log_start_offset)?;
-            while let Some(batch) = self.batch_as_new_as(store, segment, position, timestamp)? {
+            while let Some(batch) = self.find_batch_by_timestamp(store, segment, position, timestamp)? {
                 let start = self.log_start_offset;
                 let found = self.first_record(store, compressors, segment, &batch, timestamp, start)?;
                 if found.is_some() {
@@ -118,7 +118,7 @@ impl<S: LogStore> Log<S> {
 
     /// Finds the segment's first batch, from byte `position` on, whose maximum timestamp is at
     /// least `timestamp`.
-    fn batch_as_new_as(
+    fn find_batch_by_timestamp(
         &self,
         store: &mut S,
         segment: &Segment<S::File>,

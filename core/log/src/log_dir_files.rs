@@ -85,7 +85,7 @@ pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, Lo
                 if topic_id.is_none() {
                     let files = store.list(&folder)?;
                     // ZooKeeper's `version-2`, for one, is only named like a partition.
-                    if !files.is_empty() && !files.iter().any(|file| is_of_a_log(&file.name)) {
+                    if !files.is_empty() && !files.iter().any(|file| is_partition_file(&file.name)) {
                         continue;
                     }
                 }
@@ -121,7 +121,7 @@ pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, Lo
         contents.broker_epoch = clean_shutdown_epoch(store, path);
         store.remove(&format!("{path}/{CLEAN_SHUTDOWN_FILE}"))?;
     }
-    note_absent(store, path, &renamed, &mut contents);
+    record_lost_replicas(store, path, &renamed, &mut contents);
     Ok(contents)
 }
 
@@ -129,7 +129,7 @@ pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, Lo
 /// `contents.absent`. A lost replica is still in the recovery point checkpoint, unlike a
 /// deliberately deleted replica. An empty folder that was never synced does not count, whatever its
 /// high watermark, since a power loss may have emptied it.
-fn note_absent<S: LogStore>(
+fn record_lost_replicas<S: LogStore>(
     store: &mut S,
     path: &str,
     renamed: &BTreeSet<(String, i32)>,
@@ -171,7 +171,7 @@ fn parse_renamed_folder(name: &str) -> Option<(String, i32)> {
 
 /// Returns whether a file of this name belongs in a partition's directory, as a segment, an index
 /// or `partition.metadata` does.
-fn is_of_a_log(name: &str) -> bool {
+fn is_partition_file(name: &str) -> bool {
     let fixed =
         [file_names::PARTITION_METADATA, file_names::LEADER_EPOCH_CHECKPOINT, file_names::UNSETTLED_FILE];
     let stem = name.split('.').next().unwrap_or(name);

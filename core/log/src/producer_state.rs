@@ -59,7 +59,7 @@ pub struct BatchMetadata {
 impl BatchMetadata {
     /// Extracts a batch's sequence numbers, offsets and timestamp, which are kept to recognise an
     /// idempotent producer's retry.
-    pub(super) fn of(header: &BatchHeader) -> Self {
+    pub(super) fn from_header(header: &BatchHeader) -> Self {
         Self {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
@@ -132,7 +132,7 @@ impl ProducerEntry {
         if self.batches.len() >= BATCHES_MAX {
             self.batches.pop_front();
         }
-        self.batches.push_back(BatchMetadata::of(header));
+        self.batches.push_back(BatchMetadata::from_header(header));
         self.last_timestamp = header.max_timestamp;
         if header.is_transactional() && self.current_txn_first_offset.is_none() {
             self.current_txn_first_offset = Some(header.base_offset);

@@ -138,7 +138,7 @@ impl<S: LogStore> Log<S> {
             },
         };
         let next = self
-            .hint(segment, index, &stop, (end, bound.offset))
+            .next_read_hint(segment, index, &stop, (end, bound.offset))
             .filter(|_| damaged_from != Some(stop.position));
         let size = stop.position.saturating_sub(start.position);
         let records = segment.slice(store, start.position..stop.position)?;
@@ -328,7 +328,7 @@ impl<S: LogStore> Log<S> {
     /// Records where a read has stopped, so that the next read can continue there without an index
     /// search. `index` is the place of `segment` in the log. `end` and `bound` are the read's
     /// limit, as a byte position and as an offset. Returns `None` if the next offset is unknown.
-    fn hint(
+    fn next_read_hint(
         &self,
         segment: &Segment<S::File>,
         index: usize,

@@ -168,7 +168,7 @@ impl<S: LogStore> Recovery<S> {
         let dir = options.dir.clone();
         store.create_dir(&dir)?;
         let leftovers::DirectoryState { entries, has_changed, was_interrupted, is_unsettled } =
-            leftovers::remove(store, &dir, options.config.planted)?;
+            leftovers::remove_leftovers(store, &dir, options.config.planted)?;
         let (epochs, epochs_broken) = believed::load_epochs(store, &dir, options.clean_shutdown)?;
         let has_file = |name| entries.iter().any(|entry| entry.name == name);
         let checksums = has_file(ABORT_CHECKSUMS_FILE).then(|| abort_checksums::read(store, &dir));
@@ -181,7 +181,7 @@ impl<S: LogStore> Recovery<S> {
             let checksum = checksums.get(&(base_offset, segment.size));
             let sound = has_indexes
                 && checksum.is_none_or(|checksum| *checksum == segment.abort_checksum)
-                && believed::index_is_possible(store, &segment)?;
+                && believed::indexes_are_plausible(store, &segment)?;
             segments.push(segment);
             whole.push(!sound);
         }
@@ -230,7 +230,7 @@ impl<S: LogStore> Recovery<S> {
                 && !epochs_broken
                 && (options.recovery_point > 0 || !has_epochs)
                 && is_last_sound
-                && believed::is_as_synced(store, &mut segments, &options)?);
+                && believed::is_unchanged_since_sync(store, &mut segments, &options)?);
         // The roll that has begun the last segment may not have reached the disk.
         let has_just_rolled = segments.len() > 1
             && segments.last().is_some_and(|last| last.base_offset == options.recovery_point);
@@ -246,8 +246,8 @@ impl<S: LogStore> Recovery<S> {
             // entries were not.
             let is_last_believed = index.saturating_add(2) == first_unflushed;
             let lacks_entries = match options.clean_shutdown {
-                false => is_last_believed && !segment.has_whole_indexes(store)?,
-                true => is_last_believed && has_just_rolled && segment.lacks_index_entries(store)?,
+                false => is_last_believed && !segment.has_valid_indexes(store)?,
+                true => is_last_believed && has_just_rolled && segment.has_invalid_indexes(store)?,
             };
             if *whole || lacks_entries {
                 *whole = true;
@@ -507,7 +507,7 @@ impl<S: LogStore> Recovery<S> {
         log.set_high_watermark(self.options.high_watermark);
         log.remove_snapshots(store, |offset| offset > log_end_offset)?;
         log.producers.set_map_end_offset(log_end_offset);
-        room_or_later(log.take_producer_snapshot(store))?;
+        ignore_no_space(log.take_producer_snapshot(store))?;
         log.saved_start = log.log_start_offset;
         self.report.log_end_offset = log_end_offset;
         Ok((self.log, self.report))
@@ -596,7 +596,7 @@ impl<S: LogStore> Recovery<S> {
                 std::mem::swap(&mut self.log.producers, &mut self.producers);
                 let taken = self.log.take_producer_snapshot(store);
                 std::mem::swap(&mut self.log.producers, &mut self.producers);
-                room_or_later(taken)?;
+                ignore_no_space(taken)?;
             }
         }
         self.scan = Some(Scan::starting_at(position));
@@ -645,7 +645,7 @@ impl<S: LogStore> Recovery<S> {
             && whole
             && is_last
             && synced.start < self.repairable_below
-            && last_batch::restore(store, segment, position, synced)?
+            && last_batch::repair_header(store, segment, position, synced)?
         {
             self.scan = Some(Scan::starting_at(position));
             return Ok(0);
@@ -662,7 +662,7 @@ impl<S: LogStore> Recovery<S> {
             // a gap.
             let keeps_last = self.options.has_others && (next.is_err() || !may_be_compacted);
             let may_end_segment = |offset| if is_last { keeps_last } else { offset == end_offset };
-            if segment.keep_untorn_damage(store, position, self.next_offset, may_end_segment)? {
+            if segment.record_if_corrupted(store, position, self.next_offset, may_end_segment)? {
                 self.scan = Some(Scan::starting_at(position));
                 return Ok(0);
             }
@@ -855,7 +855,7 @@ fn load_producers<S: LogStore>(
 }
 
 /// Turns a `NoSpace` error into success. Use it for a write that only speeds up the next recovery.
-fn room_or_later(written: Result<(), LogError>) -> Result<(), LogError> {
+fn ignore_no_space(written: Result<(), LogError>) -> Result<(), LogError> {
     match written {
         Err(LogError::Store(StoreError::NoSpace)) => Ok(()),
         written => written,

@@ -38,7 +38,7 @@ impl<S: LogStore> Log<S> {
             };
             if let Some(found) = segment.find(store, offset).map_err(|error| error.in_dir(&self.dir))? {
                 if sequences(&found.header) == sequences(header) {
-                    return Ok(Some(BatchMetadata::of(&found.header)));
+                    return Ok(Some(BatchMetadata::from_header(&found.header)));
                 }
                 offset = offset.min(found.header.base_offset);
             }

@@ -67,7 +67,7 @@ impl Scan {
         segment: &Segment<S::File>,
         check: bool,
     ) -> Result<Option<Scanned>, ScanError> {
-        self.position = segment.past_damage(self.position);
+        self.position = segment.skip_damage(self.position);
         let position = self.position;
         let remaining = segment.size.saturating_sub(position);
         if remaining == 0 {

@@ -94,7 +94,7 @@ impl<F: Clone> Segment<F> {
         base_offset: i64,
         now_ms: Timestamp,
     ) -> Result<Self, LogError> {
-        Self::create_as(store, dir, base_offset, "", now_ms)
+        Self::create_with_suffix(store, dir, base_offset, "", now_ms)
     }
 
     /// Creates a segment for the cleaner, whose file names end with `.cleaned`.
@@ -104,12 +104,12 @@ impl<F: Clone> Segment<F> {
         base_offset: i64,
         now_ms: Timestamp,
     ) -> Result<Self, LogError> {
-        Self::create_as(store, dir, base_offset, CLEANED_SUFFIX, now_ms)
+        Self::create_with_suffix(store, dir, base_offset, CLEANED_SUFFIX, now_ms)
     }
 
     /// Creates an empty segment whose file names have the extra suffix `ending`, such as
     /// `.cleaned`. Existing files of those names are replaced.
-    pub(super) fn create_as<S: LogStore<File = F>>(
+    pub(super) fn create_with_suffix<S: LogStore<File = F>>(
         store: &mut S,
         dir: &str,
         base_offset: i64,
@@ -241,7 +241,7 @@ impl<F: Clone> Segment<F> {
 
     /// Gives this rewritten segment the modification time of `original`, so that the rewrite does
     /// not reset its age.
-    pub(super) fn as_old_as(&mut self, original: &Self) {
+    pub(super) fn copy_modified_time(&mut self, original: &Self) {
         self.last_modified_ms = original.last_modified_ms;
     }
 
@@ -281,7 +281,7 @@ impl<F: Clone> Segment<F> {
         for header in headers {
             let batch = BatchAt { position, header: *header };
             self.index_batch(&batch, index_interval_bytes);
-            self.note_base_offset(&batch);
+            self.checksum_base_offset(&batch);
             position = batch.end();
         }
         self.size = position;
@@ -329,7 +329,7 @@ impl<F: Clone> Segment<F> {
         store: &mut S,
         position: u64,
     ) -> Result<Option<BatchAt>, LogError> {
-        let position = self.past_damage(position);
+        let position = self.skip_damage(position);
         if position >= self.size {
             return Ok(None);
         }
@@ -472,8 +472,8 @@ impl<F: Clone> Segment<F> {
     /// Tells whether a closed segment's indexes are valid. Their entries must be in ascending
     /// order, and the time index must end with the newest timestamp. The offset index may lack its
     /// last entries.
-    pub(super) fn has_whole_indexes<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
-        self.has_indexes_of(store, self.size)
+    pub(super) fn has_valid_indexes<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
+        self.has_valid_indexes_below(store, self.size)
     }
 
     /// Tells whether the offset, time and transaction indexes are valid for an active segment that
@@ -484,7 +484,7 @@ impl<F: Clone> Segment<F> {
         end: i64,
     ) -> Result<bool, LogError> {
         let indexed = self.offset_index.last(store)?.map_or(0, |last| last.position.saturating_add(1));
-        if !self.has_indexes_of(store, indexed)? {
+        if !self.has_valid_indexes_below(store, indexed)? {
             return Ok(false);
         }
         self.has_sound_txn_index(store, end)
@@ -492,7 +492,7 @@ impl<F: Clone> Segment<F> {
 
     /// Tells whether a closed segment's indexes are incomplete or disagree with its batches.
     /// Returns false if a corrupt batch prevents the comparison.
-    pub(super) fn lacks_index_entries<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
+    pub(super) fn has_invalid_indexes<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         match self.check_indexes(store, self.size) {
             Err(LogError::Corrupt { .. }) => Ok(false),
             checked => Ok(!checked?),
@@ -501,7 +501,11 @@ impl<F: Clone> Segment<F> {
 
     /// Tells whether the segment's indexes are valid for the batches before the byte `position`. A
     /// corrupt batch gives false rather than an error.
-    fn has_indexes_of<S: LogStore<File = F>>(&self, store: &mut S, position: u64) -> Result<bool, LogError> {
+    fn has_valid_indexes_below<S: LogStore<File = F>>(
+        &self,
+        store: &mut S,
+        position: u64,
+    ) -> Result<bool, LogError> {
         match self.check_indexes(store, position) {
             Err(LogError::Corrupt { .. }) => Ok(false),
             checked => checked,
@@ -657,7 +661,7 @@ impl<F: Clone> Segment<F> {
 
     /// Tells whether the time index refers only to offsets below `end`, judging by its last entry.
     /// An empty index counts as true.
-    pub(super) fn times_end_below(&self, end: i64) -> bool {
+    pub(super) fn time_index_ends_below(&self, end: i64) -> bool {
         self.time_index.entries() == 0 || self.time_index.last().offset < end
     }
 

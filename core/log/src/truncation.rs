@@ -193,18 +193,14 @@ impl<S: LogStore> Log<S> {
         }
         self.last_snapshot_offset = self.log_start_offset;
         let mut state = ProducerState::starting_at(self.log_start_offset);
-        self.open_aborts_of_remote_records(store, &mut state)?;
+        self.seed_remote_transactions(store, &mut state)?;
         Ok(state)
     }
 
     /// Prepares `state` for a replay of the local log, by marking as open each transaction that
     /// began in tiered storage and was aborted in a local segment. Otherwise the replay would miss
     /// the transaction's start, and its remote records would not count as aborted.
-    fn open_aborts_of_remote_records(
-        &self,
-        store: &mut S,
-        state: &mut ProducerState,
-    ) -> Result<(), LogError> {
+    fn seed_remote_transactions(&self, store: &mut S, state: &mut ProducerState) -> Result<(), LogError> {
         let local_start = self.local_log_start_offset();
         if local_start <= self.log_start_offset {
             return Ok(());

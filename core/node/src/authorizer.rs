@@ -165,7 +165,7 @@ impl Access<'_> {
         let any = Resource::Topic("hardcode");
         let (topic, _) = any.type_and_name();
         let is_about =
-            |acl: &&Acl| acl.resource_type == topic && self.is_bound_by(acl, Operation::Write as i8);
+            |acl: &&Acl| acl.resource_type == topic && self.matches_acl(acl, Operation::Write as i8);
         let is_overruled = |allowed: &Acl| {
             let mut over = self.image.acl_index.of(topic, &allowed.resource_name).filter(is_about);
             // The denial of one name leaves the other names of a prefix.
@@ -195,7 +195,7 @@ impl Access<'_> {
             let own = [&*self.context.principal, EVERY_USER]
                 .into_iter()
                 .filter_map(|principal| pattern.get(principal));
-            for acl in own.flat_map(|acls| acls.values()).filter(|acl| self.is_bound_by(acl, operation)) {
+            for acl in own.flat_map(|acls| acls.values()).filter(|acl| self.matches_acl(acl, operation)) {
                 if acl.permission_type != ALLOW {
                     return false;
                 }
@@ -211,7 +211,7 @@ impl Access<'_> {
 
     /// Tells whether an ACL applies to this client and to the ACL operation with the code
     /// `operation`.
-    fn is_bound_by(self, acl: &Acl, operation: i8) -> bool {
+    fn matches_acl(self, acl: &Acl, operation: i8) -> bool {
         use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         let implying: &[Operation] = match operation {
             _ if acl.permission_type != ALLOW => &[],

@@ -65,7 +65,7 @@ pub fn between(
             if (after.leader_id == node_id || old.replicas.contains(&node_id))
                 && let Some(kind) = change.kind()
             {
-                log(kind, &|| format!("{}-{index}: {}", topic.name, change.sentence()));
+                log(kind, &|| format!("{}-{index}: {}", topic.name, change.describe()));
             }
         }
     }
@@ -112,7 +112,7 @@ impl PartitionChange<'_> {
 
     /// Formats a log message that describes the partition's change of leader or ISR, with its
     /// causes.
-    fn sentence(&self) -> String {
+    fn describe(&self) -> String {
         let Self { old, new, .. } = self;
         let mut changes = Vec::new();
         if old.leader != new.leader {

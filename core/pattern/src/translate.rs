@@ -180,14 +180,14 @@ impl Translator<'_> {
             if self.group_names.contains(&name) {
                 return Err(PatternError(format!("duplicate name {name}")));
             }
-            self.capture(name)
+            self.open_capture_group(name)
         } else if self.take("?") {
             if !self.set_flags()? {
                 return Ok(None);
             }
             "?:"
         } else {
-            self.capture(String::new())
+            self.open_capture_group(String::new())
         };
         let inner = self.alternatives()?;
         self.flags = outer;
@@ -201,7 +201,7 @@ impl Translator<'_> {
     /// Translates the start of a capturing group, and returns the text to emit after its `(`. A
     /// Java pattern keeps the group, so `name` is recorded and the text is empty. An RE2 pattern
     /// needs no captures, so the text is `?:`.
-    fn capture(&mut self, name: String) -> &'static str {
+    fn open_capture_group(&mut self, name: String) -> &'static str {
         if !self.is_java() {
             return "?:";
         }

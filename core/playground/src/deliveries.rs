@@ -74,7 +74,8 @@ impl Deliveries {
             match (flight.question.map(|question| question.api), flight.from, flight.to) {
                 (Some(ApiKey::ShareFetch), Party::Host(_), Party::Process(process)) => {
                     let terminal = terminals.iter().find(|terminal| terminal.has_run(process));
-                    terminal.and_then(|terminal| self.acquire(world, flight, process, terminal.id()));
+                    terminal
+                        .and_then(|terminal| self.note_share_fetch(world, flight, process, terminal.id()));
                 }
                 (Some(ApiKey::ShareFetch | ApiKey::ShareAcknowledge), Party::Process(process), _) => {
                     self.acknowledge(flight, process);
@@ -87,7 +88,13 @@ impl Deliveries {
     /// Notes which records the ShareFetch response `answer` delivers to the consumer `process`, for
     /// the playground to display. Returns `None` if the response cannot be decoded, or its request
     /// or broker is not found.
-    fn acquire(&mut self, world: &Machines, answer: &Flight, process: ProcessId, terminal: u8) -> Option<()> {
+    fn note_share_fetch(
+        &mut self,
+        world: &Machines,
+        answer: &Flight,
+        process: ProcessId,
+        terminal: u8,
+    ) -> Option<()> {
         let response: ShareFetchResponse = frames::body(answer)?;
         let partitions = response
             .responses

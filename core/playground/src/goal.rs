@@ -277,7 +277,7 @@ impl Goal {
 
     /// Tells whether this lesson goal requires a consumer that spends simulated time processing
     /// each record.
-    pub(crate) fn is_about_work(&self) -> bool {
+    pub(crate) fn needs_slow_consumer(&self) -> bool {
         matches!(self, Self::By(text) if matches!(Cause::split(text), Ok((.., Cause::Work(1..)))))
     }
 }
@@ -312,7 +312,7 @@ impl Sight<'_> {
     /// Finds a record that group `name` skipped: no member printed it, though a later one was
     /// printed. Returns its topic, partition and offset.
     fn find_skipped_record(&self, name: &str) -> Option<(&str, i32, i64)> {
-        let group = self.groups.iter().find(|group| group.id == name && self.knows_all_of(name))?;
+        let group = self.groups.iter().find(|group| group.id == name && self.has_all_records_of(name))?;
         group.offsets.iter().find_map(|one| {
             let printed =
                 self.printed_by(name).filter(|record| record.0 == one.topic && record.1 == one.partition);
@@ -382,7 +382,7 @@ impl Sight<'_> {
 
     /// Tells whether the playground has kept every record that the group's consumers printed. It
     /// keeps only each consumer's first `FIRST_READ_MAX`.
-    fn knows_all_of(&self, group: &str) -> bool {
+    fn has_all_records_of(&self, group: &str) -> bool {
         let mut readings = self.readings.iter().filter(|reading| *reading.group == *group);
         readings.all(|reading| reading.records.len() < FIRST_READ_MAX)
     }

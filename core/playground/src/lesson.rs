@@ -113,7 +113,7 @@ impl Lesson {
         let json =
             Json::read(text).map_err(|Unread { line, column, .. }| LessonFault::NotJson { line, column })?;
         let mut lowered = json.clone();
-        lower_names(&mut lowered);
+        lowercase_keys(&mut lowered);
         // A member with capitals may be its author's note, as `"About": "by Kim"` is.
         Self::from_json(&lowered)
             .or_else(|error| Self::from_json(&json).map_err(|_| LessonFault::Content(error)))
@@ -262,17 +262,17 @@ impl Prediction {
 
 /// Makes a lesson's JSON keys case-insensitive by lower-casing them recursively. Otherwise a key
 /// such as `Setup` would be silently ignored as unknown.
-fn lower_names(json: &mut Json) {
+fn lowercase_keys(json: &mut Json) {
     match json {
         Json::Object(members) => {
             // The last of equal names wins, which must be the one written in lower case.
             members.sort_by_key(|(name, _)| *name == name.to_ascii_lowercase());
             for (name, value) in members {
                 name.make_ascii_lowercase();
-                lower_names(value);
+                lowercase_keys(value);
             }
         }
-        Json::List(items) => items.iter_mut().for_each(lower_names),
+        Json::List(items) => items.iter_mut().for_each(lowercase_keys),
         Json::Word(_) | Json::Text(_) => {}
     }
 }
@@ -380,7 +380,7 @@ impl Progress {
     /// Starts tracking a lesson whose `goals` must be reached in order, while no condition in
     /// `forbid` may come true.
     pub fn new(goals: Vec<Goal>, forbid: Vec<Goal>) -> Self {
-        let polls = goals.iter().any(Goal::is_about_work).then(Polls::default);
+        let polls = goals.iter().any(Goal::needs_slow_consumer).then(Polls::default);
         Self { goals, forbid, polls, ..Self::default() }
     }
 

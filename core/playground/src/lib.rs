@@ -376,11 +376,11 @@ impl Playground {
             let of_parts = |goal: &str| self.parts.holds(sight, &view, goal);
             progress.look(&self.world, &view, &self.terminals, &self.verdicts, &of_parts, &mut self.watcher);
         }
-        self.look_at_groups();
+        self.sample_groups();
     }
 
     /// Samples the consumer groups and updates their lag status, if a sample is due.
-    fn look_at_groups(&mut self) {
+    fn sample_groups(&mut self) {
         let now_us = self.now_us();
         if self.group_pasts.is_due(now_us) {
             let groups = match &self.elsewhere {

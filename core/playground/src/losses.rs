@@ -92,7 +92,7 @@ impl Losses {
             let Some(topic) = image.topic_by_id(batch.topic) else { return false };
             let is_lost = batch.is_lost(world, topic) == Some(true);
             if is_lost {
-                grown = Some(add(&mut self.lost, topic.id, batch.loss(topic)));
+                grown = Some(accumulate_loss(&mut self.lost, topic.id, batch.loss_view(topic)));
             }
             !is_lost
         });
@@ -133,7 +133,7 @@ impl Losses {
 
 /// Adds `loss`, a set of acknowledged records that a replica has just lost, to that replica's total
 /// in `all`. Returns the new total.
-fn add(all: &mut Vec<(Uuid, LossView)>, topic: Uuid, loss: LossView) -> LossView {
+fn accumulate_loss(all: &mut Vec<(Uuid, LossView)>, topic: Uuid, loss: LossView) -> LossView {
     let replica = (topic, loss.partition, loss.broker);
     let Some((_, sum)) = all.iter_mut().find(|(id, sum)| (*id, sum.partition, sum.broker) == replica) else {
         all.push((topic, loss.clone()));
@@ -165,7 +165,7 @@ impl Batch {
 
     /// Describes a produced batch that the cluster has lost, for the playground to draw. Its
     /// records are decoded from its Produce request, if that is still available.
-    fn loss(&self, topic: &TopicImage) -> LossView {
+    fn loss_view(&self, topic: &TopicImage) -> LossView {
         let request = self.request.as_ref().and_then(frames::body::<ProduceRequest>);
         let topics = request.iter().flat_map(|request| &request.topic_data);
         let topics = topics.filter(|sent| sent.topic_id == topic.id || sent.name == topic.name);

@@ -214,7 +214,7 @@ impl Watcher {
             match event {
                 TraceEvent::MetadataPublished { offset } if offset > self.metadata => {
                     self.metadata = offset;
-                    self.look_at_partitions(world, at.0, host);
+                    self.record_metadata_changes(world, at.0, host);
                     self.look_at_brokers(world);
                 }
                 TraceEvent::GroupChanged { group, state, generation_id, members }
@@ -281,12 +281,12 @@ impl Watcher {
             .map(|(id, _)| id)
             .collect();
         self.set_unavailable_brokers(at, unwell);
-        self.look_at_links(world, at);
+        self.record_link_changes(world, at);
     }
 
     /// Adds an event to the timeline if a network link has been cut or restored since the last
     /// call.
-    fn look_at_links(&mut self, world: &Machines, at_us: u64) {
+    fn record_link_changes(&mut self, world: &Machines, at_us: u64) {
         let before = std::mem::replace(&mut self.cuts, cuts::of(world));
         let (kind, headline) = match self.cuts.iter().find(|cut| !before.contains(cut)) {
             Some(cut) => (MomentKind::Fault, cuts::headline(&self.cuts, *cut)),
@@ -312,7 +312,7 @@ impl Watcher {
 
     /// Adds changes of the controller, leaders and ISRs to the timeline at the time `at`, as the
     /// metadata of the node `host` shows them.
-    fn look_at_partitions(&mut self, world: &Machines, at: u64, host: i32) {
+    fn record_metadata_changes(&mut self, world: &Machines, at: u64, host: i32) {
         let node = world.hosts().find(|(id, _)| *id == host).and_then(|(_, host)| host.node());
         let Some(published) = node.map(|node| &node.published) else { return };
         self.set_active_controller(at, published.leader_id);
@@ -320,7 +320,7 @@ impl Watcher {
         for topic in topics {
             for (index, partition) in &topic.partitions {
                 let led_by = (partition.leader, partition.leader_epoch);
-                self.look_at_partition(at, &topic.name, *index, led_by, &partition.isr);
+                self.record_partition_change(at, &topic.name, *index, led_by, &partition.isr);
             }
         }
     }
@@ -337,7 +337,7 @@ impl Watcher {
             let name = Str::from(topic.name.as_str());
             for partition in &topic.partitions {
                 let led_by = (partition.leader, partition.leader_epoch);
-                self.look_at_partition(at, &name, partition.index, led_by, &partition.isr);
+                self.record_partition_change(at, &name, partition.index, led_by, &partition.isr);
             }
         }
     }
@@ -351,7 +351,7 @@ impl Watcher {
 
     /// Compares a partition with its last seen state, and adds an event to the playground's
     /// timeline for a new leader, or else for a changed ISR.
-    fn look_at_partition(
+    fn record_partition_change(
         &mut self,
         at: u64,
         topic: &Str,

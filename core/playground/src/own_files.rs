@@ -205,7 +205,7 @@ impl OwnFiles {
     pub fn collect(&mut self, session: &Session) {
         let playground = session.playground();
         if let Some((_, before)) = self.seen.take_if(|(count, _)| *count != playground.files.changes()) {
-            differences(&before, playground).into_iter().for_each(|edit| self.propose(edit));
+            edits_since(&before, playground).into_iter().for_each(|edit| self.propose(edit));
             self.watch(session);
         }
     }
@@ -229,7 +229,7 @@ impl OwnFiles {
                 _ => false,
             })
         };
-        for edit in differences(&before, session.playground()) {
+        for edit in edits_since(&before, session.playground()) {
             let is_unsaved = self.unsaved.iter().any(|unsaved| unsaved.path == edit.path);
             // A file that was edited since, or that only came with the undone line, stays as it is.
             if (is_unsaved || self.text(&edit.path) == edit.before.as_deref()) && !was_supplied(&edit.path) {
@@ -327,7 +327,7 @@ pub(crate) fn changed_paths(files: &Files) -> Vec<String> {
 
 /// Lists how the visitor's saved files have changed since `before`, a list of paths and contents.
 /// Files that a lesson supplies are left out.
-fn differences(before: &[(String, String)], playground: &Playground) -> Vec<FileEdit> {
+fn edits_since(before: &[(String, String)], playground: &Playground) -> Vec<FileEdit> {
     let before: SmallMap<&str, &str> =
         before.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
     let written = playground.files.all().filter(|(path, text)| before.get(path) != Some(text));

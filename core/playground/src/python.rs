@@ -110,7 +110,7 @@ struct RecentFrames(VecDeque<Vec<u8>>);
 impl RecentFrames {
     /// Compresses a Kafka frame to the bytes that differ from a recent frame of the same length, if
     /// that saves space. Remembers the frame as a base for later calls.
-    fn shorten(&mut self, frame: Vec<u8>) -> Frame {
+    fn delta_encode(&mut self, frame: Vec<u8>) -> Frame {
         let changes = |old: &[u8]| {
             Vec::from_iter(
                 (0..=u8::MAX)
@@ -122,7 +122,7 @@ impl RecentFrames {
         };
         let alike = (0..).zip(&self.0).filter(|(_, old)| old.len() == frame.len());
         let best = alike.map(|(at, old)| (at, changes(old))).min_by_key(|candidate| candidate.1.len());
-        self.keep(&frame);
+        self.remember(&frame);
         best.filter(|candidate| 2 * candidate.1.len() < frame.len())
             .map_or(Frame::Whole(frame), |(at, changes)| Frame::Like(at, changes))
     }
@@ -138,14 +138,14 @@ impl RecentFrames {
         for (at, byte) in changes {
             *frame.get_mut(usize::from(at))? = byte;
         }
-        self.keep(&frame);
+        self.remember(&frame);
         Some(frame)
     }
 
     /// Remembers a Python client's request frame, so that later requests can be stored as
     /// differences from it. Evicts the oldest frame if the list is full. Frames over 255 bytes are
     /// ignored.
-    fn keep(&mut self, frame: &[u8]) {
+    fn remember(&mut self, frame: &[u8]) {
         if u8::try_from(frame.len()).is_ok() {
             self.0.truncate(RECENT_MAX - 1);
             self.0.push_front(frame.to_vec());

@@ -74,7 +74,7 @@ impl Receipts {
         }
         for (number, request) in world
             .flights()
-            .filter(|(_, flight)| is_produce(flight) && matches!(flight.from, Party::Process(_)))
+            .filter(|(_, flight)| is_finished_produce(flight) && matches!(flight.from, Party::Process(_)))
         {
             if self.read.insert(number) {
                 self.record_request(world, request);
@@ -209,13 +209,13 @@ impl Receipts {
 
 /// Tells whether a simulated network frame is a Produce request or response that is no longer in
 /// transit.
-fn is_produce(flight: &Flight) -> bool {
+fn is_finished_produce(flight: &Flight) -> bool {
     flight.is_over && flight.question.is_some_and(|question| question.api == ApiKey::Produce)
 }
 
 /// Tells whether a frame on the simulated network is a Produce response to a client.
 pub fn is_produce_answer(flight: &Flight) -> bool {
-    is_produce(flight) && matches!(flight.to, Party::Process(_))
+    is_finished_produce(flight) && matches!(flight.to, Party::Process(_))
 }
 
 /// Finds the request that `answer` responds to, if it is still among the simulation's recorded

@@ -397,7 +397,7 @@ impl Terminal {
     fn run_command(&mut self, world: &mut Machines, files: &mut Files, words: &[String]) {
         let Some((command, arguments)) = words.split_first() else { return };
         let has_run = match self.dialect {
-            Dialect::Current => self.run_dialect_command(world, files, words),
+            Dialect::Current => self.run_current_builtin(world, files, words),
             Dialect::First | Dialect::Second => self.legacy_command(world, files, words),
         };
         if has_run {
@@ -417,7 +417,7 @@ impl Terminal {
             {
                 return self.start_tool(world, files, command, rest);
             }
-            tool if self.start_part_command(world, files, tool, arguments) => return,
+            tool if self.start_service_command(world, files, tool, arguments) => return,
             _ => {}
         }
         match name {
@@ -460,7 +460,7 @@ impl Terminal {
                 Err(SimError::Usage) => self.usage("sim", sim_command::HELP, arguments),
                 Err(SimError::Refused(reason)) => self.fail(2, &reason),
             },
-            _ => self.not_found(command, tool),
+            _ => self.report_command_not_found(command, tool),
         }
     }
 
@@ -468,8 +468,8 @@ impl Terminal {
     fn start_tool(&mut self, world: &mut Machines, files: &Files, tool: &str, arguments: &[String]) {
         let arguments = &match self.dialect {
             Dialect::Current => {
-                let arguments = self.with_own_ports(world, files, arguments);
-                self.with_own_cluster(tool, arguments)
+                let arguments = self.replace_tutorial_addresses(world, files, arguments);
+                self.adapt_tutorial_arguments(tool, arguments)
             }
             Dialect::First | Dialect::Second => released::without_default_host(arguments),
         };
@@ -589,7 +589,7 @@ impl Terminal {
         self.print(LineKind::Out, whole);
         self.partial = rest.trim_start_matches('>').to_owned();
         self.print(LineKind::Err, &stderr);
-        if ended.is_none() && self.has_broken_pipe() {
+        if ended.is_none() && self.take_broken_pipe() {
             world.tell(id, ToolEvent::Interrupt);
         }
         let code = ended?;

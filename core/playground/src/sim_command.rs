@@ -85,10 +85,10 @@ pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<
             world.set_line(from, to, Network { loss_percent, ..NETWORK });
             Ok(())
         }
-        ["drop", "message", number] => on_its_way(world.drop_flight(self::parse_number(number)?)),
+        ["drop", "message", number] => require_in_flight(world.drop_flight(self::parse_number(number)?)),
         ["delay", "message", number, "--ms", ms] => {
             let delay_us = self::parse_number::<u64>(ms)?.min(DELAY_MS_MAX) * 1_000;
-            on_its_way(world.delay_flight(self::parse_number(number)?, delay_us))
+            require_in_flight(world.delay_flight(self::parse_number(number)?, delay_us))
         }
         ["heal"] => {
             world.join();
@@ -111,7 +111,7 @@ pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<
 
 /// Fails a `sim` command whose target network message is no longer in flight. `was` tells whether
 /// the message was found in flight.
-fn on_its_way(was: bool) -> Result<(), String> {
+fn require_in_flight(was: bool) -> Result<(), String> {
     was.then_some(()).ok_or_else(|| "that message is not in flight".to_owned())
 }
 

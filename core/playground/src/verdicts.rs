@@ -74,7 +74,7 @@ impl Verdicts {
             || groups.iter().flat_map(|group| group.offsets.iter().map(move |offset| (&group.id, offset)));
         let logs: BTreeMap<_, _> =
             all().map(|(_, offset)| ((offset.topic.clone(), offset.partition), offset)).collect();
-        logs.into_values().for_each(|offset| self.sample(world, offset));
+        logs.into_values().for_each(|offset| self.sample_offsets(world, offset));
         for (group, OffsetView { topic, partition, committed, .. }) in all() {
             let seen = ObservedCommit { offset: *committed, at: now, is_committed_again: false };
             let before = self.offsets.insert((group.clone(), topic.clone(), *partition), seen);
@@ -117,7 +117,7 @@ impl Verdicts {
 
     /// Feeds a partition's current log end offset to the consumer lag tracker. In a simulated
     /// cluster, it also feeds the leader's log start offset and last stable offset.
-    fn sample(&mut self, world: &Machines, offset: &OffsetView) {
+    fn sample_offsets(&mut self, world: &Machines, offset: &OffsetView) {
         let partition = (offset.topic.clone(), offset.partition);
         let topic = view::newest(world).and_then(|newest| newest.image.topic(&offset.topic));
         let leader = topic.and_then(|topic| Some(topic.partitions.get(&offset.partition)?.leader));

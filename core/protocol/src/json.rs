@@ -29,7 +29,7 @@ pub fn write_with(out: &mut String, message: &dyn Struct, version: i16, embedded
         }
         out.push(separator);
         separator = ',';
-        member(out, field, value, version, embedded);
+        write_field(out, field, value, version, embedded);
     }
     if separator == '{' {
         out.push('{');
@@ -39,7 +39,7 @@ pub fn write_with(out: &mut String, message: &dyn Struct, version: i16, embedded
 
 /// Writes a protocol message's field as a JSON `"name":value` pair. `embedded` may supply decoded
 /// JSON for a field of raw bytes.
-fn member(out: &mut String, field: &Field, value: Ref<'_>, version: i16, embedded: Embedded<'_>) {
+fn write_field(out: &mut String, field: &Field, value: Ref<'_>, version: i16, embedded: Embedded<'_>) {
     let mut name = field.name.to_owned();
     if let Some(first) = name.get_mut(..1) {
         first.make_ascii_lowercase();

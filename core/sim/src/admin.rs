@@ -76,7 +76,7 @@ impl Known {
     /// Updates the simulation's expectation after a deletion got a "not found" response: the value
     /// should now be absent. The earlier value is still accepted, since the response may come from
     /// a stale coordinator, as in Apache Kafka.
-    fn is_not_found(&mut self) {
+    fn record_not_found(&mut self) {
         if let Some(before) = self.acknowledged.replace(ABSENT) {
             self.add_possible(before);
         }
@@ -130,7 +130,7 @@ pub struct AdminClient {
 impl Chore {
     /// Returns what the cluster should hold after this admin operation: a topic's partition count,
     /// or a group's committed offsets. A deleted topic or offset has the value `ABSENT`.
-    fn results(&self) -> Vec<(Subject, i64)> {
+    fn expected_state(&self) -> Vec<(Subject, i64)> {
         match self {
             Self::CreateTopic(topic, count) | Self::GrowTopic(topic, count) => {
                 vec![(Subject::Topic(topic.clone()), i64::from(*count))]
@@ -354,7 +354,7 @@ impl AdminClient {
             && self.session.is_ready()
             && let Some(chore) = self.chores.front()
         {
-            for (subject, value) in chore.results() {
+            for (subject, value) in chore.expected_state() {
                 self.ledger.entry(subject).or_default().add_possible(value);
             }
             let brokers = &self.session.cluster().brokers;
@@ -377,7 +377,7 @@ impl AdminClient {
             self.not_before = now.plus_ms(self.session.config().retry_backoff_ms);
             return;
         }
-        for (subject, value) in chore.results() {
+        for (subject, value) in chore.expected_state() {
             let is_topic = matches!(subject, Subject::Topic(_));
             let known = self.ledger.entry(subject).or_default();
             if outcome != Outcome::Done {
@@ -385,7 +385,7 @@ impl AdminClient {
             } else if self.doubtful && !is_topic {
                 *known = Known::default();
             } else if value == ABSENT && !is_topic && self.replication_factor > 1 {
-                known.is_not_found();
+                known.record_not_found();
             } else {
                 known.set_acknowledged(value);
             }
@@ -418,7 +418,7 @@ mod tests {
         known.set_acknowledged(997);
         for _ in 0..2 {
             known.add_possible(ABSENT);
-            known.is_not_found();
+            known.record_not_found();
             assert!(known.allows(997) && known.allows(ABSENT) && !known.allows(5));
         }
         known.add_possible(5);

@@ -388,7 +388,7 @@ impl Checkers {
                         let holds = next == offset
                             || (grows_shorter && next < offset)
                             || self.is_damaged(&partition.topic, partition.partition)
-                            || self.may_go_back(member, &partition, offset, next);
+                            || self.record_rewind(member, &partition, offset, next);
                         self.check(Checker::ReadInOrder, holds, || {
                             format!("{group} reads {offset} of {partition} where {next} follows")
                         });
@@ -406,7 +406,7 @@ impl Checkers {
     /// injected faults excuse this rewind. Each power loss excuses one. On a topic with retention,
     /// the limit is the number of restarts if that is higher. An isolated leader may advance its
     /// log start offset alone, so the consumer may later reset to another leader's lower one.
-    fn may_go_back(&mut self, member: usize, partition: &TopicPartition, offset: i64, next: i64) -> bool {
+    fn record_rewind(&mut self, member: usize, partition: &TopicPartition, offset: i64, next: i64) -> bool {
         let times = self.went_back.entry((member, partition.clone())).or_default();
         *times += 1;
         let is_cut_off = is_shortened(&partition.topic);
@@ -542,8 +542,9 @@ impl Checkers {
                     let others =
                         (name.clone(), record.offset, first)..(name.clone(), record.offset + 1, first);
                     let is_unknown = stored.is_compacted && self.ever.range(others).next().is_none();
-                    let known =
-                        record.offset >= self.fresh_from(&name) || is_unknown || self.ever.contains(&key);
+                    let known = record.offset >= self.first_offset_after_damage(&name)
+                        || is_unknown
+                        || self.ever.contains(&key);
                     self.check(Checker::CorruptionRefused, known, || {
                         format!("{name}: {tag:?} is read at {}, where it never was", record.offset)
                     });
@@ -694,7 +695,7 @@ impl Checkers {
 
     /// Returns the offset from which the partition's records may be newer than the corruption that
     /// the simulator injected. Returns 0 if its log was not corrupted.
-    fn fresh_from(&self, name: &TopicPartition) -> i64 {
+    fn first_offset_after_damage(&self, name: &TopicPartition) -> i64 {
         let is_it = |damage: &&Damage| damage.partition == *name;
         self.damage.as_ref().filter(is_it).map_or(0, |damage| damage.fresh_from)
     }

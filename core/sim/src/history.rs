@@ -175,7 +175,7 @@ impl History {
             self.known.entry(record.offset).or_insert(seen).timestamp = record.timestamp;
         }
         if log.is_compacted {
-            self.look_at_keys(log, now, &mut findings);
+            self.check_compaction(log, now, &mut findings);
         } else {
             for (offset, known) in self.known.iter().filter(|(_, known)| known.is_acknowledged) {
                 match log.at(*offset) {
@@ -213,7 +213,7 @@ impl History {
     /// Checks that compaction has kept each key's newest record, and adds the results to
     /// `findings`. If that record is a tombstone, it may be gone once `delete.retention.ms` has
     /// passed.
-    fn look_at_keys(&self, log: &StoredLog, now: Timestamp, findings: &mut Findings) {
+    fn check_compaction(&self, log: &StoredLog, now: Timestamp, findings: &mut Findings) {
         let mut newest: BTreeMap<u64, (i64, &KnownRecord)> = BTreeMap::new();
         for (offset, known) in &self.known {
             // Compaction keeps no record without a key.

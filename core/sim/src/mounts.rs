@@ -54,7 +54,7 @@ impl Scenario {
     /// Tests a restart of the simulated broker with one log directory missing. The broker must
     /// either keep every record, or refuse to start without changing a file. After a refusal, it
     /// must start with all its directories back, even in a different order.
-    pub(super) fn mix_up_disks(&mut self) {
+    pub(super) fn check_missing_log_dir(&mut self) {
         let own = self.host().map(|host| host.config.log_dirs.clone()).unwrap_or_default();
         if own.len() < 2 {
             return;

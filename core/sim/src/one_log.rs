@@ -411,7 +411,7 @@ impl Run {
             }
             _ => {
                 self.disk.die_at(op, self.rng.below(DYING_OPS));
-                let known = self.run_until_dead();
+                let known = self.run_until_crash();
                 let Some((model, durable, checkpoint)) = known else {
                     self.disk.live_on();
                     return;
@@ -458,7 +458,7 @@ impl Run {
     /// Runs random log operations until the simulated process crashes. Returns the log's expected
     /// state just before the last operation: its batches, durable offset and checkpoint. Returns
     /// `None` if there is no crash within `DYING_STEPS` operations.
-    fn run_until_dead(&mut self) -> Option<(Vec<AppendedBatch>, i64, Checkpoint)> {
+    fn run_until_crash(&mut self) -> Option<(Vec<AppendedBatch>, i64, Checkpoint)> {
         for _ in 0..DYING_STEPS {
             let before = (self.model.clone(), self.durable, self.checkpoint);
             self.run_random_operation();

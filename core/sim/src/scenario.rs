@@ -252,7 +252,7 @@ impl Scenario {
             Phase::Load(0) => Phase::Healing,
             Phase::Load(left) => self.run_load_step(left - 1),
             Phase::Down { left, death, kept, before } => {
-                self.start_again(death, kept, before);
+                self.restart_and_verify(death, kept, before);
                 Phase::Load(left)
             }
             Phase::Healing => {
@@ -285,9 +285,9 @@ impl Scenario {
     /// phase. `left` is the number of steps that remain.
     fn run_load_step(&mut self, left: u64) -> Phase {
         self.produce();
-        self.administer();
+        self.start_random_admin_task();
         let wait = self.rng.below(STEP_MAX_US);
-        if let Some(down) = self.pass_in_trouble(left, wait) {
+        if let Some(down) = self.advance_with_disk_fault(left, wait) {
             return down;
         }
         let death = match self.rng.below(22) {
@@ -361,7 +361,7 @@ impl Scenario {
             let index = self.random_below(self.clients.producers.len());
             let Some((producer, _)) = self.clients.producers.get(index).copied() else { return };
             for _ in 0..=self.rng.below(4) {
-                let order = self.random_record();
+                let order = self.random_produce_order();
                 self.checkers.ordered(&order);
                 self.world.tell(producer, Task::Send(order));
             }
@@ -375,7 +375,7 @@ impl Scenario {
 
     /// Generates a random instruction for a simulated producer: the topic, partition, key and size
     /// of one record to send.
-    fn random_record(&mut self) -> Order {
+    fn random_produce_order(&mut self) -> Order {
         let topic = TOPICS[self.random_below(TOPICS.len())];
         let key = is_compacted(topic).then(|| self.rng.below(KEYS));
         let is_tombstone = key.is_some() && self.rng.chance(1, 5);
@@ -390,7 +390,7 @@ impl Scenario {
 
     /// Gives the simulated admin client a random operation, such as deleting a group, on a topic or
     /// group reserved for that purpose. Sometimes it randomly does nothing.
-    fn administer(&mut self) {
+    fn start_random_admin_task(&mut self) {
         let chore = match self.rng.below(8) {
             0 | 1 => self.random_topic_task(),
             2 | 3 => {
@@ -505,12 +505,12 @@ impl Scenario {
             // The broker may stop at once, before any other event.
             DeathTiming::Stopped => (self.stop().or(now), None),
             DeathTiming::Serving(op) => {
-                self.plan_death(op);
+                self.schedule_crash(op);
                 let before = self.run_until_dead(DYING_MAX_US);
                 (before.or(now), Some(op))
             }
             DeathTiming::Stopping(op) => {
-                self.plan_death(op);
+                self.schedule_crash(op);
                 let before = self.stop();
                 (before.or(now), Some(op))
             }
@@ -573,7 +573,7 @@ impl Scenario {
 
     /// Arranges for the simulated broker to crash after a random number of disk operations of the
     /// kind `op`.
-    fn plan_death(&mut self, op: DiskOp) {
+    fn schedule_crash(&mut self, op: DiskOp) {
         let most = if op == DiskOp::Write { DYING_WRITES } else { DYING_OTHERS };
         let after = self.rng.below(most);
         self.with_disk(|disk| disk.die_at(op, after));
@@ -624,14 +624,14 @@ impl Scenario {
     /// Restarts the broker after a random downtime, and checks what data survived. `before` is the
     /// data before the stop, and `kept` says how much must remain. May also inject a bit flip on
     /// disk, or a second crash during start-up.
-    fn start_again(&mut self, death: Death, mut kept: Kept, mut before: Option<Box<Snapshot>>) {
+    fn restart_and_verify(&mut self, death: Death, mut kept: Kept, mut before: Option<Box<Snapshot>>) {
         self.advance_while_down();
         let mut weak = self.repair(death);
         if kept != Kept::Prefix && weak.is_none() {
             self.flip_a_bit(before.as_deref());
         }
         if let DeathTiming::Starting(op) = death.when {
-            self.plan_death(op);
+            self.schedule_crash(op);
             _ = self.world.start_host(BROKER);
             let has_started = self.check_restart(before.as_deref(), kept, weak);
             let last = self.run_until_dead(STARTING_MAX_US);
@@ -692,7 +692,7 @@ impl Scenario {
     fn heal(&mut self) {
         self.world.set_network(Network::default());
         if self.seed % MIXING_RUNS == 6 {
-            self.mix_up_disks();
+            self.check_missing_log_dir();
         }
         self.advance(15_000_000);
         let is_whole = |topic, partition, _| !self.checkers.is_damaged(topic, partition);

@@ -56,7 +56,7 @@ impl Scenario {
     /// Advances the simulation by `microseconds`, checking that an injected disk fault stops the
     /// broker only if it needs the failed log directory. Returns `None` if the broker still runs,
     /// and otherwise `Phase::Down` with `left` steps to go.
-    pub(super) fn pass_in_trouble(&mut self, left: u64, microseconds: u64) -> Option<Phase> {
+    pub(super) fn advance_with_disk_fault(&mut self, left: u64, microseconds: u64) -> Option<Phase> {
         let Some(trouble) = self.trouble else {
             self.advance(microseconds);
             return None;
@@ -65,7 +65,7 @@ impl Scenario {
         self.count_disk_fault();
         self.feed_checkers();
         if self.host().is_some_and(|host| host.node().is_some()) {
-            self.directory_goes_alone();
+            self.check_failure_is_isolated();
             return None;
         }
         let devices = self.host().map_or(1, |host| host.store.devices());
@@ -94,7 +94,7 @@ impl Scenario {
 
     /// Checks that a log directory's failure affects only that directory: its partitions must be
     /// offline, and all others online.
-    fn directory_goes_alone(&mut self) {
+    fn check_failure_is_isolated(&mut self) {
         let Some(Injected { device, fault, has_struck: true }) = self.trouble else { return };
         let Some(node) = self.host().and_then(|host| host.node()) else { return };
         let partitions = node.shards.iter().flat_map(|shard| shard.partitions());

@@ -96,7 +96,7 @@ struct List {
 /// Parses the arguments and starts the tool.
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let wrong = |message: String| MANUAL.usage(&message);
-    let mut options = MANUAL.read_listing(arguments)?;
+    let mut options = MANUAL.parse_with_output_option(arguments)?;
     options.set_zookeeper(options.pairs("authorizer-properties").map_err(wrong)?.remove("zookeeper.connect"));
     check(&options).map_err(wrong)?;
     let admin = admin(&options, environment, ClusterRequirement::Metadata)?;

@@ -93,13 +93,13 @@ impl Check {
     ) -> i32 {
         let mut store = ReadOnly(store);
         let report = Report::new(say, self.progress_bytes);
-        let mut run = Run { store: &mut store, compressors, report };
+        let mut run = CheckContext { store: &mut store, compressors, report };
         let mut log_dirs = Vec::new();
         for directory in &self.directories {
             log_dirs.extend(LogDir::open(&mut run, directory));
         }
         run.report.total = log_dirs.iter().map(|log_dir| log_dir.bytes).fold(0, u64::saturating_add);
-        log_dir::compare(&mut run, &log_dirs);
+        log_dir::check_consistency(&mut run, &log_dirs);
         let metadata = Metadata::read(&mut run, &log_dirs);
         for log_dir in &log_dirs {
             log_dir.check(&mut run, metadata.as_ref());
@@ -110,13 +110,13 @@ impl Check {
 
 /// The context of one integrity check of the log directories: file access, compression codecs and
 /// the report of findings.
-struct Run<'a, S> {
+struct CheckContext<'a, S> {
     store: &'a mut S,
     compressors: &'a Compressors,
     report: Report<'a>,
 }
 
-impl<S: LogStore> Run<'_, S> {
+impl<S: LogStore> CheckContext<'_, S> {
     /// Reads a whole file. Returns `None` if it is missing, or if it is unreadable, which is
     /// reported.
     fn read_whole_file(&mut self, path: &str) -> Option<Vec<u8>> {

@@ -156,7 +156,7 @@ impl Steps for Action {
 
     fn answered(&mut self, cx: &mut ToolCx<'_>, _admin: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
         let Some(reply) = replies.first() else { return Ok(Next::Again) };
-        let (error_code, said) = self.read(reply)?;
+        let (error_code, said) = self.decode_response(reply)?;
         match ErrorCode::of(error_code) {
             ErrorCode::None => cx.output.stdout.push_str(&said),
             ErrorCode::NotController => return Ok(Next::Again),
@@ -169,7 +169,7 @@ impl Steps for Action {
 impl Action {
     /// Decodes the response to this delegation token command. Returns its error code, and the text
     /// to print on success.
-    fn read(&self, reply: &Reply) -> Result<(i16, String), Refusal> {
+    fn decode_response(&self, reply: &Reply) -> Result<(i16, String), Refusal> {
         let completed = |name, end| format!("Completed {name} operation. New expiry date : {}", date(end));
         Ok(match self {
             Self::Create(asked) => {
@@ -185,7 +185,11 @@ impl Action {
                 );
                 (
                     it.error_code,
-                    format!("Created delegation token with tokenId : {}\n{}{row}", it.token_id, line(HEADS)),
+                    format!(
+                        "Created delegation token with tokenId : {}\n{}{row}",
+                        it.token_id,
+                        format_row(HEADS)
+                    ),
                 )
             }
             Self::Renew(_) => {
@@ -198,7 +202,8 @@ impl Action {
             }
             Self::Describe(_) => {
                 let answer: DescribeDelegationTokenResponse = reply.decode()?;
-                let mut said = format!("Total number of tokens : {}{}", answer.tokens.len(), line(HEADS));
+                let mut said =
+                    format!("Total number of tokens : {}{}", answer.tokens.len(), format_row(HEADS));
                 said.extend(answer.tokens.iter().map(|token| {
                     token_row(
                         (&token.token_id, &token.hmac),
@@ -230,11 +235,11 @@ fn token_row<'a>(
     let principal = |(kind, name)| format!("{kind}:{name}");
     let ([owner, requester], [issued, expires, most]) = (parties.map(principal), times.map(date));
     let renewers = format!("[{}]", renewers.map(principal).collect::<Vec<_>>().join(", "));
-    line([id, &BASE64.encode(hmac), &owner, &requester, &renewers, &issued, &expires, &most])
+    format_row([id, &BASE64.encode(hmac), &owner, &requester, &renewers, &issued, &expires, &most])
 }
 
 /// Formats one row of the delegation token table, with fixed-width columns.
-fn line([id, hmac, owner, requester, renewers, issued, expires, most]: [&str; 8]) -> String {
+fn format_row([id, hmac, owner, requester, renewers, issued, expires, most]: [&str; 8]) -> String {
     format!(
         "\n{id:15} {hmac:30} {owner:15} {requester:15} {renewers:25} {issued:15} {expires:15} {most:15}\n"
     )

@@ -139,7 +139,7 @@ impl DumpLog {
             Some(decoder) => decoder,
             None => Decoder::Plain { key: plain("key-decoder-class")?, value: plain("value-decoder-class")? },
         };
-        let data = decoder.is_of_a_topic()
+        let data = decoder.is_for_internal_topic()
             || ["print-data-log", "value-decoder-class", "key-decoder-class"]
                 .iter()
                 .any(|option| options.has(option));

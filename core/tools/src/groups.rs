@@ -43,7 +43,7 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     if arguments.is_empty() {
         return Err(wrong("Missing required option(s) [bootstrap-server]"));
     }
-    let options = MANUAL.read_listing(arguments)?;
+    let options = MANUAL.parse_with_output_option(arguments)?;
     if !options.has("bootstrap-server") {
         return Err(wrong("Missing required option(s) [bootstrap-server]"));
     }

@@ -187,7 +187,7 @@ impl Manual {
 
     /// Parses a tool's command-line arguments, accepting the extra option `--output json` together
     /// with `--list`.
-    pub(crate) fn read_listing(&self, arguments: &[String]) -> Result<Options, Exit> {
+    pub(crate) fn parse_with_output_option(&self, arguments: &[String]) -> Result<Options, Exit> {
         let options = self.read_with(&json_output::OUTPUT, arguments, |message| self.usage(&message))?;
         json_output::check(&options, options.has("list")).map_err(|message| Exit::error(&message))?;
         Ok(options)

@@ -209,7 +209,7 @@ pub fn no_such_file(path: &str) -> String {
 /// `ottla format`, which requires fewer options: for example, a controller need not be given its
 /// initial voters.
 fn format(options: &Options, is_lenient: bool, disks: &mut impl Disks) -> Exit {
-    let command = match read_format(options, is_lenient) {
+    let command = match parse_format_command(options, is_lenient) {
         Ok(command) => command,
         Err(exit) => return exit,
     };
@@ -218,7 +218,7 @@ fn format(options: &Options, is_lenient: bool, disks: &mut impl Disks) -> Exit {
 
 /// Parses the options of `kafka-storage format`. `is_lenient` selects the defaults of `ottla
 /// format`, which does not require the initial voters to be given.
-fn read_format(options: &Options, is_lenient: bool) -> Result<FormatCommand, Exit> {
+fn parse_format_command(options: &Options, is_lenient: bool) -> Result<FormatCommand, Exit> {
     let metadata_version = match options.value("release-version") {
         None => MetadataVersion::LATEST,
         Some(release) => MetadataVersion::from_release(release).ok_or_else(|| {

@@ -60,7 +60,7 @@ impl Options<'_> {
     }
 
     /// Returns an HTTP client builder with the options for idle connections and HTTP/2 applied.
-    pub(crate) fn pool(&self) -> Result<legacy::Builder, InvalidOption> {
+    pub(crate) fn client_builder(&self) -> Result<legacy::Builder, InvalidOption> {
         let mut pool = Client::pool();
         if let Some(timeout) = self.duration(Key::PoolIdleTimeout)? {
             pool.pool_idle_timeout(timeout);

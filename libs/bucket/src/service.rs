@@ -64,7 +64,12 @@ impl Service {
         let options = Options(options);
         let connect_timeout = options.duration(Key::ConnectTimeout)?.unwrap_or(Duration::MAX);
         Ok(Self {
-            client: Client::with_pool(options.tls()?, options.proxies()?, connect_timeout, &options.pool()?),
+            client: Client::with_pool(
+                options.tls()?,
+                options.proxies()?,
+                connect_timeout,
+                &options.client_builder()?,
+            ),
             timeout: options.duration(Key::Timeout)?.unwrap_or(Duration::MAX),
             read_timeout: options.duration(Key::ReadTimeout)?.unwrap_or(Duration::MAX),
             user_agent: options.parse(Key::UserAgent)?,

@@ -126,7 +126,12 @@ impl Catalogue {
         let Some(name) = config.get(key).map(|name| name.trim()) else {
             return Err(Error::setting(key, "Connector config contains no connector type"));
         };
-        let found = self.connectors.find(name, config, "connector.plugin.version", self.is_native(config))?;
+        let found = self.connectors.find(
+            name,
+            config,
+            "connector.plugin.version",
+            self.prefers_built_in_plugins(config),
+        )?;
         found.ok_or_else(|| {
             let message = format!(
                 "Failed to find any class that implements Connector and which name matches {name}, \
@@ -153,8 +158,10 @@ impl Catalogue {
     /// Lists the file paths in a connector's configuration, as `(key, path)` pairs.
     pub fn paths(&self, config: &Properties) -> Vec<(String, String)> {
         let keys = self.defined_keys(config).into_iter().filter(|key| key.is_path);
-        keys.flat_map(|key| paths(&config[&key.name]).into_iter().map(move |path| (key.name.clone(), path)))
-            .collect()
+        keys.flat_map(|key| {
+            file_paths(&config[&key.name]).into_iter().map(move |path| (key.name.clone(), path))
+        })
+        .collect()
     }
 
     /// Returns the definition of each key that is set in a connector's `config`. The definitions
@@ -217,13 +224,13 @@ impl Catalogue {
     /// Resolves the plugin and settings of the transform configured under `transforms.<alias>`.
     pub(crate) fn transform(&self, alias: &str, config: &Properties) -> Result<Step<TransformPlugin>> {
         let prefix = format!("transforms.{alias}.");
-        self.step(&self.transforms, &format!("{prefix}type"), prefix, config)
+        self.resolve_step(&self.transforms, &format!("{prefix}type"), prefix, config)
     }
 
     /// Resolves the plugin and settings of the predicate configured under `predicates.<alias>`.
     pub(crate) fn predicate(&self, alias: &str, config: &Properties) -> Result<Step<PredicatePlugin>> {
         let prefix = format!("predicates.{alias}.");
-        self.step(&self.predicates, &format!("{prefix}type"), prefix, config)
+        self.resolve_step(&self.predicates, &format!("{prefix}type"), prefix, config)
     }
 
     /// Resolves the converter for a role. As in Java, a connector that names no class gets the
@@ -240,19 +247,19 @@ impl Catalogue {
         };
         let (key, prefix) = (role.key(), format!("{}.", role.key()));
         if config.contains_key(key) {
-            return self.step(classes, key, prefix, config);
+            return self.resolve_step(classes, key, prefix, config);
         }
         let mut inherited = worker.clone();
         inherited.entry(key.to_owned()).or_insert_with(|| default.to_owned());
         inherited
             .extend(config.get_key_value(common::RUNTIME).map(|(key, value)| (key.clone(), value.clone())));
-        Ok(Step { is_inherited: true, ..self.step(classes, key, prefix, &inherited)? })
+        Ok(Step { is_inherited: true, ..self.resolve_step(classes, key, prefix, &inherited)? })
     }
 
     /// Resolves one step of a connector's pipeline, such as a transform or converter, to its plugin
     /// and settings. The setting `class_key` names the plugin's class, and its settings are those
     /// under `prefix`. Fails if the class is not found.
-    fn step<P: Clone>(
+    fn resolve_step<P: Clone>(
         &self,
         classes: &Classes<P>,
         class_key: &str,
@@ -262,7 +269,8 @@ impl Catalogue {
         let name = ConfigDef::new().define(ConfigKey::class(class_key)).parse(config)?;
         let name = name.string(class_key);
         let version_key = format!("{prefix}plugin.version");
-        let Some(plugin) = classes.find(name, config, &version_key, self.is_native(config))? else {
+        let Some(plugin) = classes.find(name, config, &version_key, self.prefers_built_in_plugins(config))?
+        else {
             let message = format!(
                 "Invalid value {name} for configuration {class_key}: Class {name} could not be found.{}",
                 self.missing_class_hints(classes, name)
@@ -280,7 +288,7 @@ impl Catalogue {
     /// Tells whether a connector should use Ottla's built-in plugins over installed plugins with
     /// the same class name. It should if its `config` selects the `native` runtime. If it selects
     /// no runtime, the worker's default applies.
-    fn is_native(&self, config: &Properties) -> bool {
+    fn prefers_built_in_plugins(&self, config: &Properties) -> bool {
         let own = config.get(common::RUNTIME).map(|runtime| runtime.trim().eq_ignore_ascii_case("native"));
         own.unwrap_or(self.prefers_built_in)
     }
@@ -305,7 +313,7 @@ pub(crate) fn aliases<'a>(config: &'a Properties, key: &str) -> impl Iterator<It
 
 /// Returns the local files that a connector setting's value refers to. The value may be a path, a
 /// `file:` URL or a JDBC URL.
-fn paths(value: &str) -> Vec<String> {
+fn file_paths(value: &str) -> Vec<String> {
     let value = value.trim();
     if !value.starts_with("jdbc:") && !value.starts_with("file:") {
         return Vec::from_iter((!value.is_empty()).then(|| value.to_owned()));
@@ -342,7 +350,7 @@ mod tests {
             ("jdbc:sqlite:file:/a%2Fb?mode=ro", &["/a%2Fb", "/a/b"]),
             ("jdbc:postgresql://host/db?user=u&sslkey=/key", &["/key"]),
         ] {
-            assert_eq!(paths(value), expected);
+            assert_eq!(file_paths(value), expected);
         }
         let config = properties([("connector.class", "FileStreamSink"), ("file", "/out"), ("topics", "t")]);
         assert_eq!(Catalogue::built_in().paths(&config), [("file".to_owned(), "/out".to_owned())]);

@@ -40,7 +40,7 @@ impl Catalogue {
             .jar
             .map(|jar| (jar, "plugin.path"))
             .or_else(|| Some((search::on_class_path()?, "CLASSPATH")));
-        let jvm = jar.map(|(jar, list)| java::program(&jar, list, worker).map(process));
+        let jvm = jar.map(|(jar, list)| java::jvm_command(&jar, list, worker).map(process));
         self.jvm = jvm.clone().and_then(Result::ok);
         for process in
             found.executables.into_iter().map(|path| Ok(process(Program::executable(path)))).chain(jvm)
@@ -104,7 +104,7 @@ impl Catalogue {
                 }
                 PluginKind::Predicate => {
                     self.predicates
-                        .add_all([steps::predicate(process, class, definition)], Origin::Installed);
+                        .add_all([steps::predicate_plugin(process, class, definition)], Origin::Installed);
                 }
                 PluginKind::Converter => {
                     self.converters

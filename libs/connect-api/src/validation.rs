@@ -118,7 +118,7 @@ impl Catalogue {
                     .doc("The alias of a predicate that decides to which records the transform applies."),
                 negate.doc("Whether the transform applies where the predicate does not hold."),
             ];
-            all.add_class(&group, &key(""), conditions, self.transforms.names(), config);
+            all.validate_class_keys(&group, &key(""), conditions, self.transforms.names(), config);
             all.report(self.transform_step(alias, config).err());
             if let Ok(step) = self.transform(alias, config) {
                 all.add_step(&step, Some(&group), config, |step| {
@@ -128,7 +128,13 @@ impl Catalogue {
         }
         for alias in aliases(config, "predicates") {
             let group = format!("Predicates: {alias}");
-            all.add_class(&group, &format!("predicates.{alias}."), [], self.predicates.names(), config);
+            all.validate_class_keys(
+                &group,
+                &format!("predicates.{alias}."),
+                [],
+                self.predicates.names(),
+                config,
+            );
             match self.predicate(alias, config) {
                 Ok(step) => all.add_step(&step, Some(&group), config, |step| {
                     step.plugin.create(&step.settings, context).err()
@@ -165,7 +171,7 @@ impl Validation {
     /// Validates the choice of a transform's or predicate's class in `config`, and adds the results
     /// under the heading `group`. It covers `type` and `plugin.version` under `prefix`, plus the
     /// keys in `more`. `classes` are the values to recommend for `type`.
-    fn add_class(
+    fn validate_class_keys(
         &mut self,
         group: &str,
         prefix: &str,

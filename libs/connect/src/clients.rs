@@ -71,7 +71,7 @@ pub(crate) enum ClientRole {
 /// The configuration properties of one Kafka client. Each remembers where it was set, for error
 /// messages.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientKeys(pub(crate) Keys);
+pub(crate) struct ClientSettings(pub(crate) Keys);
 
 impl ClientRole {
     pub(crate) const ALL: [Self; 3] = [Self::Producer, Self::Consumer, Self::Admin];
@@ -92,7 +92,7 @@ impl ClientRole {
     }
 }
 
-impl ClientKeys {
+impl ClientSettings {
     /// Derives the settings of the worker's own Kafka clients from its unprefixed properties.
     /// Leaves out group membership and the transactional and client ids, and sets `acks=all`.
     pub(crate) fn for_worker(worker: &Keys) -> Self {
@@ -147,7 +147,7 @@ impl ClientKeys {
             ClientRole::Admin => self.session_config("").map(drop),
             ClientRole::Consumer => {
                 self.properties(&[]).group_protocol(&mut Rng::from_seed(0))?;
-                self.with_group("any").consumer_config("").map(drop)
+                self.with_default_group_id("any").consumer_config("").map(drop)
             }
         }
     }
@@ -164,7 +164,7 @@ impl ClientKeys {
     }
 
     /// Returns a copy of these Kafka client settings in which `group.id` defaults to `group_id`.
-    pub(crate) fn with_group(&self, group_id: &str) -> Self {
+    pub(crate) fn with_default_group_id(&self, group_id: &str) -> Self {
         let mut keys = self.clone();
         keys.0.set_default("group.id", group_id);
         keys
@@ -385,10 +385,10 @@ mod tests {
 
     use super::*;
 
-    fn keys(role: ClientRole, worker: &str, connector: &[(&str, &str)]) -> ClientKeys {
+    fn keys(role: ClientRole, worker: &str, connector: &[(&str, &str)]) -> ClientSettings {
         let mut keys = Keys::default();
         keys.read("worker.properties", &format!("bootstrap.servers=a:1\n{worker}"));
-        ClientKeys::for_connector(&keys, role, &properties(connector.iter().copied()))
+        ClientSettings::for_connector(&keys, role, &properties(connector.iter().copied()))
     }
 
     #[test]

@@ -19,7 +19,7 @@ use ottla_protocol::{ErrorCode, Str};
 use self::assignor::{Assignor, WorkerLoad};
 pub(crate) use self::protocol::Protocol;
 use self::protocol::{Assignment, Member, PROTOCOL_TYPE};
-use crate::clients::{ClientKeys, broker_error, setting_error};
+use crate::clients::{ClientSettings, broker_error, setting_error};
 use crate::io::{Client, Id, Io};
 use crate::job::Job;
 use crate::settings::{ClusterSettings, Settings};
@@ -84,7 +84,7 @@ impl Group {
         settings: &Settings,
         cluster: &ClusterSettings,
     ) -> Result<Self> {
-        let keys = ClientKeys::for_worker(&settings.keys);
+        let keys = ClientSettings::for_worker(&settings.keys);
         let client_id = settings
             .keys
             .get(crate::keys::CLIENT_ID.name)
@@ -154,7 +154,7 @@ impl Group {
     /// Returns whether this worker leads the Connect group and the group is stable. Stable means
     /// that no rebalance is under way, the assignment is up to date, and no revoked connector or
     /// task may still be running.
-    pub(crate) fn leads_at_rest(&self, config: &ConfigStore) -> bool {
+    pub(crate) fn leads_stable_group(&self, config: &ConfigStore) -> bool {
         matches!(self.leader(), Some(Leader::This)) && !self.has_revoked && !self.is_outdated(config)
     }
 

@@ -223,7 +223,7 @@ impl Io {
 
     /// Queues a network event for the Kafka client whose connection it concerns, and wakes the part
     /// of the worker that uses that client.
-    pub(crate) fn take_link_event(&mut self, mut event: LinkEvent) {
+    pub(crate) fn deliver_link_event(&mut self, mut event: LinkEvent) {
         let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) =
             &mut event;
         let Some(links) = self.clients.get_mut(&ClientId::of(*link)) else { return };
@@ -293,7 +293,7 @@ impl Client<AdminLoop> {
     ) -> Result<Option<R::Response>, ErrorCode> {
         let progress = self.machine.poll(io.monotonic_now(), call, Some(to), versions, request);
         io.is_due(call.not_before);
-        response(progress)
+        response_if_answered(progress)
     }
 
     /// Polls one request to a group's coordinator, whose progress `call` tracks. Sends the request
@@ -308,13 +308,13 @@ impl Client<AdminLoop> {
         let progress = self.machine.poll_group(io.monotonic_now(), (coordinator, call), versions, request)?;
         io.is_due(call.not_before);
         io.is_due(coordinator.lookup().not_before);
-        response(progress)
+        response_if_answered(progress)
     }
 }
 
 /// Extracts the response from a Kafka request's `progress`. Returns `None` if the request is
 /// pending or was lost, and fails if the broker does not support it.
-fn response<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
+fn response_if_answered<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
     match progress {
         Progress::Answered(response) => Ok(Some(response)),
         Progress::Pending | Progress::Lost(_) => Ok(None),

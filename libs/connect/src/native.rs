@@ -178,7 +178,7 @@ fn serve(
     TABLE.check(given, |_| false)?;
     let mut keys = given.keys.clone();
     Settings::set_defaults(&mut keys);
-    let early = expand_by_jars(&mut keys)?;
+    let early = expand_with_java_providers(&mut keys)?;
     process::run(&mut Builder::new_current_thread(), async {
         let rest = RestServer::bind(&keys).await?;
         let settings = Settings::new(mode, keys, &rest.worker_id, Some(rest.url.clone()))?;
@@ -200,7 +200,7 @@ fn serve(
 
 /// Resolves `${…}` placeholders in the worker's own settings, if they configure a Java config
 /// provider. That requires loading the plugin catalogue, which is returned for reuse.
-fn expand_by_jars(keys: &mut Keys) -> Result<Option<Arc<Catalogue>>, String> {
+fn expand_with_java_providers(keys: &mut Keys) -> Result<Option<Arc<Catalogue>>, String> {
     if !Providers::of(|key| keys.get(key))?.has_installed() {
         return Ok(None);
     }

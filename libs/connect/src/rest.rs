@@ -79,7 +79,7 @@ pub(crate) enum Operation {
     Put {
         name: String,
         given: Patch,
-        kind: PutKind,
+        kind: ConfigWriteKind,
     },
     Validate(Patch),
     Delete(String),
@@ -100,7 +100,7 @@ pub(crate) enum Operation {
 /// The way that a REST request writes a connector's configuration: create, replace or patch.
 /// `Create` may carry the connector's initial state, such as paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PutKind {
+pub(crate) enum ConfigWriteKind {
     Create(Option<TargetState>),
     Replace,
     Patch,

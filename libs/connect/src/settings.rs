@@ -6,7 +6,7 @@ use ottla_part::NotBuilt;
 use ottla_part::common::BOOTSTRAP_SERVERS;
 use ottla_part::key::{Key, Number, OptionalNumber, OptionalText, Prefix};
 
-use crate::clients::{ClientKeys, ClientRole};
+use crate::clients::{ClientRole, ClientSettings};
 use crate::group::Protocol;
 use crate::keys as key;
 use crate::rest::Algorithm;
@@ -94,9 +94,9 @@ impl Settings {
             let sentence = format!("Ottla cannot load the Java class {class}: read /metrics instead");
             tracing::warn!("{}", key::METRIC_REPORTERS.blame(&keys, sentence));
         }
-        ClientKeys::for_worker(&keys).check(ClientRole::Admin)?;
+        ClientSettings::for_worker(&keys).check(ClientRole::Admin)?;
         for role in ClientRole::ALL {
-            let client = ClientKeys::for_connector(&keys, role, &Properties::new());
+            let client = ClientSettings::for_connector(&keys, role, &Properties::new());
             client.check(role)?;
             client.interceptor_warning().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
@@ -140,8 +140,8 @@ impl Settings {
 
     /// Returns the settings of a connector's producer, consumer or admin client, with the
     /// connector's overrides.
-    pub(crate) fn client_settings(&self, role: ClientRole, connector: &Properties) -> ClientKeys {
-        ClientKeys::for_connector(&self.keys, role, connector)
+    pub(crate) fn client_settings(&self, role: ClientRole, connector: &Properties) -> ClientSettings {
+        ClientSettings::for_connector(&self.keys, role, connector)
     }
 }
 
@@ -229,17 +229,19 @@ fn algorithms(keys: &Keys) -> Result<(Algorithm, Vec<Algorithm>), String> {
 
 /// The worker settings for one of Connect's internal topics: their common prefix, the replication
 /// factor's key, and the partition count's key (`None` if the count is always 1).
-struct TopicKeys(Key<Prefix>, Key<OptionalNumber>, Option<Key<Number>>);
+struct TopicConfigKeys(Key<Prefix>, Key<OptionalNumber>, Option<Key<Number>>);
 
-const CONFIGS: TopicKeys = TopicKeys(key::CONFIG_STORAGE, key::CONFIG_REPLICAS, None);
-const STATUS: TopicKeys = TopicKeys(key::STATUS_STORAGE, key::STATUS_REPLICAS, Some(key::STATUS_PARTITIONS));
-const OFFSETS: TopicKeys = TopicKeys(key::OFFSET_STORAGE, key::OFFSET_REPLICAS, Some(key::OFFSET_PARTITIONS));
+const CONFIGS: TopicConfigKeys = TopicConfigKeys(key::CONFIG_STORAGE, key::CONFIG_REPLICAS, None);
+const STATUS: TopicConfigKeys =
+    TopicConfigKeys(key::STATUS_STORAGE, key::STATUS_REPLICAS, Some(key::STATUS_PARTITIONS));
+const OFFSETS: TopicConfigKeys =
+    TopicConfigKeys(key::OFFSET_STORAGE, key::OFFSET_REPLICAS, Some(key::OFFSET_PARTITIONS));
 
 /// Builds the specification of a compacted internal topic from the worker's settings.
 fn internal_topic(
     keys: &Keys,
     name: &str,
-    TopicKeys(prefix, replicas, partitions): TopicKeys,
+    TopicConfigKeys(prefix, replicas, partitions): TopicConfigKeys,
 ) -> Result<NewTopic, String> {
     let count = |key: &str, count: i64| match count {
         0 => Err(keys.blame(key, "it is at least 1, or -1 for the broker's default")),

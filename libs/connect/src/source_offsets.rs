@@ -4,7 +4,7 @@
 use ottla_connect_api::{Error, Properties, Result, SourceOffset};
 use ottla_protocol::Str;
 
-use crate::clients::{BOOTSTRAP_SERVERS, ClientKeys, ClientRole, setting_error};
+use crate::clients::{BOOTSTRAP_SERVERS, ClientRole, ClientSettings, setting_error};
 use crate::io::{Id, Io};
 use crate::settings::Settings;
 use crate::stores::logs::Logs;
@@ -32,7 +32,7 @@ pub(crate) struct SourceOffsets {
 #[derive(Clone)]
 struct OwnTopic {
     name: Str,
-    producer_keys: ClientKeys,
+    producer_keys: ClientSettings,
     /// The topic's reader. `None` once it has reached the end.
     logs: Option<Logs>,
     store: OffsetStore,
@@ -182,7 +182,7 @@ impl OwnTopic {
                 self.store.apply(&record.key.unwrap_or_default(), record.value.as_deref());
             })?;
         }
-        self.logs.take_if(|logs| logs.has_read(0, 1)).into_iter().for_each(|logs| logs.close(io));
+        self.logs.take_if(|logs| logs.is_read_finished(0, 1)).into_iter().for_each(|logs| logs.close(io));
         Ok(self.logs.is_none())
     }
 }

@@ -23,7 +23,7 @@ use self::internal_topics::InternalTopics;
 use self::offsets::OffsetStore;
 use self::status::StatusStore;
 use self::writer::WriteHandle;
-use crate::clients::{ClientKeys, setting_error};
+use crate::clients::{ClientSettings, setting_error};
 use crate::io::{Client, Id, Io};
 use crate::settings::Settings;
 use crate::worker::Effect;
@@ -143,7 +143,7 @@ impl Stores {
     /// Creates the worker's config, offset and status stores. They use internal topics in
     /// distributed mode, and are local in standalone mode.
     pub(crate) fn new(io: &mut Io, owner: Id, settings: &Settings) -> Result<Self> {
-        let keys = ClientKeys::for_worker(&settings.keys);
+        let keys = ClientSettings::for_worker(&settings.keys);
         let backend = match &settings.cluster {
             Some(cluster) => Backend::Topics(InternalTopics::new(io, owner, keys, cluster)?),
             None => {
@@ -252,7 +252,7 @@ impl Stores {
                 (local.written >= *number).then(|| local.failure.clone().map_or(Ok(()), Err))
             }
             (Ticket::Read(store, number), Backend::Topics(topics)) => {
-                topics.logs.has_read(*store as usize, *number).then_some(Ok(()))
+                topics.logs.is_read_finished(*store as usize, *number).then_some(Ok(()))
             }
             (Ticket::Written(written), Backend::Topics(topics)) => topics.writer.outcome(written),
             (Ticket::ConfigWrite(number), Backend::Topics(topics)) => topics.config_outcome(*number),

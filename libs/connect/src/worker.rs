@@ -239,9 +239,9 @@ impl Worker {
             config.into_iter().map(|(key, value)| (key, Some(value))).collect();
         given.insert("name".to_owned(), Some(name.clone()));
         let kind = if self.group.is_some() {
-            crate::rest::PutKind::Replace
+            crate::rest::ConfigWriteKind::Replace
         } else {
-            crate::rest::PutKind::Create(None)
+            crate::rest::ConfigWriteKind::Create(None)
         };
         self.declared.push((origin.to_owned(), Operation::Put { name, given, kind }));
         Ok(())
@@ -282,7 +282,7 @@ impl Worker {
         self.io.now = now;
         self.io.wake();
         match input {
-            Input::Link(event) => self.io.take_link_event(event),
+            Input::Link(event) => self.io.deliver_link_event(event),
             Input::Refused(client, sentence) => self.io.post_client_error(client, sentence),
             Input::Plugin(InstanceId(id), event) => self.io.post(Id(id), |mail| mail.events.push(event)),
             Input::Request(number, request) => self.handle_request(number, request),
@@ -343,7 +343,7 @@ impl Worker {
         let is_stopping = self.is_stopping();
         if let Some(group) = self.group.as_mut().filter(|_| self.stores.is_loaded()) {
             group.tick(&mut self.io, &self.stores.state.config, is_stopping, |group| {
-                self.jobs.runs_any_but(group)
+                self.jobs.runs_unassigned(group)
             })?;
             self.stores.set_leading(&mut self.io, group.is_leader());
         }

@@ -135,7 +135,7 @@ impl DatabaseError {
     /// Converts a failure to connect to the database into a connector error that names the setting
     /// at fault. A refused login is permanent, and blames the setting `password_key`. Any other
     /// failure blames `address_key`, and the worker retries it.
-    pub(crate) fn into_login_error(self, address_key: &str, password_key: &str) -> Error {
+    pub(crate) fn into_connection_error(self, address_key: &str, password_key: &str) -> Error {
         match self.cause {
             Cause::Login => Error::setting(password_key, self),
             _ => Error::outage(self).with_key(address_key),
@@ -160,7 +160,7 @@ impl From<DatabaseError> for Error {
 
 /// Turns a retriable error into an outage error, so that the task restarts instead of retrying the
 /// call. Other errors are unchanged.
-pub(crate) fn without_retry(mut error: Error) -> Error {
+pub(crate) fn escalate_to_restart(mut error: Error) -> Error {
     if error.kind == ErrorKind::Retriable {
         error.kind = ErrorKind::Outage;
     }

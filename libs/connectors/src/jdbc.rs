@@ -100,7 +100,7 @@ impl Database {
             Url::MySql(url) => mysql::MySql::connect(url, context).map(boxed),
             Url::Sqlite(url) => sqlite::Sqlite::open(url, creates).map(boxed),
         };
-        driver.map_err(|error| error.into_login_error(URL, PASSWORD))
+        driver.map_err(|error| error.into_connection_error(URL, PASSWORD))
     }
 
     /// Returns a table's or column's name as the database stores it. For PostgreSQL it is cut to 63

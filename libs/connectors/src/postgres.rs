@@ -115,7 +115,7 @@ impl Connection {
     /// text. Null becomes an empty string.
     pub(crate) fn command(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
         frontend::query(sql, &mut self.socket.output)?;
-        self.socket.send()?;
+        self.socket.flush_output()?;
         self.all_rows()
     }
 
@@ -169,7 +169,7 @@ impl Connection {
     /// Sends a statement to PostgreSQL, after any queued statements, without waiting for the
     /// result. `write` encodes each parameter. Then call `next_row` until it returns `None`; the
     /// server sends rows no faster than they are read.
-    pub(crate) fn start<T>(
+    pub(crate) fn start_query<T>(
         &mut self,
         sql: &str,
         parameters: impl IntoIterator<Item = T>,
@@ -178,7 +178,7 @@ impl Connection {
         let out = &mut self.socket.output;
         execute(sql, parameters, write, out)?;
         frontend::sync(out);
-        self.socket.send()
+        self.socket.flush_output()
     }
 
     /// Starts one of the connector's internal queries. After `restrict_search_path`, names resolve
@@ -189,7 +189,9 @@ impl Connection {
         sql: &str,
         parameters: impl IntoIterator<Item = Option<&'a str>>,
     ) -> Result<()> {
-        let Some(session_path) = &self.search_path else { return self.start(sql, parameters, write_text) };
+        let Some(session_path) = &self.search_path else {
+            return self.start_query(sql, parameters, write_text);
+        };
         // `SET LOCAL` would log a warning outside a transaction block.
         let set_path = |path| {
             format!(
@@ -200,12 +202,12 @@ impl Connection {
         let out = &mut self.socket.output;
         execute(&set_path("pg_catalog"), [], write_text, out)?;
         execute(sql, parameters, write_text, out)?;
-        self.start(&set_path(session_path), [], write_text)
+        self.start_query(&set_path(session_path), [], write_text)
     }
 
     /// Starts a query with text parameters; `next_row` reads its rows.
     pub(crate) fn start_with_texts(&mut self, sql: &str, parameters: &[&str]) -> Result<()> {
-        self.start(sql, parameters.iter().copied().map(Some), write_text)
+        self.start_query(sql, parameters.iter().copied().map(Some), write_text)
     }
 
     /// Queues a prepared statement that returns no rows, without waiting for its result. `write`
@@ -223,7 +225,7 @@ impl Connection {
         let out = &mut self.socket.output;
         bind(self.prepared.get(sql).map_or("", String::as_str), parameters, write, out)?;
         frontend::execute("", 0, out)?;
-        if out.len() >= SEND_BYTES { self.socket.send() } else { Ok(()) }
+        if out.len() >= SEND_BYTES { self.socket.flush_output() } else { Ok(()) }
     }
 
     /// Queues the protocol messages that prepare the statement `sql`. If the connection reuses
@@ -287,7 +289,7 @@ impl Connection {
     /// it, `next_copy_data` returns the error.
     pub(crate) fn start_replication(&mut self, command: &str) -> Result<()> {
         frontend::query(command, &mut self.socket.output)?;
-        self.socket.send()
+        self.socket.flush_output()
     }
 
     /// Returns the next message of PostgreSQL's replication stream, or `None` if none arrives
@@ -309,7 +311,7 @@ impl Connection {
     /// Sends a `CopyData` message, such as a status update, on the replication stream.
     pub(crate) fn send_copy_data(&mut self, data: &[u8]) -> Result<()> {
         frontend::CopyData::new(data)?.write(&mut self.socket.output);
-        self.socket.send()
+        self.socket.flush_output()
     }
 }
 

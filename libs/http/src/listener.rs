@@ -60,7 +60,7 @@ impl Listener {
         let (host, port) = (host.trim_matches(['[', ']']), port.parse::<u16>().map_err(|_| malformed())?);
         let tls = match scheme.to_ascii_lowercase().as_str() {
             "http" => None,
-            "https" => Some(Arc::new(Acceptor::new(&https_keys(keys)?)?.with_protocols(PROTOCOLS))),
+            "https" => Some(Arc::new(Acceptor::new(&https_settings(keys)?)?.with_protocols(PROTOCOLS))),
             _ => return Err(malformed()),
         };
         let failed = |error| keys.blame(LISTENERS, format!("{url}: {error}"));
@@ -159,7 +159,7 @@ async fn serve_connection(stream: TcpStream, tls: Option<Arc<Acceptor>>, routes:
 
 /// Returns the TLS settings of `https://` listeners. Client certificates are mandatory if either
 /// Kafka's `ssl.client.auth` or Confluent's `ssl.client.authentication` requires them.
-fn https_keys(keys: &Keys) -> Result<Keys, String> {
+fn https_settings(keys: &Keys) -> Result<Keys, String> {
     const KEY: &str = "ssl.client.authentication";
     let mut keys = keys.within("listeners.https");
     match keys.get(KEY).map(str::to_ascii_uppercase).as_deref() {
@@ -179,7 +179,7 @@ mod tests {
         let read = |text| {
             let mut keys = Keys::default();
             keys.read("f", text);
-            https_keys(&keys).map(|keys| keys.get(CLIENT_AUTH) == Some("required"))
+            https_settings(&keys).map(|keys| keys.get(CLIENT_AUTH) == Some("required"))
         };
         assert_eq!(read("listeners.https.ssl.client.authentication=REQUIRED"), Ok(true));
         assert_eq!(read("ssl.client.authentication=required\nssl.client.auth=requested"), Ok(true));

@@ -176,7 +176,7 @@ impl Column {
 /// Infers the type of each column from all rows, and returns the columns that have a name or a
 /// value.
 pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<Vec<Column>> {
-    let names = table.names();
+    let names = table.unique_column_names();
     let verbatim =
         options.texts.iter().map(|name| position(&names, name, "--text")).collect::<Result<Vec<_>>>()?;
     let observations = |index| {
@@ -206,7 +206,7 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
     }
     if let (None, Some(line)) = (options.header_line, table.header_line) {
         refuse_missing_header(input, &all, &table.header, line)?;
-        refuse_doubtful_title(input, &all, table, line)?;
+        reject_ambiguous_header(input, &all, table, line)?;
     }
     let evidence = Vec::from_iter(
         all.iter().filter_map(|observations| observations.unambiguous_interpretation(table, options)),
@@ -278,7 +278,7 @@ impl ColumnStatistics {
             self.first_with_comma.get_or_insert_with(cell);
         }
         self.has_value_without_unit = self.has_value_without_unit || !number::has_unit(text);
-        self.has_value_unlike_code |= !number::may_be_code(text);
+        self.has_value_unlike_code |= !number::may_be_non_numeric(text);
         let mut results: Vec<(Interpretation, String)> = Vec::new();
         for trial in self.trials.iter_mut().filter(|trial| trial.misfits < MISFITS_MAX) {
             let Some(result) = trial.reading.read(text) else {
@@ -511,7 +511,7 @@ fn refuse_missing_header(
 /// Fails if a CSV file's header is ambiguous: the line just above the detected header `line` could
 /// be a title or the real header. It counts as a title if it looks like `Report,,,`, or if any
 /// column below has a type other than text.
-fn refuse_doubtful_title(input: &Input, all: &[ColumnStatistics], table: &Table, line: u64) -> Result<()> {
+fn reject_ambiguous_header(input: &Input, all: &[ColumnStatistics], table: &Table, line: u64) -> Result<()> {
     let Some((above, title)) = table.title.last().filter(|(above, _)| above + 1 == line) else {
         return Ok(());
     };

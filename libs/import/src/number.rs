@@ -75,7 +75,7 @@ pub(crate) fn has_unit(text: &str) -> bool {
 
 /// Tells whether text that looks like a number may be something else: an IP address, a phone number
 /// such as `+1.4155551230`, or a school grade such as `2-`.
-pub(crate) fn may_be_code(text: &str) -> bool {
+pub(crate) fn may_be_non_numeric(text: &str) -> bool {
     let is_phone = text.starts_with('+') && text.split_once('.').is_some_and(|(_, digits)| digits.len() >= 7);
     is_phone
         || text.parse::<Ipv4Addr>().is_ok()

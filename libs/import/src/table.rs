@@ -93,7 +93,7 @@ impl Table {
 
     /// Returns the header's column names, made unique regardless of case. For example, a second
     /// `id` becomes `id_2`, and an unnamed third column becomes `column_3`.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub(crate) fn unique_column_names(&self) -> Vec<String> {
         let written: HashSet<_> = self.header.iter().map(|name| name.to_lowercase()).collect();
         let mut taken = HashSet::new();
         let name = |(name, position): (&String, usize)| {

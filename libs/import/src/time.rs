@@ -33,7 +33,7 @@ pub(crate) enum DateOrder {
 /// no date. `order` is for dates that do not begin with a four-digit year.
 pub(crate) fn parse(text: &str, order: DateOrder) -> Option<String> {
     let (parts, rest) = split_date(text)?;
-    let date = date(parts, order)?;
+    let date = parse_date(parts, order)?;
     match rest.trim_start_matches([' ', 'T', ',']) {
         "" if rest.is_empty() => Some(date.to_string()),
         time => Some(format!("{date}T{}", time_with_zone(time)?)),
@@ -73,7 +73,7 @@ fn split_date(text: &str) -> Option<([&str; 3], &str)> {
 
 /// Parses a date from its three parts, in their written order; `None` if it is invalid. `order`
 /// resolves ambiguous dates such as `01/02/03`.
-fn date(parts: [&str; 3], order: DateOrder) -> Option<Date> {
+fn parse_date(parts: [&str; 3], order: DateOrder) -> Option<Date> {
     let [first, second, third] = parts;
     let [year, month, day] = match order {
         _ if month_by_name(first).is_some() => [third, first, second],

@@ -19,7 +19,7 @@ pub use self::groups::{GroupDescription, GroupListing, MemberDescription};
 pub use self::offsets::{ListedOffset, OffsetSpec};
 pub use self::topics::{Broker, ClusterDescription, NewTopic, PartitionDescription, TopicDescription};
 use crate::config::CLIENT_ID;
-use crate::worker::{ClientMachine, Clock, Turn, Worker, timeout_error};
+use crate::worker::{ClientMachine, Clock, TickContext, Worker, timeout_error};
 use crate::{Config, Error};
 
 /// Manages topics, settings, groups, offsets and ACLs, and sends any other request.
@@ -271,7 +271,7 @@ impl ClientMachine for AdminLoop {
         self.session_mut()
     }
 
-    fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant> {
+    fn tick(&mut self, turn: &mut TickContext<'_>) -> Option<Instant> {
         self.session_mut().tick(turn.now.monotonic);
         self.collect(turn.now.monotonic);
         self.session_mut().deadline()

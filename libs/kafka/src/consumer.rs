@@ -16,7 +16,7 @@ use ottla_link::process::rng;
 use ottla_protocol::ErrorCode;
 
 use crate::config::CLIENT_ID;
-use crate::worker::{ClientMachine, Turn, Worker, timeout_error};
+use crate::worker::{ClientMachine, TickContext, Worker, timeout_error};
 use crate::{Admin, Config, ConsumerRecord, Error, Offset, TopicPartition};
 
 /// The most errors that are queued while the caller does not poll. Further ones are dropped.
@@ -406,7 +406,7 @@ impl ClientMachine for ConsumerState {
         self.consumer.session()
     }
 
-    fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant> {
+    fn tick(&mut self, turn: &mut TickContext<'_>) -> Option<Instant> {
         self.consumer.tick(turn.now, turn.compressors);
         self.drain_events();
         self.commits.extend(self.consumer.take_commit_outcomes());

@@ -15,7 +15,7 @@ use ottla_link::process::rng;
 use self::delivery::Deliveries;
 pub use self::delivery::Delivery;
 use crate::config::CLIENT_ID;
-use crate::worker::{ClientMachine, Clock, Turn, Worker, timeout_error};
+use crate::worker::{ClientMachine, Clock, TickContext, Worker, timeout_error};
 use crate::{BorrowedRecord, Config, Error, Partitioner, ProducerRecord};
 
 /// Batches grow only while they wait, so a large limit costs a slow producer nothing. This one is
@@ -247,7 +247,7 @@ impl ClientMachine for ProducerState {
         self.producer.session()
     }
 
-    fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant> {
+    fn tick(&mut self, turn: &mut TickContext<'_>) -> Option<Instant> {
         // With acks=0 there is no response, so a batch is delivered once its request is written.
         let has_responses = self.producer.config().acks != 0;
         let mut settled = if turn.has_unwritten { Vec::new() } else { std::mem::take(&mut self.unwritten) };

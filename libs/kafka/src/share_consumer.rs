@@ -9,7 +9,7 @@ use ottla_link::process::rng;
 use ottla_protocol::ErrorCode;
 
 use crate::config::CLIENT_ID;
-use crate::worker::{ClientMachine, Turn, Worker, timeout_error};
+use crate::worker::{ClientMachine, TickContext, Worker, timeout_error};
 use crate::{AcknowledgeType, Config, Error, Receipt, SharedRecord};
 
 /// Takes records off topics as from a queue (KIP-932). The members of a share group read the same
@@ -202,7 +202,7 @@ impl ClientMachine for ShareConsumerState {
         self.consumer.session()
     }
 
-    fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant> {
+    fn tick(&mut self, turn: &mut TickContext<'_>) -> Option<Instant> {
         self.needs_tick = false;
         self.consumer.tick(turn.now, turn.compressors);
         for event in self.consumer.take_events() {

@@ -27,7 +27,7 @@ pub(crate) trait ClientMachine: Send + 'static {
     fn session(&mut self) -> &mut Session;
 
     /// Does the work that is due, and returns the time at which the next tick is needed.
-    fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant>;
+    fn tick(&mut self, turn: &mut TickContext<'_>) -> Option<Instant>;
 
     /// Returns whether a caller has given the client work since its last tick.
     fn needs_tick(&mut self) -> bool;
@@ -43,7 +43,7 @@ pub(crate) trait ClientMachine: Send + 'static {
 
 /// The context that the worker thread passes to a Kafka client's `tick`, such as the time, the
 /// compressors and the callers to wake.
-pub(crate) struct Turn<'a> {
+pub(crate) struct TickContext<'a> {
     pub(crate) now: Now,
     pub(crate) compressors: &'a Compressors,
     /// The callers to wake once the lock is released.
@@ -276,7 +276,7 @@ impl<C: ClientMachine> Shared<C> {
             state.refusals = (state.refusals.0 + 1, sentence);
         }
         let has_unwritten = connections.unwritten_bytes() > 0;
-        let mut turn = Turn { now, compressors, wakers, has_unwritten, awaits_writes: false };
+        let mut turn = TickContext { now, compressors, wakers, has_unwritten, awaits_writes: false };
         let (deadline, awaits_writes) = (state.client.tick(&mut turn), turn.awaits_writes);
         if state.alarm <= now.monotonic {
             state.alarm = NEVER;

@@ -77,7 +77,7 @@ impl Tables {
     /// Returns `None` if no registered capture owns the topic. Dots become underscores, since
     /// PyIceberg splits names at dots. A name that is taken gets a numeric suffix; case is ignored,
     /// as query engines do.
-    pub(crate) fn entry_of_captured(&self, topic: &str) -> Option<Entry> {
+    pub(crate) fn entry_for_captured_topic(&self, topic: &str) -> Option<Entry> {
         let [namespace, schema, table] = split(topic)?;
         let settings = self.captures.get(namespace)?.settings.clone();
         let plain = if schema == "public" {
@@ -131,10 +131,10 @@ mod tests {
         ];
         let names = topics.map(|rest| {
             let topic = format!("capture.shop.{rest}");
-            let entry = tables.entry_of_captured(&topic).unwrap();
+            let entry = tables.entry_for_captured_topic(&topic).unwrap();
             tables.entries.entry(topic).or_insert(entry).table.clone().unwrap().join(".")
         });
         assert_eq!(names, ["shop.고객", "shop.users", "shop.Users_2", "shop.old_data__a_b", "shop._uace0"]);
-        assert!(tables.entry_of_captured("capture.other.public.users").is_none());
+        assert!(tables.entry_for_captured_topic("capture.other.public.users").is_none());
     }
 }

@@ -181,7 +181,7 @@ impl Columns {
     /// represent. It is stored in the overflow column `_rest`.
     pub(crate) fn set_captured(&mut self, schema: &ottla_schema::Schema, row: &Value, texts: Option<Json>) {
         if self.declared.as_ref() != Some(schema) {
-            self.declare(schema, false);
+            self.evolve_for_schema(schema, false);
             self.declared = Some(schema.clone());
         }
         self.growth.is_captured = true;
@@ -271,12 +271,12 @@ impl Columns {
     /// Adds or widens the lake table's columns so that they can hold records of `schema`. `is_json`
     /// says that the values will arrive as JSON, so types that JSON lacks are inferred from the
     /// values.
-    pub(crate) fn declare(&mut self, schema: &ottla_schema::Schema, is_json: bool) {
+    pub(crate) fn evolve_for_schema(&mut self, schema: &ottla_schema::Schema, is_json: bool) {
         self.fields.declare_record(schema, is_json, &mut self.growth);
     }
 
     /// Writes a record's decoded value into the current row. Its schema must have been passed to
-    /// `declare` first.
+    /// `evolve_for_schema` first.
     pub(crate) fn set_value(&mut self, schema: &ottla_schema::Schema, value: &Value) {
         let rest = self.fields.set_record(self.rows, schema, value, &mut self.growth);
         self.bytes += size_in_columns(value);

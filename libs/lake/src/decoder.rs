@@ -135,7 +135,7 @@ impl Decoder {
     /// Detects how the topic's values are encoded, such as plain JSON or with a registry schema,
     /// unless that is already known. A format must fit at least half of the sampled values. If none
     /// does, they are kept as raw bytes.
-    pub(crate) fn choose_mode(&mut self, records: &[ConsumerRecord]) -> Result {
+    pub(crate) fn detect_format(&mut self, records: &[ConsumerRecord]) -> Result {
         if self.mode.is_some() {
             return Ok(());
         }
@@ -190,8 +190,10 @@ impl Decoder {
     /// Decodes the key of a change event written by `ottla capture` into the id of the changed row.
     /// Also returns whether the source table may hold duplicate rows.
     pub(crate) fn captured_key(&mut self, record: &ConsumerRecord) -> Result<(Vec<u8>, bool), RowError> {
-        let key =
-            self.keys.read_as_named(record.key.as_deref().ok_or_else(missing_key_error)?, &record.headers)?;
+        let key = self.keys.read_with_writer_field_names(
+            record.key.as_deref().ok_or_else(missing_key_error)?,
+            &record.headers,
+        )?;
         let name = if let Key::Typed(schema, ..) = &key { schema.name() } else { None };
         Ok((key.id(None), name.is_some_and(|name| name.ends_with(captured::ROW_DIGEST))))
     }
@@ -322,7 +324,9 @@ impl Decoder {
         }
         if let Some(schema) = schema {
             let schema = if envelope.is_some() { Schema::structure([("payload", schema)]) } else { schema };
-            let schema = self.versions.align(&schema, has_logical_types, |new| columns.declare(new, is_json));
+            let schema = self.versions.with_original_names(&schema, has_logical_types, |new| {
+                columns.evolve_for_schema(new, is_json)
+            });
             if !is_json {
                 columns.set_value(&schema, &value);
                 columns.set_rest((has_unread && !json.is_empty()).then(|| {
@@ -344,7 +348,12 @@ impl Versions {
     /// Returns `schema` with renamed fields changed back to their first names, so that they keep
     /// their table columns. Logical types are stripped unless `has_logical_types`. Results are
     /// cached, and `declare` is called with each newly computed one.
-    fn align(&mut self, schema: &Schema, has_logical_types: bool, declare: impl FnOnce(&Schema)) -> Schema {
+    fn with_original_names(
+        &mut self,
+        schema: &Schema,
+        has_logical_types: bool,
+        declare: impl FnOnce(&Schema),
+    ) -> Schema {
         if let Some((_, aligned)) = self.aligned.iter().rfind(|(known, _)| known == schema) {
             return aligned.clone();
         }

@@ -174,7 +174,7 @@ impl Lake {
         let decide = || async {
             let tables = self.state.read();
             let status = Status { state: Phase::Starting, last_error: None, ..tables.status(topic) };
-            let known = tables.entries.get(topic).cloned().or_else(|| tables.entry_of_captured(topic));
+            let known = tables.entries.get(topic).cloned().or_else(|| tables.entry_for_captured_topic(topic));
             check_can_add(&tables, topic, known.as_ref())?;
             let mode =
                 status.mode.as_deref().filter(|current| wanted.mode.is_some_and(|to| to.name() != *current));
@@ -209,7 +209,7 @@ impl Lake {
             let wanted = |tables: &Tables| match tables.entries.contains_key(topic) {
                 true => None,
                 false => tables
-                    .entry_of_captured(topic)
+                    .entry_for_captured_topic(topic)
                     .or(self.settings.selects_topic(topic).then(Entry::default)),
             };
             if wanted(&self.state.read()).is_none() {

@@ -71,7 +71,7 @@ async fn serve(settings: Settings, writing: Handle) -> Result<(), String> {
         server = server.with_name(url.host().unwrap_or_default());
     }
     let (urls, has_logins) = (server.urls(), cluster.has_logins());
-    let http = Http::listen(server, cluster, refusal_of_server);
+    let http = Http::listen(server, cluster, rejection_response);
     let Some(lake) = until_shutdown(Lake::open(settings)).await else { return Ok(()) };
     let lake = Arc::new(lake?);
     let url = urls.first().cloned().unwrap_or_default();
@@ -222,7 +222,7 @@ impl From<Error> for ErrorResponse {
 
 /// Builds an error response in the lake API's format, with `sentence` as its message, for a request
 /// that the HTTP server itself has rejected.
-fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
+fn rejection_response(status: StatusCode, sentence: &str) -> Response<Body> {
     ErrorResponse::new(status, sentence).into_response()
 }
 

@@ -116,7 +116,7 @@ impl Settings {
             .map_err(|why| key::ADVERTISED_URL.blame(&keys, why))?;
         Ok(Self {
             defaults,
-            patterns: patterns(&keys)?,
+            patterns: topic_patterns(&keys)?,
             state_topic: state_topic(&keys)?,
             group: key::GROUP_ID.get(&keys).to_owned(),
             registry,
@@ -151,7 +151,7 @@ impl Settings {
 
 /// Compiles each entry of the `topics` setting, a topic name or a regex. Returns pairs of the entry
 /// as written and its compiled pattern.
-fn patterns(keys: &Keys) -> Result<Vec<(String, JavaPattern)>, String> {
+fn topic_patterns(keys: &Keys) -> Result<Vec<(String, JavaPattern)>, String> {
     let parse = |text: &str| match JavaPattern::new(text) {
         Ok(pattern) => Ok((text.to_owned(), pattern)),
         Err(error) => Err(key::TOPICS.blame(keys, format!("{text} is no name and no pattern: {error}"))),

@@ -187,13 +187,13 @@ impl Tables {
         }
         match prefix {
             Entry::PREFIX if is_topic_name(name) => {
-                update(&mut self.entries, name, value)?;
+                apply_entry(&mut self.entries, name, value)?;
                 self.entries.entry(name.to_owned()).and_modify(|entry| entry.revision = record.offset);
                 Some(())
             }
-            Capture::PREFIX => update(&mut self.captures, name, value),
-            Status::PREFIX => update(&mut self.statuses, name, value),
-            Location::PREFIX => update(&mut self.locations, name, value),
+            Capture::PREFIX => apply_entry(&mut self.captures, name, value),
+            Status::PREFIX => apply_entry(&mut self.statuses, name, value),
+            Location::PREFIX => apply_entry(&mut self.locations, name, value),
             _ => None,
         }
     }
@@ -212,7 +212,7 @@ impl Tables {
 
 /// Applies one state record to `map`: stores its JSON `value` under `name`, or removes the entry
 /// for a tombstone. Returns `None` if the JSON is malformed.
-fn update<T: StateValue>(map: &mut BTreeMap<String, T>, name: &str, value: Option<&[u8]>) -> Option<()> {
+fn apply_entry<T: StateValue>(map: &mut BTreeMap<String, T>, name: &str, value: Option<&[u8]>) -> Option<()> {
     match value {
         Some(value) => map.insert(name.to_owned(), serde_json::from_slice(value).ok()?),
         None => map.remove(name),

@@ -157,7 +157,7 @@ impl Table {
     /// Returns the Iceberg properties that hold the lake writer's saved state. Uses the current
     /// snapshot or its nearest ancestor with such state. Table properties are only the fallback,
     /// since a rollback does not undo them.
-    pub(crate) fn own_properties(&self) -> &HashMap<String, String> {
+    pub(crate) fn state_properties(&self) -> &HashMap<String, String> {
         let mut summaries = self
             .ancestors(self.metadata().current_snapshot_id())
             .map(|snapshot| &snapshot.summary().additional_properties);
@@ -240,9 +240,9 @@ impl Table {
         let is_sweep_due = now_ms() >= self.upkeep.next_sweep;
         if is_sweep_due
             || self.upkeep.files_since_merge >= merge::FILES_MIN
-            || self.has_expired(self.upkeep.oldest_us)
+            || self.needs_expiry_rewrite(self.upkeep.oldest_us)
         {
-            let has_merged = self.merge(latest).await?;
+            let has_merged = self.compact_files(latest).await?;
             // One round is bounded, so there may be more to do.
             self.upkeep.files_since_merge = if has_merged { merge::FILES_MIN } else { 0 };
         }
@@ -341,7 +341,7 @@ impl Table {
         let totals = [("total-records".to_owned(), rows), ("total-data-files".to_owned(), files)];
         summary
             .extend(totals.into_iter().chain(totals_of_changes).map(|(key, total)| (key, total.to_string())));
-        let own = self.own_properties().clone().into_iter().chain(properties);
+        let own = self.state_properties().clone().into_iter().chain(properties);
         summary.extend(own.filter(|(key, _)| key.starts_with(OWN_PROPERTIES)));
         Summary { operation, additional_properties: summary }
     }

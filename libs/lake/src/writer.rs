@@ -98,7 +98,7 @@ impl Writer {
                     tracing::info!("{}: another writer has committed; loading the table again", self.topic);
                 }
                 Err(error) => {
-                    self.report(&error).await;
+                    self.report_error(&error).await;
                     if self.status.state == Phase::Stopped {
                         return;
                     }
@@ -139,7 +139,7 @@ impl Writer {
                 _ = stop.changed() => break,
                 records = run.consumer.poll() => match records {
                     // The consumer stays with the topic that it has found first.
-                    Ok(_) if !std::mem::replace(&mut has_read, true) && self.check_topic(&id).await?.is_none() => {
+                    Ok(_) if !std::mem::replace(&mut has_read, true) && self.current_partition_count(&id).await?.is_none() => {
                         return Ok(StopReason::TopicChanged);
                     }
                     Ok(records) => run.tables.write(&records).await?,
@@ -175,10 +175,10 @@ impl Writer {
                 (run.turn, commit_at) = (None, Instant::now() + settings.commit);
             }
             if Instant::now() >= check_at {
-                if self.check_topic(&id).await.ok().flatten() != Some(run.partitions.len()) {
+                if self.current_partition_count(&id).await.ok().flatten() != Some(run.partitions.len()) {
                     return self.handle_topic_change(&mut run).await;
                 }
-                if run.tables.needs_tombstones() {
+                if run.tables.must_track_catch_up() {
                     run.advance_to_positions().await?;
                     if run.dated_ends.is_none() {
                         run.dated_ends = Some(now_ms())
@@ -285,7 +285,7 @@ impl Writer {
     /// Commits the records read so far, and returns `StopReason::TopicChanged`. The unread records
     /// of a deleted or recreated topic are counted as lost.
     async fn handle_topic_change(&mut self, run: &mut Run<'_>) -> Result<StopReason> {
-        if matches!(self.check_topic(&run.tables.progress.topic_id).await, Ok(None | Some(0))) {
+        if matches!(self.current_partition_count(&run.tables.progress.topic_id).await, Ok(None | Some(0))) {
             let progress = &mut run.tables.progress;
             let unread =
                 run.ends.iter().flatten().zip(&progress.offsets).map(|(end, next)| (end - next).max(0));
@@ -297,7 +297,7 @@ impl Writer {
 
     /// Fetches the topic's current partition count. Returns `Some(0)` if the topic was deleted.
     /// Returns `None` if it was recreated, so that its topic id is no longer `id`.
-    async fn check_topic(&self, id: &str) -> Result<Option<usize>> {
+    async fn current_partition_count(&self, id: &str) -> Result<Option<usize>> {
         match self.lake.admin.describe_topic(&self.topic).await {
             Ok(topic) => Ok((topic.id.to_string() == id).then_some(topic.partitions.len())),
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(Some(0)),
@@ -321,7 +321,7 @@ impl Writer {
 
     /// Logs the error and shows it in the table's status. The writer's state becomes `Stopped` for
     /// an `Error::Stopped`, and otherwise `Waiting`.
-    async fn report(&mut self, error: &Error) {
+    async fn report_error(&mut self, error: &Error) {
         let message = error.to_string();
         warn_once(&format!("{}: {message}", self.topic));
         let last = LastError::now(&message);

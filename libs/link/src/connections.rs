@@ -144,7 +144,7 @@ impl Shared {
     /// Runs one outgoing connection to `target`, sending the frames from `queue`. It connects once
     /// any reconnect backoff has passed, and reports `LinkEvent::Closed` when the connection fails.
     async fn run(self: Arc<Self>, link: LinkId, target: Target, queue: mpsc::UnboundedReceiver<QueuedFrame>) {
-        let not_before = self.failures().get(&target).map(|(_, not_before)| *not_before);
+        let not_before = self.lock_reconnect_backoffs().get(&target).map(|(_, not_before)| *not_before);
         if let Some(not_before) = not_before {
             sleep_until(not_before).await;
         }
@@ -197,7 +197,7 @@ impl Shared {
         let mut has_answered = false;
         while let Some(frame) = receiver.next().await? {
             if !std::mem::replace(&mut has_answered, true) {
-                self.failures().remove(target);
+                self.lock_reconnect_backoffs().remove(target);
             }
             (self.tell)(LinkEvent::Received(link, frame), None);
         }
@@ -207,7 +207,7 @@ impl Shared {
     /// Doubles the address's backoff, with 20% of jitter so that clients do not reconnect all at
     /// once.
     fn count_failure(&self, target: Target) {
-        let (now, mut failures) = (Instant::now(), self.failures());
+        let (now, mut failures) = (Instant::now(), self.lock_reconnect_backoffs());
         failures.retain(|_, (_, not_before)| now.saturating_duration_since(*not_before) < FAILURES_KEPT);
         let (count, not_before) = failures.entry(target).or_insert((0, now));
         let Timing { reconnect_backoff, reconnect_backoff_max, .. } = self.timing;
@@ -218,7 +218,7 @@ impl Shared {
 
     /// Locks the map that holds, for each address, the number of consecutive connection failures
     /// and the earliest time to reconnect.
-    fn failures(&self) -> MutexGuard<'_, HashMap<Target, (u32, Instant)>> {
+    fn lock_reconnect_backoffs(&self) -> MutexGuard<'_, HashMap<Target, (u32, Instant)>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -63,7 +63,7 @@ impl<'a> BatchConverter<'a> {
             if is_as_produced && size <= bytes_max && (size >= LARGE_BYTES || batches.len() == 1) {
                 all.copy_whole(batch);
             } else {
-                all.merge(batch, fetch_offset)?;
+                all.rebatch(batch, fetch_offset)?;
             }
         }
         all.close();
@@ -91,7 +91,7 @@ impl<'a> BatchConverter<'a> {
 
     /// Copies the records of a source `batch`, from `fetch_offset` on, into the batch being built
     /// for the target cluster. Starts a new target batch whenever the current one is full.
-    fn merge(&mut self, batch: &Batch, fetch_offset: i64) -> RequestResult<()> {
+    fn rebatch(&mut self, batch: &Batch, fetch_offset: i64) -> RequestResult<()> {
         let damaged = |error| corrupt_batch_error(batch.base_offset, error);
         let body = batch.uncompressed_body(&compressors()).map_err(damaged)?;
         let compression = batch.compression().unwrap_or_default().into();

@@ -15,7 +15,7 @@ use crate::fetch::Reader;
 use crate::migration::Migration;
 use crate::offset_map::OffsetMap;
 use crate::plan::Partition;
-use crate::settings::{expiry_ms, has_value, retention};
+use crate::settings::{has_value, retention, retention_cutoff_ms};
 
 /// The inputs for comparing one partition's records with their copies.
 pub(crate) struct Comparison<'a> {
@@ -46,7 +46,7 @@ impl Comparison<'_> {
         let (mut original, mut copy) =
             (originals.next().await.map_err(&in_source)?, copies.next().await.map_err(&in_target)?);
         let [mut missing, mut surplus, mut deleted, mut undeleted]: [Unmatched; 4] = Default::default();
-        let expiry = expiry_ms(self.configs);
+        let expiry = retention_cutoff_ms(self.configs);
         loop {
             let (takes_original, takes_copy) = match (&original, &copy) {
                 (None, None) => break,

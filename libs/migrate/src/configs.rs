@@ -15,13 +15,13 @@ const TOPICS_PER_REQUEST: usize = 200;
 
 /// The effective value of a topic setting, and whether it was set on the topic or is a default.
 #[derive(Clone)]
-pub(crate) struct Config {
+pub(crate) struct TopicConfigValue {
     pub(crate) value: String,
     /// Whether the value was set on the topic, and is not a default.
     pub(crate) is_own: bool,
 }
 
-pub(crate) type Configs = BTreeMap<String, Config>;
+pub(crate) type Configs = BTreeMap<String, TopicConfigValue>;
 
 /// Fetches the effective settings of each topic from `broker`, without retrying.
 pub(crate) async fn describe(
@@ -42,7 +42,7 @@ pub(crate) async fn describe(
             check(result.error_code, Some(&message.into()))?;
             let configs = result.configs.into_iter().filter_map(|config| {
                 let is_own = config.config_source == DYNAMIC_TOPIC_CONFIG;
-                Some((config.name.into(), Config { value: config.value?.into(), is_own }))
+                Some((config.name.into(), TopicConfigValue { value: config.value?.into(), is_own }))
             });
             described.insert(result.resource_name.into(), configs.collect());
         }

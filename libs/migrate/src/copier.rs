@@ -58,7 +58,7 @@ struct Cursor {
 impl Copier {
     /// Tells whether this run's copy of the partition currently ends exactly at offset `end` in the
     /// target cluster.
-    pub(crate) fn has_copied(&self, partition: &TopicPartition, end: i64) -> bool {
+    pub(crate) fn has_copied_up_to(&self, partition: &TopicPartition, end: i64) -> bool {
         self.cursors.get(partition).is_some_and(|cursor| cursor.copied.target == end)
     }
 
@@ -121,7 +121,11 @@ impl Copier {
 
     /// Does one round of the migration: fetches records from the source cluster, and produces them
     /// to the target. Returns whether the source has more.
-    pub(crate) async fn copy(&mut self, migration: &mut Migration, settings: &mut Settings) -> Result<bool> {
+    pub(crate) async fn copy_round(
+        &mut self,
+        migration: &mut Migration,
+        settings: &mut Settings,
+    ) -> Result<bool> {
         let has_more = self.fetch(migration, settings).await?;
         let queued = self.cursors.iter().filter(|(_, cursor)| !cursor.queue.is_empty());
         let mut pending = VecDeque::from_iter(queued.map(|(partition, _)| partition.clone()));
@@ -237,7 +241,7 @@ impl Copier {
                 if !error
                     .code()
                     .and_then(Restriction::from_error_code)
-                    .is_some_and(|rule| settings.suspend(&partition.topic, rule))
+                    .is_some_and(|rule| settings.suspend_restriction(&partition.topic, rule))
                 {
                     let what =
                         format!("take the records of {partition} from offset {} on", cursor.copied.source);

@@ -80,7 +80,7 @@ impl Inventory {
     /// the target cluster.
     pub(crate) async fn read(migration: &Migration, kind: Kind) -> Result<Self> {
         let read = match kind {
-            Kind::Acls => acls::read(migration).await,
+            Kind::Acls => acls::read_inventory(migration).await,
             Kind::Schemas => schemas::read(migration).await,
             Kind::Quotas => quotas::read(migration).await,
             Kind::GroupSettings => group_settings::read(migration).await,

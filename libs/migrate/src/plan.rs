@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::fetch::{Reader, fetch_one};
 use crate::migration::Migration;
 use crate::offset_map::{CopyPeriod, OffsetPair};
-use crate::settings::expiry_ms;
+use crate::settings::retention_cutoff_ms;
 
 /// The topics and partitions to copy, with their progress and conflicts.
 #[derive(Default)]
@@ -93,7 +93,7 @@ impl Plan {
                 continue;
             }
             let ranges = topic.iter().map(|at| (at, offsets[at].clone(), copies.get(at).cloned()));
-            let is_switched = is_switched(migration, topic, &offsets, &copies);
+            let is_switched = have_producers_switched(migration, topic, &offsets, &copies);
             let statuses =
                 ranges.map(async |(at, source, copy)| {
                     let status = match &copy {
@@ -176,7 +176,7 @@ fn partitions(cluster: &Cluster, topic: &str) -> impl Iterator<Item = TopicParti
 /// Tells whether a topic's producers have moved to the target cluster. They have if, since the
 /// migration's `--verify` run, the topic has grown in the target but not in the source. `originals`
 /// and `copies` are the partitions' offset ranges in the source and the target.
-fn is_switched(
+fn have_producers_switched(
     migration: &Migration,
     topic: &[TopicPartition],
     originals: &BTreeMap<TopicPartition, Range<i64>>,
@@ -306,7 +306,7 @@ async fn first_retained(
     let describe = async || configs::describe(target, Destination::Any, &[&partition.topic]).await;
     let described =
         target.retry(describe).await.map_err(target.error_context("describe the settings of a topic"))?;
-    let expiry = described.values().next().and_then(expiry_ms);
+    let expiry = described.values().next().and_then(retention_cutoff_ms);
     let mut records = Reader::new(source, partition, offsets);
     while let Some(record) =
         records.next().await.map_err(source.error_context(format!("read {partition}")))?

@@ -150,7 +150,7 @@ pub(crate) fn retention(configs: &Configs, key: &str) -> Option<i64> {
 
 /// Returns the current time minus the topic's `retention.ms`. Older records may already be deleted.
 /// Returns `None` if the topic has no time limit.
-pub(crate) fn expiry_ms(configs: &Configs) -> Option<i64> {
+pub(crate) fn retention_cutoff_ms(configs: &Configs) -> Option<i64> {
     retention(configs, "retention.ms").map(|ms| ottla_link::process::now_ms().saturating_sub(ms))
 }
 
@@ -201,7 +201,7 @@ impl Topic {
     /// the copied records, keeps its override.
     fn changes(&self) -> Vec<(String, String)> {
         let TopicSettings { wanted, target, .. } = &self.settings;
-        let change = |(key, config): (&String, &configs::Config)| {
+        let change = |(key, config): (&String, &configs::TopicConfigValue)| {
             let mut suspending = self.suspended.iter().flat_map(|rule| rule.suspending_values());
             let value = suspending.find(|(other, _)| other == key).map_or(&*config.value, |(_, value)| value);
             let is_needed = value != target[key].value || config.is_own && !target[key].is_own;
@@ -249,7 +249,7 @@ impl Settings {
     /// Marks `rule`, a restriction such as the message size limit, to be lifted on the target
     /// `topic` for the migration's next writes. Returns `true` if the topic's configuration now
     /// needs to be altered.
-    pub(crate) fn suspend(&mut self, topic: &str, rule: Restriction) -> bool {
+    pub(crate) fn suspend_restriction(&mut self, topic: &str, rule: Restriction) -> bool {
         self.0.get_mut(topic).is_some_and(|topic| {
             topic.suspended.insert(rule);
             !topic.changes().is_empty()
@@ -288,7 +288,7 @@ impl Settings {
         // A broker applies one change to its logs before it describes the next. So once it has the
         // lifted limits, which old timestamps may need anyway, it no longer stamps records.
         for name in &stamping {
-            self.suspend(name, Restriction::TimestampLimits);
+            self.suspend_restriction(name, Restriction::TimestampLimits);
         }
         self.apply(target, stamping.into_iter().collect()).await?;
         for (_, topic) in self.0.iter_mut().filter(|(name, _)| names.contains(&***name)) {
@@ -343,7 +343,7 @@ impl Settings {
                 topic
                     .settings
                     .target
-                    .insert(key.clone(), configs::Config { value: known(value), is_own: true });
+                    .insert(key.clone(), configs::TopicConfigValue { value: known(value), is_own: true });
             }
         }
     }

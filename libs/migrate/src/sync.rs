@@ -98,7 +98,7 @@ impl Run {
             self.sync_at = Some(Instant::now() + (usual_time * 4).clamp(SYNC_INTERVAL, SYNC_INTERVAL_MAX));
             outcome?;
         }
-        if !self.copier.copy(migration, &mut self.settings).await? {
+        if !self.copier.copy_round(migration, &mut self.settings).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -133,7 +133,8 @@ impl Run {
     /// Works out which topics and partitions to copy, given the progress so far. Fails if there are
     /// conflicts.
     async fn plan(&self, migration: &Migration) -> Result<Plan> {
-        let plan = Plan::build(migration, |partition, end| self.copier.has_copied(partition, end)).await?;
+        let plan =
+            Plan::build(migration, |partition, end| self.copier.has_copied_up_to(partition, end)).await?;
         fail_on_conflicts(&plan.conflicts).map(|()| plan)
     }
 

@@ -99,7 +99,7 @@ impl Store {
                 .map(|name| &**name)
                 .filter(|name| subject::has_prefix(name, prefix))
                 .collect(),
-            _ => ids::uses(self, request).into_iter().map(|(subject, _)| subject).collect(),
+            _ => ids::schema_uses(self, request).into_iter().map(|(subject, _)| subject).collect(),
         }
     }
 
@@ -257,7 +257,7 @@ impl<'a> Call<'a> {
     /// Finds the existing subjects called `name` across the Schema Registry's contexts, or
     /// namespaces. A name qualified with a context, such as `:.dev:orders`, matches only in that
     /// context.
-    fn in_all_contexts(self, name: &str) -> impl Iterator<Item = &'a str> {
+    fn subjects_in_all_contexts(self, name: &str) -> impl Iterator<Item = &'a str> {
         let others = self.store.contexts.keys().filter(move |context| {
             *context != DEFAULT_CONTEXT && subject::context_of(name) == DEFAULT_CONTEXT
         });

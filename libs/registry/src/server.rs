@@ -54,7 +54,7 @@ async fn serve(settings: Settings) -> Result<(), String> {
         LISTENERS.bind(&listener).await?.with_reads_during_outages(&["/schemas/ids/", "/schemas/guids/"]);
     let server = host_name.iter().fold(server, |server, name| server.with_name(name));
     let urls = server.urls().join(", ");
-    let http = Http::listen(server, Arc::clone(&cluster), refusal_of_server);
+    let http = Http::listen(server, Arc::clone(&cluster), rejection_response);
     let cannot = |error| format!("the schema registry cannot go on: {error}");
     let state = SharedState::open(topic, dialer, Store::new(defaults)).await.map_err(cannot)?;
     let registry = Arc::new(Registry { state, cluster, responses: Default::default() });
@@ -214,7 +214,7 @@ impl From<Refusal> for Error {
 
 /// Builds a schema registry error response for a request that the HTTP layer rejected. An oversized
 /// body gets the code 42209 (schema too large), since only a schema can make it so large.
-fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
+fn rejection_response(status: StatusCode, sentence: &str) -> Response<Body> {
     let error_code = match status {
         StatusCode::PAYLOAD_TOO_LARGE => Code::SchemaTooLarge as u16,
         status => status.as_u16(),

@@ -155,7 +155,7 @@ impl Store {
 
     /// Returns the configuration that applies to `scope`, including inherited settings, as the
     /// fields of a JSON object. `scope` is a subject, a context or the whole registry.
-    pub(crate) fn members_in_scope(&self, scope: &str) -> Members {
+    pub(crate) fn effective_config(&self, scope: &str) -> Members {
         let mut members = Members::from_iter([(LEVEL.to_owned(), self.defaults.compatibility.name().into())]);
         for scope in enclosing_scopes(scope).iter().rev() {
             members.extend(self.configs.get(scope).cloned().unwrap_or_default());
@@ -167,7 +167,7 @@ impl Store {
     /// inherited settings.
     pub(crate) fn config_in_scope(&self, scope: &str) -> Config {
         // Each configuration was validated before it was stored.
-        Config::from_members(&self.members_in_scope(scope)).unwrap_or_default()
+        Config::from_members(&self.effective_config(scope)).unwrap_or_default()
     }
 
     /// Returns the mode in force for a subject or context: its own, or else the one inherited from

@@ -110,7 +110,7 @@ impl Encoder {
         keys.set_default("json.fail.invalid.schema", "true");
         let side = |is_key| SchemaSerializer::new(format, &keys, registry.clone(), is_key);
         let key = match keys.get("key.serializer").and_then(|class| class.rsplit('.').next()) {
-            _ if !is_set(&keys, "parse.key") => None,
+            _ if !is_true(&keys, "parse.key") => None,
             None => Some(KeyFormat::Schema(side(true)?)),
             Some("StringSerializer") => Some(KeyFormat::Text),
             Some("ShortSerializer") => Some(KeyFormat::Integer(2)),
@@ -292,9 +292,9 @@ impl Decoder {
         };
         let separator = written("schema.id.separator").unwrap_or("\t");
         Ok(Self {
-            key: deserializer(true, is_set(keys, "print.key"))?,
-            value: deserializer(false, keys.get("print.value").is_none() || is_set(keys, "print.value"))?,
-            id_separator: is_set(keys, "print.schema.ids").then(|| separator.to_owned()),
+            key: deserializer(true, is_true(keys, "print.key"))?,
+            value: deserializer(false, keys.get("print.value").is_none() || is_true(keys, "print.value"))?,
+            id_separator: is_true(keys, "print.schema.ids").then(|| separator.to_owned()),
             null: written("null.literal").unwrap_or("null").to_owned(),
         })
     }
@@ -343,7 +343,7 @@ fn collect_properties<'a>(properties: impl Iterator<Item = (&'a str, &'a str)>) 
 
 /// Tells whether the boolean setting `key` is true. As in Kafka's tools, any value but `true` is
 /// false.
-fn is_set(keys: &Keys, key: &str) -> bool {
+fn is_true(keys: &Keys, key: &str) -> bool {
     keys.flag(key, false) == Ok(true)
 }
 

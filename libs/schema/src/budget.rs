@@ -60,7 +60,7 @@ impl Budget {
 
     /// Clones a field's default value, and charges the copy's size to this memory budget. Fails if
     /// too little is left.
-    pub(crate) fn copy(&mut self, value: &Value) -> Result<Value, DataError> {
+    pub(crate) fn clone_charged(&mut self, value: &Value) -> Result<Value, DataError> {
         self.spend(Self::cost(value)).map(|()| value.clone())
     }
 

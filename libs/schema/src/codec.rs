@@ -112,7 +112,7 @@ impl Codec {
         message: Option<MessageDescriptor>,
         options: Options,
     ) -> Result<Self, DataError> {
-        let schema = match target(parsed, message.as_ref())? {
+        let schema = match codec_target(parsed, message.as_ref())? {
             Target::Avro(avro) => avro::translate(avro, options),
             Target::Protobuf(message) => protobuf::translate(message, options),
             Target::Json(json) => json_schema::translate(json, options),
@@ -317,7 +317,7 @@ impl Codec {
 
     /// Returns the Avro schema, Protobuf message or JSON Schema that this codec reads and writes.
     fn target(&self) -> Result<Target<'_>, DataError> {
-        target(&self.parsed, self.message.as_ref())
+        codec_target(&self.parsed, self.message.as_ref())
     }
 }
 
@@ -334,7 +334,7 @@ pub(crate) fn is_avro_union(schema: &Schema) -> bool {
 /// Selects the schema with which to encode or decode data. For Avro and JSON Schema, that is
 /// `parsed` itself. A Protobuf file can define several message types, so `message` must select one,
 /// or the call fails.
-fn target<'a>(
+fn codec_target<'a>(
     parsed: &'a ParsedSchema,
     message: Option<&'a MessageDescriptor>,
 ) -> Result<Target<'a>, DataError> {
@@ -345,7 +345,7 @@ fn target<'a>(
 
 /// A guard against recursive types and oversized results while a schema is translated to a Connect
 /// schema. A named type is expanded at every use, so a short schema can produce a huge result.
-struct Translation<Id> {
+struct TranslationGuard<Id> {
     budget: Budget,
     /// The types that enclose the current one, from the outermost.
     open: Vec<Id>,
@@ -353,7 +353,7 @@ struct Translation<Id> {
     repeated: Option<usize>,
 }
 
-impl<Id: PartialEq> Translation<Id> {
+impl<Id: PartialEq> TranslationGuard<Id> {
     /// Creates the guard against excessive size and recursion for translating one schema to a
     /// Connect schema.
     fn new() -> Self {

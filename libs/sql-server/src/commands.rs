@@ -18,7 +18,7 @@ const IDS_MAX: usize = 10_000;
 /// The SQL catalogue as rebuilt by replaying the command topic, together with how far that topic
 /// has been read.
 #[derive(Debug, Default)]
-pub(crate) struct Commands {
+pub(crate) struct CommandTopicState {
     pub(crate) catalog: Arc<Catalog>,
     /// The keys of the commands' records, such as ``stream/`ORDERS`/create``.
     pub(crate) ids: BTreeSet<String>,
@@ -26,7 +26,7 @@ pub(crate) struct Commands {
     pub(crate) end: i64,
 }
 
-impl Commands {
+impl CommandTopicState {
     /// Applies the unread records of the command topic, if it exists. This is for `ottla sql`,
     /// which does not follow that topic as a server does.
     pub(crate) async fn catch_up(&mut self, clients: &Clients, topic: &str) -> Result {
@@ -42,7 +42,7 @@ impl Commands {
     }
 }
 
-impl State for Commands {
+impl State for CommandTopicState {
     fn apply(&mut self, record: ConsumerRecord) {
         self.end = record.offset + 1;
         let command = Command::from_bytes(&record.value.unwrap_or_default());

@@ -103,7 +103,7 @@ impl Clients {
 impl Context {
     /// Returns the SQL server and the caller's identity, for a statement that needs a server. Fails
     /// under the `ottla sql` command, which runs without one.
-    pub(crate) fn access(&self) -> Result<&ServerAccess> {
+    pub(crate) fn require_server(&self) -> Result<&ServerAccess> {
         self.access.as_ref().ok_or_else(|| Code::BadStatement.because(NEEDS_SERVER))
     }
 

@@ -32,7 +32,7 @@ pub(crate) async fn start(context: &Context, session: &Session, parsed: &Parsed)
 
 /// Closes a push query, and tells whether it existed. Only an administrator closes another user's.
 pub(crate) async fn close(context: &Context, id: &str) -> Result<bool> {
-    let ServerAccess { server, caller, headers } = context.access()?;
+    let ServerAccess { server, caller, headers } = context.require_server()?;
     let is_closed = server.transient.close(id, (!caller.is_administrator().await?).then_some(headers));
     if is_closed {
         caller.audit_change(&format!("TERMINATE {id}"));

@@ -93,7 +93,7 @@ impl Request {
             session.define(name, &text(value))?;
         }
         if let Some(number) = request.command_sequence_number {
-            let commands = &Arc::clone(&context.access()?.server).commands;
+            let commands = &Arc::clone(&context.require_server()?.server).commands;
             let mut versions = commands.versions();
             let replayed = versions.wait_for(|end| *end > number);
             let late = |_| {

@@ -138,7 +138,7 @@ impl Scan {
                 }
                 continue;
             };
-            let records = self.within_spans(records?)?;
+            let records = self.trim_to_ranges(records?)?;
             if !records.is_empty() {
                 return Ok(Some(records));
             }
@@ -148,7 +148,7 @@ impl Scan {
 
     /// Drops the polled records that lie past the end of their partition's range to scan, and
     /// returns the rest. Records the scan's progress in each range.
-    fn within_spans(&mut self, mut records: Vec<ConsumerRecord>) -> Result<Vec<ConsumerRecord>> {
+    fn trim_to_ranges(&mut self, mut records: Vec<ConsumerRecord>) -> Result<Vec<ConsumerRecord>> {
         let lasts = records.chunk_by(|one, next| one.partition == next.partition).filter_map(<[_]>::last);
         let lasts: Vec<_> = lasts
             .map(|record| {

@@ -25,7 +25,7 @@ use self::persistent::PersistentQueries;
 use self::processing_log::ProcessingLog;
 use self::transient::TransientQueries;
 use self::windows::WindowCache;
-use crate::commands::Commands;
+use crate::commands::CommandTopicState;
 use crate::context::{Clients, Context, ServerAccess};
 use crate::endpoint::Endpoint;
 use crate::error::Result;
@@ -41,7 +41,7 @@ pub(crate) struct Server {
     pub(crate) cluster: Arc<Cluster>,
     /// The clients that log in as the server's own user.
     pub(crate) clients: Arc<Clients>,
-    pub(crate) commands: SharedState<Commands>,
+    pub(crate) commands: SharedState<CommandTopicState>,
     pub(crate) persistent: PersistentQueries,
     pub(crate) transient: TransientQueries,
     pub(crate) windows: WindowCache,
@@ -107,7 +107,8 @@ impl Server {
         let (topic, kafka) = (topics::of_commands(&config.service_id), &config.kafka);
         let mut state = ottla_state_topic::Config::from_keys(kafka, &topic, &topics::COMMAND_SETTINGS)?;
         state.replication_factor = config.replicas.unwrap_or(state.replication_factor);
-        let commands = SharedState::open(state, Dialer::of_program(kafka)?, Commands::default()).await;
+        let commands =
+            SharedState::open(state, Dialer::of_program(kafka)?, CommandTopicState::default()).await;
         let commands = commands.map_err(|error| error.to_string())?;
         let clients = Clients::new(scan::with_consumer_settings(ottla_kafka::Config::from_keys(kafka)));
         clients.admin().map_err(|error| error.message)?;
@@ -183,7 +184,7 @@ impl Server {
         let by_state = [("RUNNING", running), ("PAUSED", paused), ("ERROR", failed)];
         let by_state = by_state.map(|(state, count)| (vec![("state", state.to_owned())], count as f64));
         let (mut metrics, (pushes, bounded, started)) = (Metrics::default(), self.transient.counts());
-        let (errors, dropped) = (self.log.count() as f64, self.log.dropped() as f64);
+        let (errors, dropped) = (self.log.count() as f64, self.log.dropped_count() as f64);
         metrics.gauges("ottla_sql_persistent_queries", "Persistent queries by their state here.", by_state);
         metrics.gauge("ottla_sql_push_queries", "Push queries and PRINT statements that run.", pushes as f64);
         metrics.gauge("ottla_sql_bounded_queries", "Bounded queries that run.", bounded as f64);

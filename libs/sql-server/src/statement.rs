@@ -61,7 +61,7 @@ async fn execute_to_entity(context: &Context, session: &Session, parsed: &Parsed
         (Outcome::Insert(record), _) => Ok(context.clients.producer()?.send(record).await.map(|_| None)?),
         (Outcome::Change, _) => changes::execute_on_server(context, session, parsed).await.map(Some),
         (Outcome::External, Some(statement)) => execute_external(context, statement).await.map(Some),
-        _ => Err(misplaced_query()),
+        _ => Err(wrong_endpoint_error()),
     }
 }
 
@@ -99,6 +99,6 @@ async fn execute_external(context: &Context, statement: &Statement) -> Result<Js
 
 /// Builds the error for a `SELECT` or `PRINT` that was sent to the REST endpoint `/ksql` instead of
 /// `/query` or `/query-stream`.
-pub(crate) fn misplaced_query() -> Error {
+pub(crate) fn wrong_endpoint_error() -> Error {
     Code::QueryEndpoint.because("SELECT and PRINT go to /query or /query-stream, and not to /ksql.")
 }

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) use self::arithmetic::quotient;
 pub use self::cast::{coerce, fit_decimal};
-pub(crate) use self::cast::{has_carry, parse, round_decimal, trim};
+pub(crate) use self::cast::{overflows_by_one_digit, parse, round_decimal, trim};
 pub(crate) use self::common_type::{standard_type, widen};
 pub(crate) use self::compile::Compiler;
 pub(crate) use self::evaluate::{Frame, Node, Operation};

@@ -134,7 +134,7 @@ impl Plan {
         }
         plan.steps.extend(filter.map(|filter| format!("FILTER {filter}")));
         plan.steps.extend(partition_by.map(|keys| format!("PARTITION BY {}", comma_separated(&keys))));
-        let scope = plan.transform(grouped, &joins, &selection, scope, is_persistent)?;
+        let scope = plan.add_explode_or_aggregate(grouped, &joins, &selection, scope, is_persistent)?;
         selection.finish(&mut plan, &scope, target)?;
         Ok(plan)
     }
@@ -159,7 +159,7 @@ impl Plan {
 
     /// Tells whether the query must decode the whole record key of its input `index`, as it must
     /// for a table. Otherwise only the key columns that expressions use are needed.
-    pub(crate) fn reads_key(&self, index: usize) -> bool {
+    pub(crate) fn needs_whole_key(&self, index: usize) -> bool {
         match (self.joins.get(index.saturating_sub(1)), &self.aggregation) {
             _ if self.inputs[index].source.kind == SourceKind::Table => true,
             (Some(join), _) => if index == 0 { &join.left } else { &join.right }.key.is_none(),
@@ -198,7 +198,7 @@ impl Plan {
 
     /// Adds the query's table functions, such as `EXPLODE`, or its aggregation to the plan; having
     /// both is an error. Returns the scope, the columns that the select list can then use.
-    fn transform(
+    fn add_explode_or_aggregate(
         &mut self,
         grouped: Option<aggregation::Clauses>,
         joins: &Joins,
@@ -300,7 +300,7 @@ fn partition_by(query: &Query, relations: &Relations, joins: &Joins) -> Result<O
     let keys = match query.partition_by.iter().find(|key| is_null(key)) {
         Some(_) if query.partition_by.len() == 1 => Vec::new(),
         Some(null) => return Err(Error::invalid("PARTITION BY NULL stands alone.").at(null.span)),
-        None => relations.keys(&query.partition_by, "PARTITION BY")?,
+        None => relations.resolve_keys(&query.partition_by, "PARTITION BY")?,
     };
     let is_windowed = relations.sources().any(|source| source.window.is_some());
     let message = match joins.kind {

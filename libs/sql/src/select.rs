@@ -95,7 +95,7 @@ pub(crate) fn expand_with_sources<'a>(
                 columns.extend(star(source.as_ref()).map_err(|error| error.at(*span))?);
             }
             SelectItem::Fields(base) => {
-                let members = members(base, scope, || sampled_keys(base, scope, &origin))?;
+                let members = members(base, scope, || sampled_map_keys(base, scope, &origin))?;
                 copied_nodes += members.len() * base.walk().count();
                 check_copies(copied_nodes, base)?;
                 let expr = |kind| Expr { kind, span: base.span };
@@ -112,14 +112,14 @@ pub(crate) fn expand_with_sources<'a>(
                 }
             }
         }
-        check_count(columns.len(), "columns")?;
+        check_column_limit(columns.len(), "columns")?;
     }
     Ok(columns)
 }
 
 /// Fails if a query has more than `MAX_COLUMNS` columns or similar items. `things` is the plural
 /// noun for those items in the error message.
-pub(crate) fn check_count(count: usize, things: &str) -> Result<()> {
+pub(crate) fn check_column_limit(count: usize, things: &str) -> Result<()> {
     let error =
         || Error::new(ErrorKind::Limit, format!("A query has at most {MAX_COLUMNS} {things} (MAX_COLUMNS)."));
     if count > MAX_COLUMNS { Err(error()) } else { Ok(()) }
@@ -147,7 +147,7 @@ fn members(
     map_keys: impl FnOnce() -> Option<Vec<(String, String)>>,
 ) -> Result<Vec<(String, Option<String>)>> {
     let mut scope = Explosion::new(scope, [base])?.map_or_else(|| scope.clone(), |explosion| explosion.scope);
-    for call in calls(&scope, [base], functions::is_aggregate)? {
+    for call in find_calls(&scope, [base], functions::is_aggregate)? {
         let ty = Aggregate::new(&scope, &call)?.ty().clone();
         scope.push(Column::new(None, "", ty).computed(call));
     }
@@ -167,7 +167,7 @@ fn members(
 /// Lists the columns into which the map expression `path` can be expanded, as `(column name, map
 /// key)` pairs. The keys come from sample records of a topic that has no declared stream or table;
 /// `None` if there is no such sample. `origin` gives the source column behind an index in `scope`.
-fn sampled_keys<'a>(
+fn sampled_map_keys<'a>(
     path: &Expr,
     scope: &Scope,
     origin: impl Fn(usize) -> Option<(&'a Source, &'a catalog::Column)>,
@@ -184,7 +184,7 @@ fn sampled_keys<'a>(
 /// Finds the distinct calls of certain functions, such as aggregates, in the expressions `outputs`.
 /// `is_wanted` selects functions by name; a call nested in a selected call is skipped. Column names
 /// in the result are qualified with their source.
-pub(crate) fn calls<'a>(
+pub(crate) fn find_calls<'a>(
     scope: &Scope,
     outputs: impl IntoIterator<Item = &'a Expr>,
     is_wanted: fn(&str) -> bool,
@@ -197,7 +197,7 @@ pub(crate) fn calls<'a>(
             let call = scope.qualify(expr)?;
             if !found.contains(&call) {
                 found.push(call);
-                check_count(found.len(), "aggregate or table functions")?;
+                check_column_limit(found.len(), "aggregate or table functions")?;
             }
         } else {
             pending.extend(expr.operands().into_iter().rev());
@@ -239,7 +239,7 @@ impl Grouping {
             );
             grouping.keys.push(key);
         }
-        for call in calls(input, outputs, functions::is_aggregate)? {
+        for call in find_calls(input, outputs, functions::is_aggregate)? {
             let aggregate = Aggregate::new(input, &call)?;
             let column = Column::new(None, "", aggregate.ty().clone()).computed(call);
             grouping.scope.push_with_times(column, aggregate.times.as_ref());
@@ -265,8 +265,8 @@ impl Explosion {
     /// Returns `None` if there are none.
     pub fn new<'a>(input: &Scope, outputs: impl IntoIterator<Item = &'a Expr>) -> Result<Option<Explosion>> {
         let mut explosion = Explosion { scope: input.clone(), functions: Vec::new() };
-        for call in calls(input, outputs, functions::is_table_function)? {
-            let function = Compiler::run(input, &call, functions::compile_table_call)?;
+        for call in find_calls(input, outputs, functions::is_table_function)? {
+            let function = Compiler::compile_with(input, &call, functions::compile_table_call)?;
             if let Some(ty) = function.ty() {
                 explosion
                     .scope

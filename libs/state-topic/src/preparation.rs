@@ -74,7 +74,7 @@ impl Preparation {
     pub(crate) fn tick(&mut self, mut tick: TickContext<'_>) -> Result<(), Error> {
         loop {
             let next = match self.step {
-                Step::Describe => self.describe(&mut tick)?,
+                Step::Describe => self.check_topic(&mut tick)?,
                 Step::Create => self.create(&mut tick)?,
                 Step::CheckSettings => self.check_settings(&mut tick)?,
                 Step::FindCoordinator { warn_at } => self.find_coordinator(&mut tick, warn_at),
@@ -87,7 +87,7 @@ impl Preparation {
 
     /// Checks through a Metadata request that the state topic exists, has one partition and may be
     /// accessed. Returns the next set-up step, or `None` while awaiting the response.
-    fn describe(&mut self, tick: &mut TickContext<'_>) -> Result<Option<Step>, Error> {
+    fn check_topic(&mut self, tick: &mut TickContext<'_>) -> Result<Option<Step>, Error> {
         let Config { topic: name, is_read_only, .. } = tick.config;
         let request = || MetadataRequest {
             topics: Some(vec![MetadataRequestTopic { name: Some(name.clone()), ..Default::default() }]),
@@ -101,7 +101,7 @@ impl Preparation {
             ErrorCode::None => {}
             ErrorCode::UnknownTopicOrPartition if *is_read_only => return Err(Error::Missing),
             ErrorCode::UnknownTopicOrPartition if !self.has_created => return Ok(Some(Step::Create)),
-            error => return retry_or_refuse(error, "Describe", name),
+            error => return fail_unless_retriable(error, "Describe", name),
         }
         if topic.partitions.len() != 1 {
             let count = topic.partitions.len();
@@ -159,7 +159,7 @@ impl Preparation {
                 tick.admin.session_mut().refresh_soon(tick.now);
                 return Ok(None);
             }
-            error => return retry_or_refuse(error, "Create", name),
+            error => return fail_unless_retriable(error, "Create", name),
         }
         // A single broker is deliberate. Several, but too few, may be a cluster that is still
         // starting.
@@ -190,7 +190,7 @@ impl Preparation {
             return Ok(None);
         };
         if topic.error_code != 0 {
-            return retry_or_refuse(ErrorCode::of(topic.error_code), "DescribeConfigs", name);
+            return fail_unless_retriable(ErrorCode::of(topic.error_code), "DescribeConfigs", name);
         }
         for (key, wanted) in settings {
             let found = topic.configs.iter().find(|config| config.name == *key);
@@ -251,7 +251,7 @@ fn find_coordinator_step(now: Instant) -> Step {
 
 /// Handles a broker's error during the set-up of the topic that stores a service's state. Returns
 /// `Ok(None)`, meaning "repeat the request", if the error is retriable, and fails otherwise.
-fn retry_or_refuse(error: ErrorCode, operation: &str, topic: &str) -> Result<Option<Step>, Error> {
+fn fail_unless_retriable(error: ErrorCode, operation: &str, topic: &str) -> Result<Option<Step>, Error> {
     match error {
         ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
             Err(Error::missing_permission(operation, "topic", topic))

@@ -86,7 +86,7 @@ impl StateTopic {
     /// progress](Self::is_appending).
     pub fn append(&mut self, now: Instant, version: i64, records: Vec<Record>) {
         debug_assert!(!records.is_empty() && !self.is_appending() && !self.config.is_read_only);
-        self.writer.begin(now.plus_ms(self.config.timeout_ms), version, records);
+        self.writer.begin_append(now.plus_ms(self.config.timeout_ms), version, records);
     }
 
     /// Tells whether an append to the topic is still in progress.

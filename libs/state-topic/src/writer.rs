@@ -91,7 +91,7 @@ impl Writer {
 
     /// Starts a conditional append of `records` to the state topic, to finish by `deadline`. They
     /// are written only if the state is still at `version`, from which the caller computed them.
-    pub(crate) fn begin(&mut self, deadline: Instant, version: i64, records: Vec<Record>) {
+    pub(crate) fn begin_append(&mut self, deadline: Instant, version: i64, records: Vec<Record>) {
         self.append = Some(Append { version, records, step: Step::Fencing, deadline });
         self.outcome = None;
     }
@@ -192,8 +192,8 @@ impl Writer {
                 return Err(AppendOutcome(Err(Error::Conflict)));
             }
             Step::Paused { .. } => Step::Fencing,
-            Step::Committing { .. } => self.pause(now.monotonic),
-            _ if is_outdated => self.pause(now.monotonic),
+            Step::Committing { .. } => self.back_off(now.monotonic),
+            _ if is_outdated => self.back_off(now.monotonic),
             Step::Fencing if self.producer.is_none() => {
                 self.producer = Some(self.new_producer(config));
                 Step::Fencing
@@ -202,7 +202,7 @@ impl Writer {
                 Ok(Some(step)) => step,
                 Ok(None) => return Ok(false),
                 Err(error) => {
-                    let paused = self.pause(now.monotonic);
+                    let paused = self.back_off(now.monotonic);
                     fatal_error(&error, config)
                         .map_or(Ok(paused), |refusal| Err(AppendOutcome(Err(refusal))))?
                 }
@@ -278,7 +278,7 @@ impl Writer {
     /// Drops the producer after a failure, and returns the writer's next state: paused for a random
     /// backoff. The first backoff is zero, since the first failure is usually just a stale producer
     /// epoch.
-    fn pause(&mut self, now: Instant) -> Step {
+    fn back_off(&mut self, now: Instant) -> Step {
         self.retire();
         let longest = (BACKOFF.pause_ms(self.failures) - BACKOFF.pause_ms(0)).cast_unsigned();
         self.failures += 1;

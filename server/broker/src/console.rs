@@ -18,7 +18,7 @@ use ottla_part::common::{CLIENT_KEYS, FILE_KEYS, HTTP_KEYS};
 use ottla_part::{Http, Table, process};
 use tokio::runtime::Builder;
 
-use crate::http::console::{self, Console};
+use crate::http::console::{self, ConsoleState};
 use crate::http::parts::{Parts, URL_KEYS};
 use crate::http::{self, metrics, page};
 use crate::lag::{self, Connection, Lag, RULE_KEYS, WEBHOOK_KEYS};
@@ -68,7 +68,7 @@ pub fn run(keys: Keys, connection: Connection) -> Result<(), String> {
         let lag = Lag::new(settings, None, Ok(connection));
         lag.start();
         print_startup_summary(&bootstrap, &server.urls());
-        let console = Arc::new(Console { lag: Arc::clone(&lag), parts, bootstrap, has_logins });
+        let console = Arc::new(ConsoleState { lag: Arc::clone(&lag), parts, bootstrap, has_logins });
         let routes = Router::new()
             .route("/", get(async |request: Request| page::redirect_to_console(&request)))
             .route("/kafka/{node}", any(tunnel).with_state(Arc::clone(&lag)))

@@ -29,7 +29,7 @@ use ottla_base::ids::NodeId;
 use ottla_client::Target;
 use ottla_http::hosts;
 
-use self::console::Console;
+use self::console::ConsoleState;
 use self::page::plain;
 use self::visitors::{Caller, ConnectionState, Visitors};
 use crate::driver::dispatcher::Dispatcher;
@@ -88,7 +88,7 @@ pub async fn serve(
 pub(crate) async fn serve_with(
     listener: Visitors,
     web: Web,
-    console: Option<Arc<Console>>,
+    console: Option<Arc<ConsoleState>>,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
     let service = router(web, console).into_make_service_with_connect_info::<ConnectionState>();
@@ -122,7 +122,7 @@ pub(crate) async fn serve_probes(
 
 /// Builds the broker's HTTP routes: Kafka over WebSocket, events, metrics, health probes and static
 /// pages. The console's API is included if `console` is given.
-fn router(web: Web, console: Option<Arc<Console>>) -> Router {
+fn router(web: Web, console: Option<Arc<ConsoleState>>) -> Router {
     let lag = console.as_ref().map(|console| Arc::clone(&console.lag));
     let starting = console.as_ref().map(|console| console.parts.starting.clone()).unwrap_or_default();
     Router::new()
@@ -187,7 +187,9 @@ async fn kafka(
         let proof = pass.as_ref().map_or(Proof::None, |pass| Proof::Visitor(pass.user.clone()));
         let serve =
             |socket| websocket::serve_with(socket, web.service, (peer, proof), web.dispatcher, web.memory);
-        return upgrade.on_upgrade(|socket| login::as_long_as(pass, |_| true, serve(socket))).into_response();
+        return upgrade
+            .on_upgrade(|socket| login::while_authorized(pass, |_| true, serve(socket)))
+            .into_response();
     }
     let way = match &pass {
         Some(pass) => pass.tunnel(node),
@@ -211,7 +213,11 @@ pub(crate) async fn open_tunnel(
     match dialer.open(&target).await {
         Ok(link) => upgrade
             .on_upgrade(move |socket| {
-                login::as_long_as(pass, AdmittedClient::may_tunnel, tunnel::carry_link(socket, link, node))
+                login::while_authorized(
+                    pass,
+                    AdmittedClient::may_tunnel,
+                    tunnel::carry_link(socket, link, node),
+                )
             })
             .into_response(),
         Err(error) => {
@@ -233,7 +239,7 @@ async fn events(
     }
     with_size_limit(upgrade, WATCHER_BYTES_MAX)
         .on_upgrade(move |socket| {
-            login::as_long_as(
+            login::while_authorized(
                 pass,
                 AdmittedClient::may_watch,
                 events::serve(socket, web.watched, NodeId(web.node_id)),

@@ -29,7 +29,7 @@ static WANTS_TRACES: AtomicBool = AtomicBool::new(false);
 pub fn start(level: Option<&str>) -> Result<(), String> {
     let directives = level.map(str::to_owned).or_else(|| std::env::var("RUST_LOG").ok()).unwrap_or_default();
     let levels = Levels::parse(&directives).map_err(|error| format!("--log {directives}: {error}"))?;
-    let (filter, handle) = reload::Layer::new(targets(&levels));
+    let (filter, handle) = reload::Layer::new(log_filter(&levels));
     let log = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal());
@@ -50,7 +50,7 @@ pub fn set_levels(changes: &[LevelChange]) {
     let Some(log) = LOG.get() else { return };
     let mut levels = log.levels.lock().unwrap_or_else(PoisonError::into_inner);
     levels.apply(changes);
-    if let Err(error) = log.filter.reload(targets(&levels)) {
+    if let Err(error) = log.filter.reload(log_filter(&levels)) {
         tracing::error!(target: "kafka.server", %error, "the levels of the log could not be changed");
     }
 }
@@ -62,7 +62,7 @@ pub fn wants_traces() -> bool {
 
 /// Builds the `tracing` filter for the loggers' `levels`. As a side effect, sets the global flag
 /// that makes the broker emit trace events, which is on if any level is debug or finer.
-fn targets(levels: &Levels) -> Targets {
+fn log_filter(levels: &Levels) -> Targets {
     WANTS_TRACES.store(levels.all().iter().any(|(_, level)| *level >= Level::Debug), Ordering::Relaxed);
     let mut targets = Targets::new();
     for (logger, level) in levels.all() {

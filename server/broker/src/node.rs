@@ -102,7 +102,7 @@ async fn run_node(
     }
     let http = bind_http(&config).await?;
     let zookeeper = zookeeper::bind(&mut config).await?;
-    advertise(&mut config, &kafka);
+    complete_advertised_listeners(&mut config, &kafka);
     let implied = membership::advertise_implied_listener(&mut config);
     let ports = ports(&kafka, &zookeeper, &http);
 
@@ -136,7 +136,7 @@ async fn run_node(
             let stops = Stops { listener: closed.clone(), connections: parted.clone() };
             tokio::spawn(listener.serve(service, limits.clone(), dispatcher.clone(), stops))
         };
-    let mut signals = Signals::listen()?;
+    let mut signals = ShutdownSignals::listen()?;
     // Controller listeners stay open to the end: other nodes need this one while it hands over.
     let of_controllers = limits.apart(&config);
     let mut network =
@@ -164,7 +164,7 @@ async fn run_node(
             () = http::serve_probes(&http, limits.of_the_page(&config), &security) => {}
             signal = signals.next_or_removal(&driver) => {
                 tracing::info!(target: "kafka.server", signal, "stopping before the cluster has let the broker in");
-                end_at_once_on_the_next(signals);
+                exit_on_next_signal(signals);
                 return stop(&driver, &dispatcher).await;
             }
         }
@@ -221,7 +221,7 @@ async fn run_node(
         signal = signals.next_or_removal(&driver) => signal,
     };
     tracing::info!(target: "kafka.server", signal, "stopping");
-    end_at_once_on_the_next(signals);
+    exit_on_next_signal(signals);
     console.lag.stop();
     tokio::task::block_in_place(|| drop(clients));
     if tokio::time::timeout(STOP_MAX, driver.leave()).await.is_err() {
@@ -240,7 +240,7 @@ async fn run_node(
 }
 
 /// Makes the next signal exit the process at once, without a clean shutdown.
-fn end_at_once_on_the_next(mut signals: Signals) {
+fn exit_on_next_signal(mut signals: ShutdownSignals) {
     tokio::spawn(async move {
         let signal = signals.next().await;
         tracing::warn!(target: "kafka.server", signal, "stopping at once: the next start will recover");
@@ -288,7 +288,7 @@ pub fn seed() -> Result<u64, String> {
 
 /// Fills in the advertised listeners after binding: port 0 becomes the port actually bound, and a
 /// broker listener's empty host becomes this machine's name.
-fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
+fn complete_advertised_listeners(config: &mut BrokerConfig, bound: &[KafkaListener]) {
     for advertised in
         config.advertised_listeners.iter_mut().chain(&mut config.advertised_controller_listeners)
     {
@@ -311,7 +311,7 @@ pub fn localize(config: &mut BrokerConfig) {
     lock::unify_metadata_dir(config);
     let has_no_name =
         config.advertised_controller_listeners.iter().any(|listener| is_wildcard(&listener.host));
-    if has_no_name && let Some(host) = host_among_controllers(config) {
+    if has_no_name && let Some(host) = advertised_controller_host(config) {
         let listeners = config.advertised_controller_listeners.iter_mut();
         listeners
             .filter(|listener| is_wildcard(&listener.host))
@@ -323,7 +323,7 @@ pub fn localize(config: &mut BrokerConfig) {
 /// `controller.quorum.bootstrap.servers`, and falls back to the machine's name, as Kafka does.
 /// Returns `None` if all controllers are on loopback, or `controller.quorum.voters` fixes their
 /// addresses.
-fn host_among_controllers(config: &BrokerConfig) -> Option<String> {
+fn advertised_controller_host(config: &BrokerConfig) -> Option<String> {
     let mut servers = bootstrap_servers(config);
     servers.retain(|(host, _)| !is_loopback(host));
     let voters = config.settings.text("controller.quorum.voters").unwrap_or_default();
@@ -459,16 +459,16 @@ fn print_startup_summary(
 }
 
 /// The listeners for SIGTERM and SIGINT, which shut the server down.
-struct Signals {
+struct ShutdownSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
-impl Signals {
+impl ShutdownSignals {
     /// Starts listening for SIGTERM and SIGINT.
-    fn listen() -> Result<Signals, String> {
+    fn listen() -> Result<ShutdownSignals, String> {
         let listen = |kind| signal(kind).map_err(|error| format!("no signals: {error}"));
-        Ok(Signals {
+        Ok(ShutdownSignals {
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,
         })

@@ -182,7 +182,7 @@ impl RemoteStore {
             StoreRequest::Copy { job, segment, files } => runtime.spawn_blocking(move || {
                 respond(StoreResponse::Done {
                     job,
-                    outcome: ownership.permit_write().and_then(|()| store.copy(&segment, files, rate)),
+                    outcome: ownership.check_may_write().and_then(|()| store.copy(&segment, files, rate)),
                 });
             }),
             StoreRequest::Delete { job, segments } => runtime.spawn_blocking(move || {
@@ -197,7 +197,7 @@ impl RemoteStore {
                 respond(StoreResponse::Done { job, outcome: store.verify(&segment, rate) });
             }),
             StoreRequest::Load(load) => runtime.spawn(async move {
-                let outcome = store.load_in_time(load.clone(), rate).await;
+                let outcome = store.load_with_timeout(load.clone(), rate).await;
                 respond(StoreResponse::Loaded(load, outcome));
             }),
         };
@@ -219,7 +219,7 @@ impl SegmentStore {
         rate: i64,
     ) -> Result<(), StoreFailure> {
         let SegmentFiles { records, indexes } = files;
-        let stem = self.layout.stem(segment)?;
+        let stem = self.layout.object_key_prefix(segment)?;
         let name = format!(
             "the local segment {} of {}-{}",
             segment.offsets.start, segment.topic, segment.partition.partition
@@ -246,7 +246,7 @@ impl SegmentStore {
     /// are read at up to `rate` bytes per second.
     fn verify(&self, segment: &RemoteSegment, rate: i64) -> Result<(), StoreFailure> {
         segment.index_loads().try_for_each(|load| self.load(&load).map(drop))?;
-        let key = format!("{}.log", self.layout.stem(segment)?);
+        let key = format!("{}.log", self.layout.object_key_prefix(segment)?);
         segment.check_records(&self.objects.name(&key), |positions| {
             let len = positions.end - positions.start;
             std::thread::sleep(self.verifications.reserve_bytes(len, rate));
@@ -259,7 +259,7 @@ impl SegmentStore {
     /// Deletes a segment's `.log` object and its accompanying objects, such as indexes, from the
     /// remote store.
     fn delete(&self, segment: &RemoteSegment) -> Result<(), StoreFailure> {
-        let stem = self.layout.stem(segment)?;
+        let stem = self.layout.object_key_prefix(segment)?;
         [".log"]
             .iter()
             .chain(self.layout.suffixes())
@@ -268,7 +268,7 @@ impl SegmentStore {
 
     /// Loads part of a remote segment on a blocking thread, throttled to `rate` bytes per second.
     /// Reports the store as unavailable after the timeout `LOAD_MAX`.
-    async fn load_in_time(self: Arc<Self>, load: Load, rate: i64) -> Result<Content, StoreFailure> {
+    async fn load_with_timeout(self: Arc<Self>, load: Load, rate: i64) -> Result<Content, StoreFailure> {
         if let Piece::Records { positions, .. } = &load.piece
             && rate < i64::MAX
         {
@@ -288,7 +288,7 @@ impl SegmentStore {
 
     /// Downloads the index or the range of records that `load` asks for from a remote segment.
     fn load(&self, load: &Load) -> Result<Content, StoreFailure> {
-        let stem = self.layout.stem(&load.segment)?;
+        let stem = self.layout.object_key_prefix(&load.segment)?;
         let (key, range) = match load.piece {
             Piece::Index(index) => self.layout.locate(&*self.objects, &stem, index)?,
             Piece::Records { .. } => (format!("{stem}.log"), None),

@@ -118,7 +118,7 @@ impl Pipeline {
                 self.name
             ));
         }
-        let new = [self.new_source(), self.new_sink()];
+        let new = [self.initial_source_config(), self.new_sink()];
         let both = [(&mut self.source, source, "database."), (&mut self.target, target, "connection.")];
         for ((stored, given, prefix), new) in both.into_iter().zip(new) {
             if let Some(given) = given {
@@ -163,9 +163,9 @@ impl Pipeline {
 
     /// Builds the initial configuration of the PostgreSQL source connector for a new change capture
     /// pipeline.
-    fn new_source(&self) -> Keys {
+    fn initial_source_config(&self) -> Keys {
         let (slot, prefix) = (self.slot(), format!("capture.{}", self.name));
-        with_common_keys(&[
+        with_common_settings(&[
             ("connector.class", "io.debezium.connector.postgresql.PostgresConnector"),
             (ID, &format!("{:016x}", rng().next_u64())),
             ("topic.prefix", &prefix),
@@ -186,7 +186,7 @@ impl Pipeline {
 
     /// Builds the initial configuration of the JDBC sink connector.
     fn new_sink(&self) -> Keys {
-        with_common_keys(&[
+        with_common_settings(&[
             ("connector.class", "io.confluent.connect.jdbc.JdbcSinkConnector"),
             ("topics.regex", &format!(r"capture\.{}\.[^.]+\.[^.]+", self.name)),
             ("consumer.override.metadata.max.age.ms", "1000"),
@@ -329,14 +329,14 @@ impl Pipeline {
                     });
                     if captured().any(|(_, copy)| copy.problem.is_some()) {
                         // The connectors' warnings have the cause.
-                        self.failure(&mut display)?;
+                        self.check_connectors(&mut display)?;
                     }
                     return Ok(tables);
                 }
                 continue;
             }
             let of_lake = behind.iter().find_map(|(_, copy)| copy.failure.clone());
-            match self.failure(&mut display)?.or(of_lake) {
+            match self.check_connectors(&mut display)?.or(of_lake) {
                 Some(failure) if healthy.elapsed() > FAILURE_MAX => return Err(printable(&failure)),
                 Some(_) => {}
                 None => healthy = Instant::now(),
@@ -360,7 +360,7 @@ impl Pipeline {
     /// Asks Connect for the status of the change data capture's connectors and tasks, and shows
     /// their warnings on `display`. Returns a message about the first that is failed, paused,
     /// stopped or missing, if any.
-    fn failure(&self, display: &mut ProgressDisplay) -> Result<Option<String>, String> {
+    fn check_connectors(&self, display: &mut ProgressDisplay) -> Result<Option<String>, String> {
         let all = self.node.call("GET", "connect/connectors?expand=status", &Value::Null)?;
         for name in self.connectors().iter().take(1 + usize::from(self.target.is_some())) {
             let status = &all[name]["status"];
@@ -416,7 +416,7 @@ fn database_tables(target: &mut Target) -> Result<BTreeMap<String, CopyStatus>, 
 /// Builds the configuration of a change data capture connector by adding the common settings to
 /// `own`. These override the worker's defaults, so that events are JSON with embedded schemas and
 /// none is skipped.
-fn with_common_keys(own: &[(&str, &str)]) -> Keys {
+fn with_common_settings(own: &[(&str, &str)]) -> Keys {
     let converter = "org.apache.kafka.connect.json.JsonConverter";
     let common = [
         (EXACT, "true"),

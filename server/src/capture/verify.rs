@@ -105,7 +105,7 @@ fn compare(
         if let Some(obstacle) = &comparison.table.obstacle {
             print_line(&format!("{name} is left out. {obstacle}"));
             faults.left_out += 1;
-        } else if !report(name, outcome, problems.remove(&topic).flatten()) {
+        } else if !print_comparison(name, outcome, problems.remove(&topic).flatten()) {
             faults.differing.push(topic);
         }
     }
@@ -115,7 +115,7 @@ fn compare(
 /// Prints the result of comparing a captured database table with its copy. Returns true if the
 /// comparison ran and found no difference or problem. `of_writer`, a problem reported by whatever
 /// writes the copy, also counts as a failure.
-fn report(
+fn print_comparison(
     table: &str,
     Outcome { rows, differences, undecided, problem }: Outcome,
     of_writer: Option<String>,

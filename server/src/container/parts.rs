@@ -70,7 +70,7 @@ pub(super) fn run(
     let (file, rest) = file_and_rest(if script == part.command { arguments } else { &[] });
     let written = user_config_file(file, &[]).and_then(|own| {
         let own = own.map(|(_, text)| text).unwrap_or_default();
-        write(file.map(Path::new), &properties(part, &own, variables))
+        write(file.map(Path::new), &properties_text(part, &own, variables))
     });
     match (parts::command(part.command), written) {
         (None, _) => print_failure(&format!("this binary was built without the part {}", part.name)),
@@ -81,7 +81,7 @@ pub(super) fn run(
 
 /// Builds the properties file of a service in the container, such as Connect. `own` is properties
 /// text that overrides the container's defaults. The environment `variables` override both.
-fn properties(part: &Part, own: &str, variables: &BTreeMap<String, String>) -> String {
+fn properties_text(part: &Part, own: &str, variables: &BTreeMap<String, String>) -> String {
     let settings = variables.iter().filter_map(|(name, value)| {
         let name = name.strip_prefix(part.variable_prefix)?;
         let is_setting = !NO_SETTINGS.iter().any(|other| name.starts_with(other)) && !name.ends_with("OPTS");
@@ -121,9 +121,9 @@ mod tests {
     fn variables_become_keys_as_in_confluents_images() {
         let given = "CONNECT_GROUP_ID=g CONNECT_REST_PORT=1 CONNECT_A__B___C=x CONNECT_LOG4J_LOGGERS=y \
             CONNECT_PORT=tcp://10.0.0.1:8083 KSQL_LISTENERS=z";
-        let text = properties(&CONNECT, "group.id=own", &variables(given));
+        let text = properties_text(&CONNECT, "group.id=own", &variables(given));
         assert_eq!(text, "listeners=http://0.0.0.0:1\ngroup.id=own\na_b-c=x\ngroup.id=g\n");
-        let text = properties(&LAKE, "", &variables("LAKE_S3_ACCESS___KEY___ID=k"));
+        let text = properties_text(&LAKE, "", &variables("LAKE_S3_ACCESS___KEY___ID=k"));
         assert!(text.ends_with(":8181\nwarehouse=/var/lib/ottla/lake\n\ns3.access-key-id=k\n"), "{text}");
     }
 }

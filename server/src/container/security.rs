@@ -45,20 +45,23 @@ pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
         .map(|(key, value)| (restore_listener_key(&key, &named).unwrap_or(key), value))
         .collect();
     let (mut derived, mut warnings) = (Map::new(), Vec::new());
-    named_stores(all, &mut derived, &mut warnings);
+    add_tls_store_settings(all, &mut derived, &mut warnings);
     if let Some(folder) = BITNAMI_STORES.into_iter().map(Path::new).find(|folder| folder.is_dir()) {
         bitnami_stores(all, folder, &mut derived);
     }
     if !users(all, "CLIENT").is_empty() || !users(all, "INTER_BROKER").is_empty() {
         derived.insert("sasl.enabled.mechanisms".to_owned(), MECHANISMS.join(","));
-        derived.insert("sasl.jaas.config".to_owned(), jaas(all, &["INTER_BROKER", "CLIENT"]));
+        derived.insert("sasl.jaas.config".to_owned(), plain_jaas_config(all, &["INTER_BROKER", "CLIENT"]));
     }
     if !users(all, "CONTROLLER").is_empty() {
         for name in controllers.split(',').map(str::trim) {
             let mechanism =
                 settings.get("sasl.mechanism.controller.protocol").map_or("PLAIN", String::as_str);
             derived.insert(format!("listener.name.{name}.sasl.enabled.mechanisms"), mechanism.to_owned());
-            derived.insert(format!("listener.name.{name}.sasl.jaas.config"), jaas(all, &["CONTROLLER"]));
+            derived.insert(
+                format!("listener.name.{name}.sasl.jaas.config"),
+                plain_jaas_config(all, &["CONTROLLER"]),
+            );
         }
     }
     derived.append(settings);
@@ -85,7 +88,7 @@ fn restore_listener_key(key: &str, listeners: &[&str]) -> Option<String> {
 /// Adds the TLS keystore and truststore locations and passwords to `settings`. They come from
 /// `KAFKA_SSL_*_FILENAME` and `KAFKA_SSL_*_CREDENTIALS` in `all`, the container's environment
 /// variables.
-fn named_stores(all: &Map, settings: &mut Map, warnings: &mut Vec<String>) {
+fn add_tls_store_settings(all: &Map, settings: &mut Map, warnings: &mut Vec<String>) {
     for part in ["key", "keystore", "truststore"] {
         let variable = |end: &str| format!("KAFKA_SSL_{}_{end}", part.to_ascii_uppercase());
         let path =
@@ -131,7 +134,7 @@ fn users<'a>(all: &'a Map, role: &str) -> Vec<(&'a str, &'a str)> {
 /// Builds a SASL/PLAIN JAAS configuration from `all`, the environment variables of a Bitnami Kafka
 /// container. It accepts the users that they define for `roles`. The node itself logs in as the
 /// first user.
-fn jaas(all: &Map, roles: &[&str]) -> String {
+fn plain_jaas_config(all: &Map, roles: &[&str]) -> String {
     let users: Vec<_> = roles.iter().flat_map(|role| users(all, role)).collect();
     let own = users
         .first()

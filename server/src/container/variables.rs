@@ -69,7 +69,7 @@ impl Variables {
                 given.map(|(name, value)| (name.to_owned(), value.clone())).collect();
             given.into_iter().for_each(|(name, value)| variables.add_variable(prefix, &name, &value));
         }
-        variables.derive();
+        variables.add_derived_settings();
         variables.ignored.extend(security::derive(&variables.all, &mut variables.settings));
         variables
     }
@@ -129,7 +129,7 @@ impl Variables {
     /// Fills in missing settings as Kafka's Docker images do. A variable such as
     /// `BROKER_ID_COMMAND` holds a command whose output is the value, and `listeners` is derived
     /// from `advertised.listeners`. Also warns of ZooKeeper security variables that have no effect.
-    fn derive(&mut self) {
+    fn add_derived_settings(&mut self) {
         for (name, key) in [
             ("KAFKA_NODE_ID_COMMAND", "node.id"),
             ("KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND", "controller.quorum.voters"),
@@ -191,11 +191,11 @@ impl Variables {
     /// Tells whether the container's environment variables have ZooKeeper settings and no broker
     /// settings.
     pub fn are_of_zookeeper(&self) -> bool {
-        self.settings.is_empty() && self.speak_of_zookeeper()
+        self.settings.is_empty() && self.configures_zookeeper_server()
     }
 
     /// Tells whether any environment variable configures a ZooKeeper server.
-    fn speak_of_zookeeper(&self) -> bool {
+    fn configures_zookeeper_server(&self) -> bool {
         // Often one of these is all that Bitnami's image is given.
         let logins = ["ALLOW_ANONYMOUS_LOGIN", "ZOO_ENABLE_AUTH"];
         let names = [&logins[..], &ZOOKEEPER_IDS, &ZOOKEEPER_SERVERS].concat();
@@ -218,7 +218,7 @@ impl Variables {
                 add("log.dirs", data.unwrap_or(volumes::OWN));
             }
             add("ottla.http.listeners", "0.0.0.0:8080");
-            if self.begins_with_kafkas_file() {
+            if self.uses_sample_properties() {
                 ONE_BROKER.iter().for_each(|(key, value)| add(key, value));
             }
         }
@@ -228,7 +228,7 @@ impl Variables {
     /// Tells whether the defaults should come from Kafka's sample `server.properties`. They should
     /// if the environment variables are meant for Bitnami's or wurstmeister's Docker image, since
     /// both start from that file.
-    fn begins_with_kafkas_file(&self) -> bool {
+    fn uses_sample_properties(&self) -> bool {
         self.all.keys().any(|name| name.starts_with("KAFKA_CFG_") || name == "ALLOW_PLAINTEXT_LISTENER")
             || self.all.contains_key("KAFKA_CREATE_TOPICS")
             || self.settings.keys().any(|key| matches!(key.as_str(), "advertised.host.name" | "port"))
@@ -378,7 +378,7 @@ impl Variables {
     /// Builds the text of a ZooKeeper properties file from the container's environment variables,
     /// with `data` as the default `dataDir`. Returns `None` if no variable configures ZooKeeper.
     pub fn zookeeper_properties(&self, data: Option<&str>) -> Option<String> {
-        if !self.speak_of_zookeeper() {
+        if !self.configures_zookeeper_server() {
             return None;
         }
         let mut settings = self.zookeeper_settings();

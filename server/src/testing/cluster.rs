@@ -91,7 +91,7 @@ impl Cluster {
         if self.running().len() * 2 <= self.nodes.len() {
             return Ok(());
         }
-        self.wait_until(index, |node| requests::is_in_sync(node, index as i32 + 1)).await
+        self.wait_until(index, |node| requests::check_in_sync(node, index as i32 + 1)).await
     }
 
     /// Kills the process of the node at `index`, and stops its proxy if it has one.

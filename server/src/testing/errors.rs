@@ -24,14 +24,14 @@ pub(super) type ResponseRewrite = Box<dyn FnOnce(Bytes) -> Option<Bytes> + Send 
 
 /// An error that the test proxy is to inject into a response, because the request matched a fault
 /// rule. It may be limited to one topic.
-pub(super) struct RuleMatch {
+pub(super) struct ErrorInjection {
     pub api: ApiKey,
     pub version: i16,
     pub error: ErrorCode,
     pub topic: Option<TopicFilter>,
 }
 
-impl RuleMatch {
+impl ErrorInjection {
     /// Builds the error response that a fault injection rule gives to the request in `body`. Where
     /// the API allows, only the rule's topic fails, rather than the whole request. Returns `None`
     /// if decoding or encoding fails.
@@ -185,7 +185,7 @@ mod tests {
             let Some(spec) = api.request() else { continue };
             for version in spec.versions.first..=spec.versions.last {
                 let Some(body) = encode(spec, version, &*empty(spec).unwrap()) else { continue };
-                let hit = RuleMatch { api, version, error: ErrorCode::RequestTimedOut, topic: None };
+                let hit = ErrorInjection { api, version, error: ErrorCode::RequestTimedOut, topic: None };
                 assert!(hit.fail_request(&body).is_some(), "{api} v{version}");
                 failed += 1;
             }

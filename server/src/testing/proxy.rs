@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
-use super::errors::{self, Failure, ResponseRewrite, RuleMatch};
+use super::errors::{self, ErrorInjection, Failure, ResponseRewrite};
 use super::rules::{Faults, Rules};
 
 const BACKLOG: u32 = 1_024;
@@ -135,7 +135,7 @@ fn apply_rules(frame: Bytes, rules: &Rules) -> Option<(Option<Bytes>, Option<Exc
         None => Some(frame),
         // A broker reports the failure of a request with acks=0 by closing the connection.
         Some(_) if !is_awaited => return None,
-        Some((error, topic)) => match (RuleMatch { api, version, error, topic }).fail_request(&body)? {
+        Some((error, topic)) => match (ErrorInjection { api, version, error, topic }).fail_request(&body)? {
             Failure::Whole(refusal) => {
                 exchange.refusal = Some(refusal);
                 None
@@ -220,7 +220,7 @@ impl Exchange {
                 let mut response: FetchResponse = errors::decode(version, &body)?;
                 self.faults = rules.apply(api, &client_id, &response, !response.responses.is_empty());
                 let Some((error, topic)) = self.faults.error.take() else { return Some(frame) };
-                RuleMatch { api, version, error, topic }.fail_fetch(&mut response);
+                ErrorInjection { api, version, error, topic }.fail_fetch(&mut response);
                 errors::encode(FetchResponse::SPEC, version, &response)?
             }
             (ApiKey::Metadata, _) => {
@@ -228,7 +228,7 @@ impl Exchange {
                 rules.learn_topics(&response);
                 self.faults = rules.apply(api, &client_id, &response, !response.topics.is_empty());
                 let Some((error, topic)) = self.faults.error.take() else { return Some(frame) };
-                RuleMatch { api, version, error, topic }.fail_metadata(&mut response);
+                ErrorInjection { api, version, error, topic }.fail_metadata(&mut response);
                 errors::encode(MetadataResponse::SPEC, version, &response)?
             }
             _ => return Some(frame),

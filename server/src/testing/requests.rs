@@ -63,7 +63,7 @@ pub(super) async fn check_serving(node: SocketAddr, topics: &[Topic]) -> Result<
 
 /// Checks that broker `id` is in the ISR of every partition that it replicates, by asking `node`.
 /// Leaderless partitions are ignored.
-pub(super) async fn is_in_sync(node: SocketAddr, id: i32) -> Result<(), String> {
+pub(super) async fn check_in_sync(node: SocketAddr, id: i32) -> Result<(), String> {
     let mut partitions = metadata(node).await?.topics.into_iter().flat_map(|topic| topic.partitions);
     let is_behind = partitions.any(|partition| {
         partition.leader_id >= 0

@@ -69,7 +69,7 @@ impl Plan {
             ports_of_parts: Vec::new(),
         };
         let mut given = GivenSettings::read(None, &options.overrides.settings)?;
-        for wanted in up::take_parts(&mut given) {
+        for wanted in up::take_service_settings(&mut given) {
             if options.wants(wanted.part.name) {
                 plan.add_part(wanted)?;
             } else if let Some((key, _)) = wanted.keys.iter().next() {

@@ -13,12 +13,12 @@ const PAIR_OPTIONS: [&str; 4] =
 /// Builds a dialer with the TLS and SASL settings that a tool's arguments specify. The error is a
 /// message for the user.
 pub(super) fn dialer(arguments: &[String], environment: &Environment) -> Result<Dialer, String> {
-    Dialer::of_program(&client_keys(arguments, environment))
+    Dialer::of_program(&client_properties(arguments, environment))
 }
 
 /// Collects the Kafka client properties from a tool's command line. They come from the properties
 /// files that it names, overridden by `key=value` options.
-pub(super) fn client_keys(arguments: &[String], environment: &Environment) -> Keys {
+pub(super) fn client_properties(arguments: &[String], environment: &Environment) -> Keys {
     let (mut keys, mut pairs, mut option) = (Keys::default(), Vec::new(), "");
     for argument in arguments {
         let mut value = argument.as_str();

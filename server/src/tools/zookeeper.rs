@@ -53,7 +53,7 @@ pub(super) fn dialer(tls_file: Option<&str>) -> Result<Dialer, String> {
 /// Chooses the TLS and login settings for a tool run with `--zookeeper`. The ZooKeeper client's
 /// settings (`of_zookeeper`) are preferred, as in Kafka 2. The `--command-config` settings
 /// (`of_brokers`) are the fallback if a trial connection fails.
-pub(super) fn choose(connect: &str, of_zookeeper: Dialer, of_brokers: Dialer) -> Dialer {
+pub(super) fn choose_dialer(connect: &str, of_zookeeper: Dialer, of_brokers: Dialer) -> Dialer {
     let is_let_in = || {
         let servers: Vec<_> =
             servers(connect).into_iter().map(|(host, port)| (host.to_owned(), port)).collect();

@@ -45,7 +45,7 @@ pub(crate) enum Event {
 
 /// The context that `ottla up` needs to start and supervise each child process: the launcher, the
 /// node's configuration and the services' addresses.
-struct Shared {
+struct SupervisorContext {
     launcher: Launcher,
     node: BrokerConfig,
     listener: String,
@@ -76,7 +76,7 @@ impl Children {
             let wait = if keys.get("listeners").is_some() { START_MAX } else { DEFAULT_PORT_WAIT };
             PartAddress { part, url: OnceLock::new(), deadline: Instant::now() + wait }
         });
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SupervisorContext {
             launcher,
             node: node.clone(),
             listener: listener.to_owned(),
@@ -101,7 +101,7 @@ impl Drop for Children {
 
 /// The state of the thread that runs one service's process, and restarts it when it exits.
 struct Supervisor {
-    shared: Arc<Shared>,
+    shared: Arc<SupervisorContext>,
     wanted: PlannedPart,
     report: Box<dyn FnMut(Event) + Send>,
     /// A channel whose sender is dropped when the node stops.
@@ -197,7 +197,7 @@ impl Supervisor {
     /// service's login and ACLs are registered first. `peers` holds the URLs of the schema registry
     /// and of Connect.
     fn spawn(&self, peers: &[Option<String>; 2]) -> Result<Child, String> {
-        let Shared { launcher, node, listener, .. } = &*self.shared;
+        let SupervisorContext { launcher, node, listener, .. } = &*self.shared;
         let mut wanted = self.wanted.clone();
         wanted.complete(node, listener, peers);
         logins::register(node, &wanted)?;

@@ -49,7 +49,7 @@ pub(super) fn generate_logins(
     let Some(mechanism) = mechanism.filter(|_| node.security_protocol(listener).has_sasl()) else {
         return Ok(());
     };
-    for wanted in wanted.iter_mut().filter(|wanted| !wanted.has_own_login()) {
+    for wanted in wanted.iter_mut().filter(|wanted| !wanted.sets_security_protocol()) {
         let password = nonce().map_err(|error| format!("no randomness: {error}"))?;
         wanted.login =
             Some(Login { user: format!("ottla-{}-{}", wanted.part.name, node.node_id), password, mechanism });
@@ -163,7 +163,7 @@ impl Login {
 /// Derives the settings for logging in to the schema registry with the same credentials as the
 /// Kafka client configured by `client`. Returns `None` without SASL. It also does for invalid SASL
 /// settings, which the service that uses them will reject itself.
-pub(super) fn registry_keys(client: &Keys) -> Option<Vec<(&'static str, String)>> {
+pub(super) fn registry_login_settings(client: &Keys) -> Option<Vec<(&'static str, String)>> {
     client.get("security.protocol").filter(|protocol| protocol.to_ascii_uppercase().starts_with("SASL"))?;
     let mechanism = Mechanism::parse(client.get("sasl.mechanism")?).ok()?;
     let client = client.within(mechanism.name());
@@ -210,9 +210,10 @@ mod tests {
             "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:token\n\
              sasl.jaas.config=a.OAuthBearerLoginModule required clientId=sql clientSecret=secret;",
         );
-        let values = Vec::from_iter(registry_keys(&client).unwrap().into_iter().map(|(_, value)| value));
+        let values =
+            Vec::from_iter(registry_login_settings(&client).unwrap().into_iter().map(|(_, value)| value));
         assert_eq!(values, ["OAUTHBEARER", "file:token", "sql", "secret"]);
         client.set("security.protocol", "SSL", "file");
-        assert_eq!(registry_keys(&client), None);
+        assert_eq!(registry_login_settings(&client), None);
     }
 }

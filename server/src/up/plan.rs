@@ -20,7 +20,7 @@ const REGISTRY_LOGINS: [&str; 3] =
 /// Chooses the broker listener to which `ottla up` connects its services, such as the console. If
 /// the user gave a configuration file (`has_file`), a SASL listener is preferred, so that the
 /// services require logins too.
-pub(super) fn listener(node: &BrokerConfig, has_file: bool) -> Option<&Listener> {
+pub(super) fn listener_for_services(node: &BrokerConfig, has_file: bool) -> Option<&Listener> {
     let listeners =
         node.advertised_listeners.iter().filter(|listener| !node.is_controller_listener(&listener.name));
     listeners.min_by_key(|listener| {
@@ -72,7 +72,7 @@ impl PlannedPart {
     /// skipped.
     pub(super) fn can_connect(&self, node: &BrokerConfig, listener: &str) -> bool {
         let needs_login = node.security_protocol(listener).has_sasl() || needs_certificate(node, listener);
-        if needs_login && self.login.is_none() && !self.has_own_login() {
+        if needs_login && self.login.is_none() && !self.sets_security_protocol() {
             eprintln!(
                 "The part {} is skipped: the listener {listener} takes no password, and the part has no security.protocol.",
                 self.part.name
@@ -94,32 +94,32 @@ impl PlannedPart {
         let broker = address(node, listener).unwrap_or_default();
         let of_listener = Keys::of_node(&node.settings).of_listener(listener);
         let data = node.log_dirs.first().map_or("data", |data| data.trim_end_matches('/'));
-        self.lead_to_brokers(&broker, node, listener, &of_listener);
+        self.set_broker_defaults(&broker, node, listener, &of_listener);
         if self.url().starts_with("https") && self.keys.iter().all(|(key, _)| !key.starts_with(KEY_STORE)) {
-            self.copy("listeners.https.", &of_listener, &[KEY_STORE, TRUST_STORE]);
+            self.inherit_listener_settings("listeners.https.", &of_listener, &[KEY_STORE, TRUST_STORE]);
         }
         match *self.part {
             CONNECT => {
                 for converter in ["key.converter", "value.converter"] {
                     let registry = registry.as_deref().filter(|_| self.keys.get(converter).is_some());
-                    self.lead_to_registry(&format!("{converter}."), registry, &of_listener);
+                    self.configure_registry(&format!("{converter}."), registry, &of_listener);
                 }
-                self.lead_to_registry("ottla.connect.", registry.as_deref(), &of_listener);
+                self.configure_registry("ottla.connect.", registry.as_deref(), &of_listener);
             }
             SQL => {
                 self.keys.set_default("ksql.streams.state.dir", &format!("{data}-sql"));
                 self.enable_postgres_listener();
-                self.lead_to_registry("ksql.", registry.as_deref(), &of_listener);
+                self.configure_registry("ksql.", registry.as_deref(), &of_listener);
                 if let Some(url) =
                     connect.as_ref().filter(|_| self.keys.written("ksql.connect.url").is_none())
                 {
                     self.keys.set_default("ksql.connect.url", url);
-                    self.copy("ksql.connect.", &of_listener, &[TRUST_STORE]);
+                    self.inherit_listener_settings("ksql.connect.", &of_listener, &[TRUST_STORE]);
                 }
             }
             LAKE => {
                 self.keys.set_default("warehouse", &format!("{data}-lake"));
-                self.lead_to_registry("", registry.as_deref(), &of_listener);
+                self.configure_registry("", registry.as_deref(), &of_listener);
             }
             _ => {}
         }
@@ -127,7 +127,7 @@ impl PlannedPart {
 
     /// Tells whether the service's own settings specify a `security.protocol` for its Kafka
     /// clients.
-    pub(super) fn has_own_login(&self) -> bool {
+    pub(super) fn sets_security_protocol(&self) -> bool {
         self.keys.iter().any(|(key, _)| {
             key == self.client_key("security.protocol") || key == "ksql.streams.security.protocol"
         })
@@ -160,19 +160,19 @@ impl PlannedPart {
     /// Makes `broker` the default bootstrap server of this service, such as Connect. Unless the
     /// service has its own login, it also gets the security settings that `listener` requires. TLS
     /// settings are copied from `of_listener`, that listener's configuration.
-    fn lead_to_brokers(&mut self, broker: &str, node: &BrokerConfig, listener: &str, of_listener: &Keys) {
+    fn set_broker_defaults(&mut self, broker: &str, node: &BrokerConfig, listener: &str, of_listener: &Keys) {
         let (protocol, prefix) = (node.security_protocol(listener), self.client_key(""));
         self.keys.set_default(self.part.bootstrap_key, broker);
-        if self.has_own_login() || protocol == SecurityProtocol::Plaintext {
+        if self.sets_security_protocol() || protocol == SecurityProtocol::Plaintext {
             return;
         }
         let of_login = self.login.iter().flat_map(Login::client_keys);
         for (key, value) in of_login.chain([("security.protocol", protocol.name().to_owned())]) {
             self.keys.set_default(&format!("{prefix}{key}"), &value);
         }
-        self.copy(&prefix, of_listener, &[TRUST_STORE, "ssl.endpoint."]);
+        self.inherit_listener_settings(&prefix, of_listener, &[TRUST_STORE, "ssl.endpoint."]);
         if needs_certificate(node, listener) {
-            self.copy(&prefix, of_listener, &[KEY_STORE]);
+            self.inherit_listener_settings(&prefix, of_listener, &[KEY_STORE]);
         }
     }
 
@@ -180,18 +180,22 @@ impl PlannedPart {
     /// brokers. `owner`, such as `value.converter.`, prefixes the `schema.registry.*` keys, and
     /// `of_listener` supplies the trust store. Does nothing if the user has configured another
     /// registry, which must not receive that login.
-    fn lead_to_registry(&mut self, owner: &str, url: Option<&str>, of_listener: &Keys) {
+    fn configure_registry(&mut self, owner: &str, url: Option<&str>, of_listener: &Keys) {
         let prefix = format!("{owner}schema.registry.");
         let Some(url) = url.filter(|_| self.keys.written(&format!("{prefix}url")).is_none()) else { return };
         self.keys.set_default(&format!("{prefix}url"), url);
         let client = self.keys.within("ksql.streams");
-        self.copy(&prefix, of_listener, &[TRUST_STORE]);
-        self.copy(&prefix, &client, &[TRUST_STORE]);
+        self.inherit_listener_settings(&prefix, of_listener, &[TRUST_STORE]);
+        self.inherit_listener_settings(&prefix, &client, &[TRUST_STORE]);
         let given = self.keys.below(owner).within("schema.registry");
         if REGISTRY_LOGINS.iter().any(|key| given.get(key).is_some()) {
             return;
         }
-        let login = self.login.as_ref().map(Login::registry_keys).or_else(|| logins::registry_keys(&client));
+        let login = self
+            .login
+            .as_ref()
+            .map(Login::registry_keys)
+            .or_else(|| logins::registry_login_settings(&client));
         for (key, value) in login.unwrap_or_default() {
             self.keys.set_default(&format!("{prefix}{key}"), &value);
         }
@@ -200,7 +204,7 @@ impl PlannedPart {
     /// Gives a service the broker listener's settings, such as its trust store, as defaults. Keys
     /// that start with an entry of `groups`, such as `ssl.`, are copied with `prefix` prepended. A
     /// whole group is skipped if the service sets any key in it.
-    fn copy(&mut self, prefix: &str, of_listener: &Keys, groups: &[&str]) {
+    fn inherit_listener_settings(&mut self, prefix: &str, of_listener: &Keys, groups: &[&str]) {
         for group in groups {
             if self.keys.below(&format!("{prefix}{group}")).iter().next().is_none() {
                 let keys = of_listener.iter().filter(|(key, _)| key.starts_with(group));

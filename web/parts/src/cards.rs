@@ -23,7 +23,10 @@ pub(crate) fn count_with_noun(count: usize, noun: &str) -> String {
 
 /// Iterates over a topic's partitions, yielding each index with its leader replica. Leaderless
 /// partitions are skipped.
-pub(crate) fn logs<'a>(cluster: &'a View, topic: &'a str) -> impl Iterator<Item = (i32, &'a ReplicaView)> {
+pub(crate) fn leader_replicas<'a>(
+    cluster: &'a View,
+    topic: &'a str,
+) -> impl Iterator<Item = (i32, &'a ReplicaView)> {
     let partitions = cluster
         .topics
         .iter()

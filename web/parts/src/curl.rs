@@ -93,7 +93,7 @@ impl Curl {
             }
             Ok(response) => {
                 if self.shows_head {
-                    cx.output.stdout += &head(port, &response);
+                    cx.output.stdout += &format_head(port, &response);
                 }
                 cx.output.stdout += &String::from_utf8_lossy(&response.body);
                 return 0;
@@ -196,7 +196,7 @@ pub(crate) fn parse_url(url: &str) -> Result<(u16, String), Exit> {
 
 /// Formats an HTTP response's status line and headers for the simulated `curl`. `port` is used in
 /// the `Location` header's URL.
-fn head(port: u16, response: &Response) -> String {
+fn format_head(port: u16, response: &Response) -> String {
     let reason = StatusCode::from_u16(response.status).ok().and_then(|status| status.canonical_reason());
     let mut head = format!("HTTP/1.1 {} {}\n", response.status, reason.unwrap_or_default());
     head.extend(response.location.iter().map(|path| format!("Location: http://localhost:{port}{path}\n")));

@@ -64,7 +64,7 @@ impl Parts for Machine {
 
     fn exchange(&mut self, host: &mut Host<'_>) {
         self.connect.exchange(host);
-        self.sql.exchange(host);
+        self.sql.serve_waiting_prompts(host);
         self.daemons.collect_output(host);
     }
 

@@ -91,7 +91,7 @@ impl Queries {
     /// Serves the playground's SQL prompts that are waiting for the simulated SQL server. Each
     /// prompt receives the server's state and any table rows that it requested, has its pending
     /// events recorded, and is woken.
-    pub(crate) fn exchange(&mut self, host: &mut Host<'_>) {
+    pub(crate) fn serve_waiting_prompts(&mut self, host: &mut Host<'_>) {
         while let Some(id) = waiting_prompt(host.sight()) {
             let (sight, server) = (host.sight(), server(host.sight()));
             let wanted = sight

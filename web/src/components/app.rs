@@ -416,7 +416,7 @@ impl Component for App {
                 self.send_language_and_width();
             }
             Msg::ShowAll => self.room.shows_all ^= true,
-            Msg::ShowDetails => self.shows_details = Some(!self.has_details()),
+            Msg::ShowDetails => self.shows_details = Some(!self.shows_replication_details()),
             Msg::Edit(edit) => self.edit(edit),
             Msg::StorageChanged => self.refresh_files(),
             Msg::Files(request) => self.send(&Command::Files(request)),

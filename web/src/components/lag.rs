@@ -270,7 +270,7 @@ fn sparkline(lags: &[(u64, i64)]) -> Html {
 /// The properties of the component that shows how a consumer group's partitions were assigned to
 /// its members over time.
 #[derive(Debug, Properties, PartialEq)]
-struct SharesProps {
+struct AssignmentHistoryProps {
     past: GroupPast,
     now_us: u64,
     names: MemberNames,
@@ -279,7 +279,7 @@ struct SharesProps {
 /// Draws a consumer group's partition assignments over time: a row for each partition, a bar for
 /// each owner, and a line at each rebalance.
 #[component]
-fn Shares(props: &SharesProps) -> Html {
+fn Shares(props: &AssignmentHistoryProps) -> Html {
     let place = use_node_ref();
     let width = use_width(&place).max(320.0);
     let shares = &props.past.shares;

@@ -236,7 +236,7 @@ impl Replica<'_> {
             shapes.extend(labels.place(width, &edges).map(|x| label(class, x, FOOT + 1.0, text)));
         }
         shapes.extend(lane.strip.as_ref().map(|strip| condensed_records(strip, &mut labels)));
-        shapes.extend(lane.missing.map(gap));
+        shapes.extend(lane.missing.map(draw_replica_lag));
         shapes
     }
 
@@ -417,7 +417,7 @@ impl Replica<'_> {
 
 /// Draws a replica's lag: a line over the offsets that it has yet to fetch, labelled with how many
 /// there are.
-fn gap(Missing { from_x, to_x, count }: Missing) -> Html {
+fn draw_replica_lag(Missing { from_x, to_x, count }: Missing) -> Html {
     let text = format!("−{count}");
     let (from, width) = (from_x + 5.0, 8.0 + mono_width(text.chars().count()));
     let x = ((from + to_x - width) / 2.0).max(from);

@@ -101,7 +101,7 @@ impl<'a> StreamsDiagram<'a> {
             let (count, name) = (task_count(view, part), format!("sub-topology {}", part.id));
             rows.push(self.arrows(count));
             rows.push(diagram_row(&name, lang.text(Text::TaskEach), count, &|at| {
-                card(lang, self.card(it, row, at), task(lang, hues, part, at))
+                card(lang, self.instance_card(it, row, at), task(lang, hues, part, at))
             }));
             let (onward, results): (Vec<_>, Vec<_>) =
                 part.outputs.iter().partition(|name| is_between(it, name));
@@ -116,7 +116,7 @@ impl<'a> StreamsDiagram<'a> {
     /// Lays out the background box that shows which Streams instance runs a task. The task is
     /// number `at` of subtopology `row` in the application `it`. The box merges with neighbouring
     /// tasks on the same instance, and with adjacent rows that have the same assignment.
-    fn card(&self, it: &ApplicationView, row: usize, at: usize) -> Card {
+    fn instance_card(&self, it: &ApplicationView, row: usize, at: usize) -> Card {
         let owners = |row: usize| Some(streams::owners(&self.props.view, it.subtopologies.get(row)?));
         let here = owners(row).unwrap_or_default();
         let is_alike = |row: usize| owners(row).as_ref() == Some(&here);
@@ -140,7 +140,7 @@ impl<'a> StreamsDiagram<'a> {
         diagram_row(title, &lang.fill(about, &[&count]), count, &|at| {
             let positions = reader.and_then(|part| streams::task(part, at)?.positions.as_ref());
             let next = positions.and_then(|all| all.iter().find(|(topic, _)| topic == name));
-            self.lane(name, at, self.column, next.map(|(_, next)| *next))
+            self.draw_partition(name, at, self.column, next.map(|(_, next)| *next))
         })
     }
 
@@ -160,7 +160,7 @@ impl<'a> StreamsDiagram<'a> {
             let lanes = names.iter().filter(|name| at < partitions(view, name)).map(|name| {
                 let title = if is_changelog(name) { "changelog" } else { name };
                 let title = words("code", "", &shorten(title, (width / mono_width(1)) as usize));
-                element("div", "", vec![title, self.lane(name, at, width, None)])
+                element("div", "", vec![title, self.draw_partition(name, at, width, None)])
             });
             element("div", "results", lanes.collect())
         })
@@ -169,7 +169,7 @@ impl<'a> StreamsDiagram<'a> {
     /// Draws the newest records of the partition with index `at` in a row, as many as fit `width`.
     /// `next` is the next offset that its Streams task will process, and the record before that is
     /// highlighted.
-    fn lane(&self, topic: &str, at: usize, width: f64, next: Option<i64>) -> Html {
+    fn draw_partition(&self, topic: &str, at: usize, width: f64, next: Option<i64>) -> Html {
         let StreamsProps { view, hues, on_select, .. } = self.props;
         let Some(log) = streams::topic(view, topic).and_then(|topic| topic.partitions.get(at)?.led()) else {
             return Html::default();

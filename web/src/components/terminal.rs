@@ -81,7 +81,7 @@ pub fn Terminal(props: &TerminalProps) -> Html {
     use_effect_with((terminal.lines.clone(), choices.len() + held.len()), {
         let (log, place) = (log.clone(), place.clone());
         move |(lines, _)| {
-            place.borrow_mut().note_typed(lines);
+            place.borrow_mut().follow_new_input(lines);
             log.cast::<Element>().iter().for_each(show_newest);
         }
     });
@@ -211,7 +211,7 @@ impl ScrollPosition {
 
     /// Resumes scrolling to the terminal's last line if `lines` include a newly typed command, so
     /// that the user sees its output.
-    fn note_typed(&mut self, lines: &[LineView]) {
+    fn follow_new_input(&mut self, lines: &[LineView]) {
         let typed = lines.iter().filter(|line| matches!(line.kind, LineKind::Prompt | LineKind::Input));
         let (count, last) = typed.fold((0, ""), |(count, _), line| (count + 1, &line.text));
         self.is_away &= count == 0 || (count <= self.typed.0 && last == self.typed.1);

@@ -45,7 +45,9 @@ pub fn wires(props: &WireProps, cuts: &Cuts) -> Html {
     let mut still: Vec<Html> = layout.rails.iter().map(|one| replication_line(layout, one, cuts)).collect();
     for pill in &ends.clients {
         still.extend(
-            pill.brokers.iter().filter_map(|broker| wire(props, &ends, &flights, pill, *broker, cuts)),
+            pill.brokers
+                .iter()
+                .filter_map(|broker| connection_line(props, &ends, &flights, pill, *broker, cuts)),
         );
         still.push(client(pill));
     }
@@ -54,7 +56,7 @@ pub fn wires(props: &WireProps, cuts: &Cuts) -> Html {
     let marks = marks(&flights, &ends, clock, is_cut_off);
     let trails = marks.iter().filter(|mark| mark.fate == Fate::Moves).map(|mark| mark.trail.path());
     let mut names = Labels::new(layout.width);
-    let shapes = marks.iter().map(|mark| shape(props, mark, &mut names)).collect();
+    let shapes = marks.iter().map(|mark| draw_message(props, mark, &mut names)).collect();
     let layers = vec![
         element("g", "", still),
         path("trail", &trails.collect::<String>(), &[]),
@@ -89,7 +91,7 @@ fn broken_connection(line: &Line, (x, y): (f64, f64)) -> Html {
 /// Draws the line between a client's label in the diagram, `pill`, and broker `id`. The line is
 /// crossed out if the connection is cut or the broker is down. It is thick if its frames are too
 /// fast or too many to draw individually.
-fn wire(
+fn connection_line(
     props: &WireProps,
     ends: &Ends<'_>,
     flights: &[&FlightView],
@@ -146,7 +148,7 @@ fn group_name(props: &WireProps, ends: &Ends<'_>) -> Option<Html> {
 
 /// Draws the clickable symbol for `mark`, a request or response in flight in the cluster diagram.
 /// `names` tracks the space that labels already occupy.
-fn shape(props: &WireProps, mark: &Mark, names: &mut Labels) -> Html {
+fn draw_message(props: &WireProps, mark: &Mark, names: &mut Labels) -> Html {
     let mut shapes = vec![outline(mark.kind)];
     let name = if props.clock.is_playing { "" } else { &mark.api };
     let text = if mark.count > 1 { format!("{name} ×{}", mark.count) } else { name.to_owned() };

@@ -62,7 +62,7 @@ impl Engine {
                 python: self.python.clone(),
                 files: self.files.clone(),
             });
-            if let Ok(loaded) = self.load_parts(&state) {
+            if let Ok(loaded) = self.load_full_build(&state) {
                 let is_handed_over = self.is_handed_over.clone();
                 is_handed_over.set(true);
                 spawn_local(async move { is_handed_over.set(JsFuture::from(loaded).await.is_ok()) });
@@ -75,7 +75,7 @@ impl Engine {
 
     /// Asks the web worker's script to load the larger WebAssembly build, which includes Connect
     /// and SQL. That build continues from the serialised `state`.
-    fn load_parts(&self, state: &[u8]) -> Result<Promise, JsValue> {
+    fn load_full_build(&self, state: &[u8]) -> Result<Promise, JsValue> {
         let load: Function = Reflect::get(&self.scope, &LOAD_PARTS.into())?.dyn_into()?;
         load.call1(&self.scope, &Uint8Array::from(state))?.dyn_into()
     }

@@ -14,20 +14,21 @@ impl Engine {
     /// to which the simulation may run. Returns `None` while it waits for a program, or without a
     /// session.
     pub(super) fn serve_python(&mut self) -> Option<u64> {
-        self.python
-            .serve(self.session.as_mut()?, wall_ms(&self.scope), &mut |order| perform(&self.reporter, order))
+        self.python.serve(self.session.as_mut()?, wall_ms(&self.scope), &mut |order| {
+            perform_order(&self.reporter, order)
+        })
     }
 
     /// Ends all running Python interpreters, since they cannot follow a rewind of the simulation.
     pub(super) fn forget_python(&mut self) {
-        self.python.forget(&mut |order| perform(&self.reporter, order));
+        self.python.forget(&mut |order| perform_order(&self.reporter, order));
     }
 }
 
 /// Carries out one instruction from the playground's Python support. Most start a Python
 /// interpreter, send it a message or end it, through JavaScript. `Order::Keep` instead reports a
 /// recorded session input to the page.
-fn perform(reporter: &Reporter, order: Order) {
+fn perform_order(reporter: &Reporter, order: Order) {
     let (name, id, text) = match order {
         Order::Keep(position, next) => return reporter.post(&Report::Next(position as u32, next)),
         Order::Start(id) => ("startPython", id, String::new()),

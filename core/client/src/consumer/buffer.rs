@@ -24,7 +24,7 @@ pub(super) struct Buffer {
     open: Option<(Records, i32)>,
     pub bytes: usize,
     pub records: usize,
-    unreadable: Option<Unreadable>,
+    unreadable: Option<UndecodableBatch>,
     /// Whether the partition is in [`Consumer::ready`].
     is_queued: bool,
 }
@@ -32,7 +32,7 @@ pub(super) struct Buffer {
 /// A fetched batch that the consumer cannot decode, and that blocks its partition until it is
 /// retried or skipped.
 #[derive(Clone, Copy, Debug)]
-struct Unreadable {
+struct UndecodableBatch {
     /// The offset to go on at if the caller skips the batch.
     next_offset: i64,
     is_retry_scheduled: bool,
@@ -67,7 +67,7 @@ impl Buffer {
     /// Marks the buffer as stuck at a batch that cannot be decoded. Reading resumes at
     /// `next_offset` if the caller skips the batch.
     pub fn mark_unreadable(&mut self, next_offset: i64) {
-        self.unreadable = Some(Unreadable { next_offset, is_retry_scheduled: false });
+        self.unreadable = Some(UndecodableBatch { next_offset, is_retry_scheduled: false });
     }
 }
 
@@ -226,7 +226,7 @@ impl Consumer {
     /// Skips the rest of the batch that stopped a partition with [`ConsumerEvent::Corrupt`].
     pub fn skip_unreadable(&mut self, partition: &TopicPartition) {
         let Some(position) = self.positions.get_mut(partition) else { return };
-        let Some(Unreadable { next_offset, .. }) = position.buffer.unreadable.take() else { return };
+        let Some(UndecodableBatch { next_offset, .. }) = position.buffer.unreadable.take() else { return };
         position.buffer.pop();
         position.consumed = position.consumed.max(Some(next_offset));
         position.fetch = position.fetch.max(position.consumed);

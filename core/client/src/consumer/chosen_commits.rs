@@ -90,7 +90,7 @@ impl ExplicitCommits {
 
     /// Completes the oldest pending offset commit that the application requested, and stores its
     /// outcome for the application.
-    fn finish(&mut self, outcome: Result<(), ErrorCode>) {
+    fn finish_oldest(&mut self, outcome: Result<(), ErrorCode>) {
         self.outcomes.extend(self.waiting.pop_front().map(|commit| (commit.id, outcome)));
     }
 
@@ -107,13 +107,13 @@ impl ExplicitCommits {
             return;
         }
         match error {
-            None => self.finish(Ok(())),
-            Some(error @ ErrorCode::UnknownTopicOrPartition) => self.finish(Err(error)),
+            None => self.finish_oldest(Ok(())),
+            Some(error @ ErrorCode::UnknownTopicOrPartition) => self.finish_oldest(Err(error)),
             // The next heartbeat brings the member's new epoch.
             Some(error) if error.is_retriable() || error == ErrorCode::StaleMemberEpoch => {
                 self.not_before = Some(retry_at);
             }
-            Some(error) => self.finish(Err(error)),
+            Some(error) => self.finish_oldest(Err(error)),
         }
     }
 }
@@ -144,7 +144,7 @@ impl Consumer {
 
     /// Sends the next offset commit that the application has queued, if it is due and no such
     /// commit is in flight.
-    pub(super) fn send_chosen_commit(&mut self, now: Instant) {
+    pub(super) fn send_queued_commit(&mut self, now: Instant) {
         self.chosen_commits.not_before.take_if(|at| *at <= now);
         while self.chosen_commits.request.is_none() {
             let Some(commit) = self.chosen_commits.waiting.front_mut() else { return };
@@ -156,11 +156,11 @@ impl Consumer {
                 membership.is_standalone() || self.positions.contains_key(partition)
             });
             if commit.offsets.len() < count && !commit.skips_revoked {
-                self.chosen_commits.finish(Err(ErrorCode::IllegalGeneration));
+                self.chosen_commits.finish_oldest(Err(ErrorCode::IllegalGeneration));
             } else if commit.offsets.is_empty() {
-                self.chosen_commits.finish(Ok(()));
+                self.chosen_commits.finish_oldest(Ok(()));
             } else if commit.give_up <= now {
-                self.chosen_commits.finish(Err(ErrorCode::RequestTimedOut));
+                self.chosen_commits.finish_oldest(Err(ErrorCode::RequestTimedOut));
             } else {
                 let offsets = commit.offsets.clone();
                 if membership.may_commit() && self.chosen_commits.not_before.is_none() {

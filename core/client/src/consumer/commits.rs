@@ -39,7 +39,7 @@ impl FinalCommit {
 impl Consumer {
     /// Tells whether periodic auto-commits are active. They are suspended while the consumer
     /// closes, and during a rebalance, which begins with a commit of its own.
-    pub(super) fn commits_by_itself(&self) -> bool {
+    pub(super) fn is_auto_committing(&self) -> bool {
         let is_stable = self
             .membership
             .as_ref()
@@ -131,22 +131,22 @@ impl Consumer {
     /// Tells whether the commit made before rejoining or leaving the group has to wait for the
     /// application. It waits while the application has commits queued, or is still handling revoked
     /// partitions.
-    fn last_commit_waits(&self) -> bool {
+    fn final_commit_must_wait(&self) -> bool {
         !self.chosen_commits.is_empty() || self.awaits_revocation() && !self.closing
     }
 
     /// Returns when to send, or to give up on, the offset commit that the consumer makes before it
     /// rejoins or leaves its group. Returns `None` if no such commit is pending.
-    pub(super) fn last_commit_deadline(&self) -> Option<Instant> {
+    pub(super) fn final_commit_deadline(&self) -> Option<Instant> {
         let FinalCommit { not_before, asked, until } = self.last_commit.as_ref()?;
-        Some(if asked.is_some() || self.last_commit_waits() { *until } else { *not_before.min(until) })
+        Some(if asked.is_some() || self.final_commit_must_wait() { *until } else { *not_before.min(until) })
     }
 
     /// Sends or retries the final offset commit before a rebalance or close, and lets the member
     /// rejoin or leave once it is done.
     pub(super) fn drive_final_commit(&mut self, now: Instant) {
         let Some(FinalCommit { not_before, asked, until }) = self.last_commit.clone() else { return };
-        if until > now && self.last_commit_waits() {
+        if until > now && self.final_commit_must_wait() {
             return;
         }
         let has_read = self.positions.values().any(|position| position.consumed.is_some());

@@ -163,7 +163,9 @@ impl Consumer {
                 match ErrorCode::of(data.error_code) {
                     ErrorCode::None => self.buffer_batches(partition, data, &mut shares),
                     // The buffered records are still good, and the caller has them first.
-                    ErrorCode::OffsetOutOfRange if position.buffer.is_empty() => self.out_of_range(partition),
+                    ErrorCode::OffsetOutOfRange if position.buffer.is_empty() => {
+                        self.handle_out_of_range(partition)
+                    }
                     error @ ErrorCode::TopicAuthorizationFailed => {
                         self.events.push(ConsumerEvent::TopicError(partition.0.clone(), error));
                         self.back_off(now, partition);

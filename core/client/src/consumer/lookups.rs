@@ -29,7 +29,7 @@ impl Consumer {
 
     /// Marks a partition's pending offset lookup as answered by `reply`. Returns false if the reply
     /// is stale and must be ignored, as after a seek.
-    pub(super) fn end_wait(&mut self, partition: &TopicPartition, reply: &Reply) -> bool {
+    pub(super) fn accept_lookup_reply(&mut self, partition: &TopicPartition, reply: &Reply) -> bool {
         let position = self.positions.get_mut(partition);
         position.and_then(|position| position.awaited.take_if(|id| *id == reply.id)).is_some()
     }

@@ -88,7 +88,12 @@ impl Consumer {
 
     /// Validates the consumer's positions against an OffsetForLeaderEpoch response, and handles any
     /// log truncation that it shows.
-    pub(super) fn epoch_ends_found(&mut self, now: Instant, asked: &[(TopicPartition, i32)], reply: &Reply) {
+    pub(super) fn handle_epoch_end_offsets(
+        &mut self,
+        now: Instant,
+        asked: &[(TopicPartition, i32)],
+        reply: &Reply,
+    ) {
         let answer = match reply.decode::<OffsetForLeaderEpochResponse>() {
             Ok(answer) => answer,
             Err(failure) => {
@@ -124,7 +129,7 @@ impl Consumer {
                         position.validated_epoch = *epoch;
                     }
                     // Without a policy the caller decides, as for an offset that is out of range.
-                    (false, _) | (true, false) => self.out_of_range(&partition),
+                    (false, _) | (true, false) => self.handle_out_of_range(&partition),
                 }
             }
         }

@@ -56,7 +56,7 @@ impl UnassignedRecords {
 /// A producer's state for one topic: its sticky or next round-robin partition, and when the topic
 /// was last used.
 #[derive(Clone, Debug)]
-pub(super) struct TopicUse {
+pub(super) struct TopicState {
     sticky: Option<Sticky>,
     /// The next partition of the round robin.
     next_partition: i32,
@@ -94,12 +94,12 @@ impl Producer {
 
     /// Queues a record that cannot join a partition's batch yet, for lack of metadata or buffer
     /// memory. It waits for at most `max.block.ms`.
-    pub(super) fn keep_unassigned(&mut self, now: Instant, id: RecordId, record: ProducerRecord) {
+    pub(super) fn queue_unassigned(&mut self, now: Instant, id: RecordId, record: ProducerRecord) {
         if let Some(topic) = self.topics.get_mut(&record.topic) {
             topic.used_at = now;
         } else {
             self.topics
-                .insert(record.topic.clone(), TopicUse { sticky: None, next_partition: 0, used_at: now });
+                .insert(record.topic.clone(), TopicState { sticky: None, next_partition: 0, used_at: now });
             self.session.track_topic(now, &record.topic);
             if self.options.metadata_max_idle_ms.is_none() {
                 self.session.allow_auto_create(true);
@@ -130,7 +130,7 @@ impl Producer {
         let has_new_metadata = std::mem::replace(&mut self.unassigned.metadata_updates, updates) != updates;
         let is_due = self.unassigned_deadline().is_some_and(|at| at <= now.monotonic);
         if std::mem::take(&mut self.unassigned.has_news) || has_new_metadata || is_due {
-            self.assign_waiting(now);
+            self.batch_waiting_records(now);
         }
         if let Some(idle_ms) = self.options.metadata_max_idle_ms.filter(|_| has_new_metadata) {
             self.forget_topics(now.monotonic, idle_ms);
@@ -139,7 +139,7 @@ impl Producer {
 
     /// Moves the records that wait for topic metadata or buffer memory into batches, as far as both
     /// now allow. Fails a record if it has timed out or its topic has a non-retriable error.
-    fn assign_waiting(&mut self, now: Now) {
+    fn batch_waiting_records(&mut self, now: Now) {
         let mut kept = Vec::new();
         self.unassigned.needed_bytes = None;
         while let Some((id, record, give_up)) = self.unassigned.records.pop_front() {

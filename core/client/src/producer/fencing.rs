@@ -65,7 +65,7 @@ impl Producer {
     /// Handles the result of fencing `producer_id` on a partition, which is done by producing a
     /// batch with that id and a very high epoch. If fencing failed, the partition's first queued
     /// batch is retried or failed as if it had got the error itself.
-    pub(super) fn settle_fence(
+    pub(super) fn handle_fence_response(
         &mut self,
         now: Instant,
         compressors: &Compressors,

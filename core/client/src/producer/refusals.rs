@@ -66,7 +66,7 @@ impl Producer {
         let next = index + parts.len();
         parts.into_iter().rev().for_each(|part| queue.batches.insert(index, part));
         if is_current && !is_unsettled && !refused.is_empty() {
-            queue.close_gap(next, &batch, (count - refused.len()) as i32);
+            queue.close_sequence_gap(next, &batch, (count - refused.len()) as i32);
         }
         if next == index {
             self.release(batch);
@@ -87,7 +87,7 @@ impl PartitionQueue {
     /// by renumbering the queued batches from index `next` on. Does nothing if a broker may already
     /// have seen one of them. The broker then refuses the batch after the gap, which leads to a
     /// resend under a new producer id or aborts the transaction.
-    fn close_gap(&mut self, next: usize, shrunk: &Batch, kept: i32) {
+    fn close_sequence_gap(&mut self, next: usize, shrunk: &Batch, kept: i32) {
         let Some(sequence) = shrunk.sequence else { return };
         let is_unseen = |batch: &Batch| {
             batch.sequence.is_none()

@@ -25,7 +25,8 @@ impl Producer {
         let Some((leader, places)) = self.in_flight.remove(&reply.id) else { return };
         *self.requests_by_leader.or_default(leader) -= 1;
         let (mut redirected, mut invalid) = (BTreeSet::new(), BTreeMap::new());
-        for (place, outcome) in self.outcomes(now, places, reply, &mut redirected, &mut invalid) {
+        for (place, outcome) in self.read_produce_outcomes(now, places, reply, &mut redirected, &mut invalid)
+        {
             let Some(queue) = self.queues.get_mut(&place) else { continue };
             let carried = queue
                 .batches
@@ -34,7 +35,7 @@ impl Producer {
             let Some(index) = carried else { continue };
             queue.in_flight -= 1;
             if let Some(producer_id) = queue.fence_in_flight.take() {
-                self.settle_fence(now, compressors, place, producer_id, outcome);
+                self.handle_fence_response(now, compressors, place, producer_id, outcome);
                 continue;
             }
             match outcome {
@@ -57,7 +58,7 @@ impl Producer {
     /// `places`. Partitions whose leader was updated from the response are added to `redirected`
     /// (KIP-951). `invalid` receives the indexes of individually rejected records within their
     /// batches (KIP-467).
-    fn outcomes(
+    fn read_produce_outcomes(
         &mut self,
         now: Instant,
         places: Vec<TopicPartition>,

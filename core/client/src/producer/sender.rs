@@ -8,7 +8,7 @@ use ottla_protocol::{Records, Str, Uuid};
 
 use super::accumulator::batch_overhead;
 use super::queue::{PartitionQueue, Sequence};
-use super::{Identity, Producer};
+use super::{Producer, ProducerIdState};
 use crate::assignor::TopicPartition;
 use crate::network::{Lane, Target};
 use crate::session::Destination;
@@ -42,7 +42,7 @@ impl Producer {
     /// or it waits for something else, such as a response.
     pub(super) fn next_batch_due(&self, place: &TopicPartition, queue: &PartitionQueue) -> Option<Instant> {
         let batch = queue.batches.get(queue.in_flight)?;
-        let has_identity = matches!(self.identity, Identity::Nobody | Identity::Known { .. });
+        let has_identity = matches!(self.identity, ProducerIdState::Nobody | ProducerIdState::Known { .. });
         let is_admitted = self.transactions.as_ref().is_none_or(|transactions| transactions.admits(place));
         if !has_identity || !is_admitted || !self.session.is_ready() || self.is_congested {
             return None;

@@ -9,7 +9,7 @@ use ottla_base::tree::BTreeSet;
 use ottla_protocol::{ErrorCode, Str};
 
 use self::requests::TransactionRequest;
-use super::{BatchDelivery, DeliveryError, Identity, Producer, ProducerConfig};
+use super::{BatchDelivery, DeliveryError, Producer, ProducerConfig, ProducerIdState};
 use crate::network::{RequestId, Target};
 
 /// Settings of a transactional producer, by Kafka's names.
@@ -133,7 +133,7 @@ impl Producer {
             retry_at: None,
         };
         let plain = Self::new(ProducerConfig { acks: -1, first_sequence: 0, ..config }, rng);
-        Self { identity: Identity::Nobody, transactions: Some(Box::new(transactions)), ..plain }
+        Self { identity: ProducerIdState::Nobody, transactions: Some(Box::new(transactions)), ..plain }
     }
 
     /// Returns the transaction's status, or `None` for a producer without a transactional id.
@@ -158,25 +158,25 @@ impl Producer {
     /// Adds a consumer group's offsets to the open transaction. Returns false if no transaction is
     /// open.
     pub fn send_offsets(&mut self, offsets: GroupOffsets) -> bool {
-        self.open_transaction().map(|open| open.offsets.insert(0, offsets)).is_some()
+        self.active_transaction_mut().map(|open| open.offsets.insert(0, offsets)).is_some()
     }
 
     /// Requests the commit of the open transaction. It commits once every record is delivered, and
     /// aborts if one fails. Returns false if no transaction is open.
     pub fn commit_transaction(&mut self) -> bool {
         self.flush();
-        self.open_transaction().map(|open| open.commits = Some(true)).is_some()
+        self.active_transaction_mut().map(|open| open.commits = Some(true)).is_some()
     }
 
     /// Aborts the transaction, and fails its unsent records. Returns false if none is open.
     pub fn abort_transaction(&mut self) -> bool {
-        self.open_transaction().map(|open| open.commits = Some(false)).is_some()
+        self.active_transaction_mut().map(|open| open.commits = Some(false)).is_some()
     }
 
     /// Returns the current transaction for the caller to change; `None` if there is none, or its
     /// commit or abort was already requested. Schedules a tick, so that the producer acts on the
     /// change.
-    fn open_transaction(&mut self) -> Option<&mut OpenTransaction> {
+    fn active_transaction_mut(&mut self) -> Option<&mut OpenTransaction> {
         self.needs_tick = true;
         self.transactions.as_mut()?.open.as_mut().filter(|open| open.commits.is_none())
     }

@@ -81,7 +81,7 @@ impl Monitor {
         for (index, end) in std::mem::take(&mut self.offsets_topic.reading) {
             self.offsets_topic.end_partition(index, None, end);
         }
-        self.ask_for_members(now.monotonic);
+        self.refresh_groups(now.monotonic);
         Step::Members
     }
 }
@@ -174,7 +174,7 @@ fn replay(now: Timestamp, record: &ConsumerRecord, tracker: &mut Tracker) -> Opt
     match committed.filter(|(offset, ..)| *offset >= 0) {
         Some((offset, timestamp, metadata)) => {
             tracker.commit(now, group, partition, offset, timestamp);
-            tracker.read_metadata(group, &metadata);
+            tracker.update_commit_interval(group, &metadata);
         }
         None => tracker.delete_offset(group, &partition),
     }

@@ -68,7 +68,7 @@ impl Monitor {
     /// Refreshes the lag monitor's view of the groups. It forgets deleted groups and asks the
     /// coordinators for the other groups' members. It also requests any committed offsets that it
     /// cannot read from `__consumer_offsets`.
-    pub(super) fn ask_for_members(&mut self, now: Instant) {
+    pub(super) fn refresh_groups(&mut self, now: Instant) {
         // A group whose coordinator cannot answer stays as it was last seen.
         let is_complete = self.groups.silent.is_empty() && self.session.is_ready();
         let topic = &self.offsets_topic;
@@ -154,7 +154,7 @@ impl Monitor {
             self.tracker.record_polled_offsets(now, &id, offsets);
         }
         for (id, metadata) in std::mem::take(&mut self.groups.metadata) {
-            self.tracker.read_metadata(&id, &metadata);
+            self.tracker.update_commit_interval(&id, &metadata);
         }
         self.tracker.retain_unlisted(|id| self.offsets_topic.sees_all_commits(id));
     }
@@ -182,7 +182,7 @@ impl Groups {
                 reply.decode().map(|response| self.record_streams_groups(response))
             }
             GroupRequest::ShareMembers => reply.decode().map(|response| self.take_share_members(response)),
-            GroupRequest::ShareOffsets => reply.decode().map(|response| self.take_share_offsets(response)),
+            GroupRequest::ShareOffsets => reply.decode().map(|response| self.record_share_offsets(response)),
             GroupRequest::Offsets(id) => reply.decode().map(|response| self.record_offsets(id, &response)),
         };
     }
@@ -289,7 +289,7 @@ impl Groups {
 
     /// Records each share group's start offsets and lags from the response. Skips a group that has
     /// any error.
-    fn take_share_offsets(&mut self, response: DescribeShareGroupOffsetsResponse) {
+    fn record_share_offsets(&mut self, response: DescribeShareGroupOffsetsResponse) {
         for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let all = group.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(move |partition| (&topic.topic_name, partition))

@@ -50,7 +50,7 @@ pub(super) struct Probes {
 impl Monitor {
     /// Sends a polling round's ListOffsets and ListGroups requests. The offsets requested are the
     /// partitions' log start, last stable and end offsets.
-    pub(super) fn ask_for_logs(&mut self, now: Now) -> Step {
+    pub(super) fn request_offsets_and_groups(&mut self, now: Now) -> Step {
         let topics = &self.session.cluster().topics;
         self.tracker.set_topics(topics.iter().map(|(name, topic)| (name.to_string(), topic.id)).collect());
         let all = topics
@@ -72,7 +72,7 @@ impl Monitor {
     /// Queues small fetches to learn how old each group's oldest unread records are. Before the
     /// monitor's first report it may also request past log end offsets, so that even that report
     /// can detect a growing lag.
-    pub(super) fn ask_for_records(&mut self, now: Now) -> Step {
+    pub(super) fn queue_timestamp_probes(&mut self, now: Now) -> Step {
         self.update_tracked_groups(now.wall);
         // This lets the very first report detect a lag that has been growing.
         if !self.has_reported && self.tracker.rule_set() == RuleSet::Ottla {

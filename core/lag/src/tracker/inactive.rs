@@ -20,7 +20,7 @@ impl Tracker {
     /// Bounds the lag tracker's memory by choosing which groups keep a history of recent commits.
     /// Groups that are consuming always do. Idle groups share a budget of `WINDOWS_MAX` partitions,
     /// most recently active first. Groups beyond the budget keep only their last offsets.
-    pub(super) fn share_out_windows(&mut self, now: Timestamp) {
+    pub(super) fn allot_commit_histories(&mut self, now: Timestamp) {
         let mut groups = Vec::from_iter(self.groups.values_mut());
         groups.sort_by_cached_key(|group| Reverse(group.active_at));
         self.spare_windows_used = 0;
@@ -34,7 +34,7 @@ impl Tracker {
                 self.spare_windows_used += count;
                 group.open_windows(now);
             } else {
-                group.close_windows();
+                group.discard_history();
             }
         }
     }
@@ -57,7 +57,7 @@ impl Group {
     /// Decides whether to keep a history of the group's commits (true) or only its last offsets
     /// (false). An active group always gets a history, which this starts. An inactive group keeps
     /// an existing history, or gets one if it is new and `has_room` says that the limit allows it.
-    pub(super) fn try_open_windows(&mut self, now: Timestamp, has_room: bool) -> bool {
+    pub(super) fn try_track_history(&mut self, now: Timestamp, has_room: bool) -> bool {
         let has_members = self.membership.as_ref().is_some_and(|membership| membership.members > 0);
         if has_members || self.is_consumer && !self.is_dead(now) {
             self.open_windows(now);
@@ -78,7 +78,7 @@ impl Group {
 
     /// Drops an inactive group's commit and lag history, keeping only the last commit of each
     /// partition.
-    fn close_windows(&mut self) {
+    fn discard_history(&mut self) {
         for (partition, window) in std::mem::take(&mut self.windows) {
             self.bare_offsets.insert(partition, (window.offset(), window.last.committed_at));
         }
@@ -87,7 +87,7 @@ impl Group {
 
     /// Returns `status` with the total and per-topic lag of this inactive consumer group, measured
     /// from its last committed offsets to the end offsets in `logs`.
-    pub(super) fn sum_up_bare_offsets(
+    pub(super) fn with_inactive_lag(
         &self,
         status: GroupStatus,
         logs: &BTreeMap<Partition, Log>,

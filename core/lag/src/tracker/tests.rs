@@ -247,7 +247,7 @@ fn any_offsets_and_times_are_judged() {
 #[test]
 fn a_group_that_states_its_interval_is_late_only_after_it() {
     let (mut scene, act) = (Scene::new(RuleSet::Ottla), |at| (at, (at == 1).then_some(1)));
-    scene.tracker.read_metadata("g", "ottla.commit.interval.ms.v1=300000");
+    scene.tracker.update_commit_interval("g", "ottla.commit.interval.ms.v1=300000");
     assert_eq!([355, 370].map(|second| scene.until(second, act).status), [Status::Ok, Status::Stop]);
 }
 

@@ -79,7 +79,7 @@ impl Indexing {
                     reason: "the marker contradicts the index of aborted transactions".to_owned(),
                 });
             }
-            let added = self.add(&batch, map, work.compressors);
+            let added = self.index_batch(&batch, map, work.compressors);
             if !added.map_err(|error| corrupt_batch_error(segment, position, &error))? {
                 return Ok(true);
             }
@@ -89,7 +89,7 @@ impl Indexing {
 
     /// Records the latest offset of each of the batch's keys in `map`, for compaction. Returns
     /// false if the map fills up first.
-    fn add(
+    fn index_batch(
         &mut self,
         batch: &Batch,
         map: &mut OffsetMap,

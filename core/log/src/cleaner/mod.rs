@@ -215,7 +215,7 @@ impl<S: LogStore> Cleaning<S> {
         log: &mut Log<S>,
         now: Now,
     ) -> Result<Step<S::File>, LogError> {
-        if log.generation != self.generation || !log.config.compact || !self.has_its_segments(log) {
+        if log.generation != self.generation || !log.config.compact || !self.source_segments_exist(log) {
             self.abandon(store, log)?;
             return Ok(Step::Abandoned);
         }
@@ -234,7 +234,7 @@ impl<S: LogStore> Cleaning<S> {
     }
 
     /// Tells whether the segments that this compaction is rewriting are still part of the log.
-    fn has_its_segments(&self, log: &Log<S>) -> bool {
+    fn source_segments_exist(&self, log: &Log<S>) -> bool {
         match &self.phase {
             Phase::Rewriting { current: Some(rewrite), .. } => {
                 rewrite.sources.iter().all(|base_offset| log.segment_at(*base_offset).is_some())

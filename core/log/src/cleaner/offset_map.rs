@@ -70,7 +70,9 @@ impl OffsetMap {
     /// Sets the last offset of a key. Calls must come in offset order.
     pub fn put(&mut self, [high, low]: KeyHash, offset: i64) {
         let taken = [high, low, u64::try_from(offset).unwrap_or(0).saturating_add(1)];
-        let Some(slot) = self.find(high, low).and_then(|index| self.slots.get_mut(index)) else { return };
+        let Some(slot) = self.find_slot(high, low).and_then(|index| self.slots.get_mut(index)) else {
+            return;
+        };
         let [.., before] = std::mem::replace(slot, taken);
         if self.entries == 0 {
             self.first_offset = offset;
@@ -116,7 +118,7 @@ impl OffsetMap {
     /// Returns the last offset of a key; `None` if the key is not in the map.
     pub fn get(&self, key: &[u8]) -> Option<i64> {
         let [high, low] = self.hash(key);
-        let [.., found] = self.find(high, low).and_then(|index| self.slots.get(index))?;
+        let [.., found] = self.find_slot(high, low).and_then(|index| self.slots.get(index))?;
         found.checked_sub(1).and_then(|offset| i64::try_from(offset).ok())
     }
 
@@ -141,7 +143,7 @@ impl OffsetMap {
 
     /// Finds the slot that holds a key's 128-bit hash, given as two halves, or else the free slot
     /// for it. Returns `None` if the hash is absent and the table is full.
-    fn find(&self, high: u64, low: u64) -> Option<usize> {
+    fn find_slot(&self, high: u64, low: u64) -> Option<usize> {
         let home = self.initial_slot(high);
         let (before, from_home) = self.slots.split_at_checked(home)?;
         let probes = (home..).zip(from_home).chain((0..).zip(before));

@@ -37,7 +37,7 @@ impl Removals {
     /// Tells whether compaction may remove the tombstone at `offset`, which requires all replicas
     /// to have compacted past it. If they have not, the removal is recorded as postponed.
     pub(super) fn may_remove_tombstone(&mut self, offset: i64) -> bool {
-        self.is_cleaned_everywhere(offset.saturating_add(1))
+        self.check_cleaned_everywhere(offset.saturating_add(1))
     }
 
     /// Tells whether compaction may remove the transaction marker at `offset`. It is needed while
@@ -45,12 +45,12 @@ impl Removals {
     /// past the marker and past the records that replaced those batches. Otherwise the removal is
     /// recorded as postponed.
     pub(super) fn may_remove_marker(&mut self, offset: i64) -> bool {
-        self.is_cleaned_everywhere(offset.saturating_add(1).max(self.emptied_below))
+        self.check_cleaned_everywhere(offset.saturating_add(1).max(self.emptied_below))
     }
 
     /// Checks that all replicas have compacted up to `offset`, before a tombstone or transaction
     /// marker is removed. If they have not, counts the removal as postponed and returns false.
-    fn is_cleaned_everywhere(&mut self, offset: i64) -> bool {
+    fn check_cleaned_everywhere(&mut self, offset: i64) -> bool {
         if offset <= self.cleaned_everywhere {
             return true;
         }

@@ -137,7 +137,7 @@ impl<F: Clone> Rewrite<F> {
         }
         self.target.write_out_indexes(work.store, true)?;
         if let Some(last) = self.sources.back().and_then(|last| log.segment_at(*last)) {
-            self.target.as_old_as(last);
+            self.target.copy_modified_time(last);
         }
         Ok(true)
     }

@@ -103,7 +103,7 @@ fn weight(batch: &BatchAt) -> i64 {
 impl<F: Clone> Segment<F> {
     /// Adds a batch's base offset to the segment's own checksums, so that its corruption can be
     /// detected later. The batch's CRC does not cover that field.
-    pub(crate) fn note_base_offset(&mut self, batch: &BatchAt) {
+    pub(crate) fn checksum_base_offset(&mut self, batch: &BatchAt) {
         let has_room = |block: &mut ChecksumBlock| {
             let Range { start, end } = block.positions;
             end == batch.position && end.saturating_sub(start) < BLOCK_BYTES

@@ -89,7 +89,7 @@ impl BatchCheck {
 
     /// Sets the leader epoch of the records just after the range being checked for corruption.
     /// Epochs never decrease, so the range's last batch must not have a higher one.
-    pub(super) fn followed_by(mut self, epoch: i32) -> Self {
+    pub(super) fn with_following_epoch(mut self, epoch: i32) -> Self {
         self.following_epoch = epoch;
         self
     }
@@ -125,7 +125,7 @@ impl BatchCheck {
             match self.valid_batch_at(self.next.position, read)? {
                 Some(header) => {
                     self.replay(&header, read)?;
-                    self.accept(header);
+                    self.accept_valid_batch(header);
                 }
                 None if self.damaged_from.is_none() => self.begin_damage(read)?,
                 None if self.window.is_empty() => self.next.position = self.size,
@@ -176,7 +176,7 @@ impl BatchCheck {
 
     /// Advances the scan for log corruption past the valid batch with this `header`. If the scan
     /// was in a damaged range, that range ends at this batch.
-    fn accept(&mut self, header: BatchHeader) {
+    fn accept_valid_batch(&mut self, header: BatchHeader) {
         self.check_previous_epoch(header.partition_leader_epoch);
         self.end_damage(header.base_offset);
         self.previous = Some((header, self.next));

@@ -157,8 +157,13 @@ impl<S: LogStore> Repair<S> {
                     Some(patch) => return Ok(RepairStep::Needs(patch.rest.offsets.start)),
                     None if self.would_improve(segment) || log.is_replay_due() => {
                         log.learn_epochs_of(store, &self.patches)?;
-                        let new =
-                            Segment::create_as(store, &log.dir, self.base_offset, NEW_SUFFIX, now.wall)?;
+                        let new = Segment::create_with_suffix(
+                            store,
+                            &log.dir,
+                            self.base_offset,
+                            NEW_SUFFIX,
+                            now.wall,
+                        )?;
                         self.stage = Stage::Writing(new, 0);
                     }
                     None => return Ok(RepairStep::Done),
@@ -465,10 +470,10 @@ impl<S: LogStore> Log<S> {
         self.swap_repaired(store, index, new)?;
         let mut files = Vec::new();
         if rebuilds_index {
-            self.replay_segments(store, index..index.saturating_add(1), &mut files)?;
+            self.rebuild_transaction_indexes(store, index..index.saturating_add(1), &mut files)?;
         }
         if let Some((aborted, segment)) = remaining_aborts.zip(self.segments.get_mut(index)) {
-            files.extend(segment.replace_aborted(store, &self.dir, aborted)?);
+            files.extend(segment.rewrite_txn_index(store, &self.dir, aborted)?);
         }
         // The producers were built across damage. They are built again once all of it is repaired.
         if let Some(first) = skipped.map(|offset| self.segment_index(offset).unwrap_or(0))
@@ -477,7 +482,8 @@ impl<S: LogStore> Log<S> {
             let base_offset = self.segments.get(first).map_or(0, |segment| segment.base_offset);
             self.remove_snapshots(store, |offset| offset > base_offset)?;
             self.last_snapshot_offset = base_offset;
-            self.producers = self.replay_segments(store, first..self.segments.len(), &mut files)?;
+            self.producers =
+                self.rebuild_transaction_indexes(store, first..self.segments.len(), &mut files)?;
             self.producers.set_map_end_offset(self.log_end_offset);
             self.producers.high_watermark_advanced(self.high_watermark);
         }
@@ -524,7 +530,7 @@ impl<S: LogStore> Log<S> {
         mut new: Segment<S::File>,
     ) -> Result<(), LogError> {
         let Some(old) = self.segments.get(index) else { return Ok(()) };
-        new.as_old_as(old);
+        new.copy_modified_time(old);
         new.txn_index.clone_from(&old.txn_index);
         new.abort_checksum = old.abort_checksum;
         new.is_suspect |= old.is_suspect;
@@ -551,7 +557,7 @@ impl<S: LogStore> Log<S> {
     /// Rebuilds the aborted transaction indexes of `self.segments[indexes]` by replaying their
     /// batches. Adds the rewritten files to `files`, and returns the producer state after the last
     /// of those segments.
-    fn replay_segments(
+    fn rebuild_transaction_indexes(
         &mut self,
         store: &mut S,
         indexes: Range<usize>,
@@ -561,7 +567,7 @@ impl<S: LogStore> Log<S> {
         let mut producers = self.producers_at(store, base_offset)?;
         for segment in self.segments.get_mut(indexes).unwrap_or_default() {
             let aborted = recovery::replay_producers(store, segment, &mut producers)?;
-            files.extend(segment.replace_aborted(store, &self.dir, aborted)?);
+            files.extend(segment.rewrite_txn_index(store, &self.dir, aborted)?);
         }
         Ok(producers)
     }
@@ -570,7 +576,7 @@ impl<S: LogStore> Log<S> {
 impl<F: Clone> Segment<F> {
     /// Replaces the contents of the segment's transaction index with `aborted`. Returns the index
     /// file, or `None` if the segment has none.
-    fn replace_aborted<S: LogStore<File = F>>(
+    fn rewrite_txn_index<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
         dir: &str,

@@ -25,7 +25,7 @@ impl<F: Clone> Segment<F> {
     /// whether it did so. A batch that a power loss left partly written does not count. `offset` is
     /// the batch's expected base offset. The file's last batch counts only if `may_end_segment`
     /// accepts the offset after it as the segment's end.
-    pub(crate) fn keep_untorn_damage<S: LogStore<File = F>>(
+    pub(crate) fn record_if_corrupted<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
         position: u64,

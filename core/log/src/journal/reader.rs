@@ -91,7 +91,11 @@ fn frames(mut half: Bytes, salt: u64) -> Vec<Frame> {
     while let Some(skipped) = half.iter().position(|byte| *byte == first) {
         half.advance(skipped);
         follows_gap |= skipped > 0;
-        match half.starts_with(&[first, second, third, fourth]).then(|| frame(half.clone(), salt)).flatten() {
+        match half
+            .starts_with(&[first, second, third, fourth])
+            .then(|| parse_frame(half.clone(), salt))
+            .flatten()
+        {
             Some((generation, entries)) => {
                 half.advance(entries.len().saturating_add(FRAME_HEADER_BYTES));
                 frames.push(Frame { generation, follows_gap, entries });
@@ -108,7 +112,7 @@ fn frames(mut half: Bytes, salt: u64) -> Vec<Frame> {
 /// Parses one frame, a checksummed group of entries, of the log directory's write-ahead journal.
 /// Returns its generation number and the entries' bytes, or `None` if it is cut short or corrupt.
 /// `salt` comes from the file's header and is part of the checksum.
-fn frame(mut bytes: Bytes, salt: u64) -> Option<(u64, Bytes)> {
+fn parse_frame(mut bytes: Bytes, salt: u64) -> Option<(u64, Bytes)> {
     let mut header = take(&mut bytes, FRAME_HEADER_BYTES)?;
     let (generation, entries) = (header.get_u64() ^ salt, take(&mut bytes, header.get_u32() as usize)?);
     (header.get_u32() == checksum(salt, generation, &entries)).then_some((generation, entries))

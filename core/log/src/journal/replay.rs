@@ -124,7 +124,7 @@ impl<F: Clone> Replay<F> {
             )));
         }
         let mut len = store.len(&segment.file)?;
-        for entry in lost.into_iter().filter(|entry| segment.ends_after(entry)) {
+        for entry in lost.into_iter().filter(|entry| segment.can_hold(entry)) {
             if entry.at.position > len {
                 self.outcome.doubts.push(format!("its records for {path} begin after the end of that file"));
                 break;
@@ -193,7 +193,7 @@ impl<'a, F: Clone> JournaledSegment<'a, F> {
 
     /// Tells whether the journal entry's batches can be restored into this segment without
     /// overlapping the offsets of a later segment.
-    fn ends_after(&self, entry: &Entry) -> bool {
+    fn can_hold(&self, entry: &Entry) -> bool {
         self.later.iter().all(|(base_offset, _)| end_offset(&entry.batches) <= *base_offset)
     }
 

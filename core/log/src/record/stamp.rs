@@ -22,7 +22,7 @@ impl BatchHeader {
         }
         let difference = header_crc(self) ^ header_crc(&changed);
         let body_len = self.size_in_bytes().saturating_sub(BATCH_HEADER_SIZE) as u64;
-        Self { crc: self.crc ^ followed_by_zeros(difference, body_len), ..changed }
+        Self { crc: self.crc ^ shift_crc_difference(difference, body_len), ..changed }
     }
 }
 
@@ -54,7 +54,7 @@ const BYTE_POWERS: [u32; 64] = {
 /// Computes how an edit changes a message's CRC-32C, without reading the `bytes` bytes that follow
 /// the edit. `difference` is the XOR of the old and new CRCs just after the edit. The result is
 /// their XOR at the end of the message.
-fn followed_by_zeros(difference: u32, bytes: u64) -> u32 {
+fn shift_crc_difference(difference: u32, bytes: u64) -> u32 {
     let powers = BYTE_POWERS.iter().enumerate().filter(|(index, _)| bytes >> index & 1 != 0);
     powers.fold(difference, |product, (_, &power)| multiply(power, product))
 }

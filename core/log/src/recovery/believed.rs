@@ -19,15 +19,15 @@ pub(super) fn ends_at_recovery_point<S: LogStore>(
     let end = options.recovery_point;
     // An index that points past the end of the file hides the batches before that point.
     Ok(last.tail_ends_at(store, end)?
-        && last.times_end_below(end)
-        && index_is_possible(store, last)?
+        && last.time_index_ends_below(end)
+        && indexes_are_plausible(store, last)?
         && last.has_sound_txn_index(store, end)?)
 }
 
 /// Tells whether a log that stopped uncleanly is unchanged since its last sync. The log must end at
 /// its recovery point, and its indexes must show no later write. The caller must already have
 /// checked the last index entries of `segments`.
-pub(super) fn is_as_synced<S: LogStore>(
+pub(super) fn is_unchanged_since_sync<S: LogStore>(
     store: &mut S,
     segments: &mut [Segment<S::File>],
     options: &OpenLog,
@@ -76,7 +76,7 @@ pub(super) fn has_index_files(entries: &[Entry], base_offset: i64) -> bool {
 /// Spot-checks a segment's offset and time indexes against its batches, using only each index's
 /// last entry. For example, the last offset index entry must point at a batch that ends at that
 /// offset.
-pub(super) fn index_is_possible<S: LogStore>(
+pub(super) fn indexes_are_plausible<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,
 ) -> Result<bool, LogError> {
@@ -92,7 +92,7 @@ pub(super) fn index_is_possible<S: LogStore>(
     match segment.batch_at(store, last.map_or(0, |last| last.position)) {
         Ok(Some(batch)) => {
             // Retention would delete a segment whose time index is too old.
-            let is_newer = has_times && has_newer_batch(store, segment, &batch)?;
+            let is_newer = has_times && is_time_index_stale(store, segment, &batch)?;
             Ok(!is_newer && last.is_none_or(|last| batch.header.last_offset() == last.offset))
         }
         Ok(None) | Err(LogError::Corrupt { .. }) => Ok(false),
@@ -103,7 +103,7 @@ pub(super) fn index_is_possible<S: LogStore>(
 /// Spot-checks whether the segment has a later timestamp than its time index records. Only two
 /// batches are examined: `last_indexed`, from the offset index's last entry, and the batch at the
 /// time index's last entry.
-fn has_newer_batch<S: LogStore>(
+fn is_time_index_stale<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,
     last_indexed: &BatchAt,

@@ -16,7 +16,7 @@ const PREFIX_BYTES: u64 = 12;
 /// Repairs the header fields that the CRC does not cover (base offset, length and magic) in a
 /// segment's last batch, at `position`. Writes only if the result is a valid batch with the
 /// expected `offsets`. Returns whether the file changed.
-pub(super) fn restore<S: LogStore>(
+pub(super) fn repair_header<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,
     position: u64,

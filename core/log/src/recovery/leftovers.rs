@@ -24,12 +24,12 @@ pub(super) struct DirectoryState {
 /// Removes the files left in `dir` by an interrupted segment deletion or compaction, and index
 /// files that have no `.log` file. Returns the remaining files, and whether anything changed.
 /// `planted` lets a simulation inject a bug.
-pub(super) fn remove<S: LogStore>(
+pub(super) fn remove_leftovers<S: LogStore>(
     store: &mut S,
     dir: &str,
     planted: Planted,
 ) -> Result<DirectoryState, LogError> {
-    misplace_swaps(store, dir, planted)?;
+    inject_swap_bug(store, dir, planted)?;
     let has_swapped = swap::finish(store, dir)?;
     let mut found = DirectoryState {
         entries: Vec::new(),
@@ -66,7 +66,7 @@ pub(super) fn remove<S: LogStore>(
 
 /// Injects a deliberate recovery bug, if the simulation has enabled it in `planted`. Unfinished
 /// compaction output (`.cleaned`) is renamed as finished (`.swap`), or the reverse.
-fn misplace_swaps<S: LogStore>(store: &mut S, dir: &str, planted: Planted) -> Result<(), LogError> {
+fn inject_swap_bug<S: LogStore>(store: &mut S, dir: &str, planted: Planted) -> Result<(), LogError> {
     let renames = [
         (Mutation::CleanedTakenForWhole, CLEANED_SUFFIX, SWAP_SUFFIX),
         (Mutation::SwapNotCompleted, SWAP_SUFFIX, CLEANED_SUFFIX),

@@ -32,7 +32,7 @@ pub(super) fn mark_if_short<S: LogStore>(
 ) -> Result<(), LogError> {
     let last_indexed = segment.offset_index.last(store)?.map_or(0, |entry| entry.position);
     if segment.time_index.entries() > 0 && last_indexed >= segment.size {
-        append_damage(store, segment)?;
+        mark_end_damaged(store, segment)?;
     }
     Ok(())
 }
@@ -52,14 +52,14 @@ pub(super) fn mark_missing_tail<S: LogStore>(
         Some(empty) => empty.clone(),
         None => Segment::create(store, &log.dir, end, now.wall)?,
     };
-    append_damage(store, &mut tail)?;
+    mark_end_damaged(store, &mut tail)?;
     Segment::create(store, &log.dir, synced_end, now.wall)?;
     Ok(())
 }
 
 /// Marks a segment that has lost synced records as damaged, so that a repair copies them again. The
 /// mark is an invalid batch header, appended to the file for later scans to find.
-fn append_damage<S: LogStore>(store: &mut S, segment: &mut Segment<S::File>) -> Result<(), StoreError> {
+fn mark_end_damaged<S: LogStore>(store: &mut S, segment: &mut Segment<S::File>) -> Result<(), StoreError> {
     store.append(&segment.log, &[IoSlice::new(&DAMAGE)])?;
     segment.size = segment.size.saturating_add(BATCH_HEADER_SIZE as u64);
     Ok(())

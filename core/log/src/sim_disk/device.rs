@@ -139,7 +139,7 @@ impl Device {
 
     /// Makes a directory entry's creation, removal or renaming durable, so that it survives a
     /// simulated power loss.
-    fn apply(&mut self, directory: DirectoryId, change: Change) {
+    fn persist_entry_change(&mut self, directory: DirectoryId, change: Change) {
         let entries = self.durable_directories.entry(directory).or_default();
         match change {
             Change::Link(name, child) => _ = entries.insert(name, child),
@@ -159,7 +159,7 @@ impl Device {
         let journal = std::mem::take(&mut self.journal);
         for (number, directory, change) in journal {
             if durable(number, directory) {
-                self.apply(directory, change);
+                self.persist_entry_change(directory, change);
             } else {
                 self.journal.push((number, directory, change));
             }

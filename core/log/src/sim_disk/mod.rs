@@ -221,7 +221,7 @@ impl SimDisk {
 
     /// Returns the index of the simulated device that holds `path`, or 0 if `path` is under no
     /// mount point.
-    fn index(&self, path: &str) -> usize {
+    fn device_index(&self, path: &str) -> usize {
         let is_in = |slot: &MountedDevice| {
             path.strip_prefix(slot.path.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
@@ -239,7 +239,7 @@ impl SimDisk {
 
     /// Returns the device that holds `path`.
     fn device_for_path(&mut self, path: &str) -> Result<&mut Device, StoreError> {
-        let index = self.index(path);
+        let index = self.device_index(path);
         self.device(index)
     }
 
@@ -257,8 +257,8 @@ impl SimDisk {
         for target in targets {
             let (index, target) = match target {
                 SyncTarget::File(file) => (file.device, SyncTarget::File(file.inode)),
-                SyncTarget::Directory(path) => (self.index(path), SyncTarget::Directory(path.clone())),
-                SyncTarget::Tree(path) => (self.index(path), SyncTarget::Tree(path.clone())),
+                SyncTarget::Directory(path) => (self.device_index(path), SyncTarget::Directory(path.clone())),
+                SyncTarget::Tree(path) => (self.device_index(path), SyncTarget::Tree(path.clone())),
             };
             of.get_mut(index).into_iter().for_each(|device_targets| device_targets.push(target.clone()));
         }
@@ -404,13 +404,13 @@ impl LogStore for SimDisk {
 
     fn create(&mut self, path: &str) -> Result<DiskFile, StoreError> {
         self.advance_planned_kill(DiskOp::Create, |_| {});
-        let device = self.index(path);
+        let device = self.device_index(path);
         let inode = self.device(device)?.create(path)?;
         Ok(DiskFile { device, inode })
     }
 
     fn open(&mut self, path: &str) -> Result<DiskFile, StoreError> {
-        let device = self.index(path);
+        let device = self.device_index(path);
         let inode = self.device(device)?.open(path)?;
         Ok(DiskFile { device, inode })
     }
@@ -479,10 +479,10 @@ impl LogStore for SimDisk {
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), StoreError> {
         self.advance_planned_kill(DiskOp::Rename, |_| {});
-        if self.index(from) != self.index(to) {
+        if self.device_index(from) != self.device_index(to) {
             return Err(StoreError::Io("invalid cross-device link".to_owned()));
         }
-        let index = self.index(to);
+        let index = self.device_index(to);
         let device = self.device(index)?;
         let replaced = if from == to { 0 } else { device.len_at(to) };
         device.rename(from, to)?;
@@ -492,7 +492,7 @@ impl LogStore for SimDisk {
 
     fn remove(&mut self, path: &str) -> Result<(), StoreError> {
         self.advance_planned_kill(DiskOp::Remove, |_| {});
-        let index = self.index(path);
+        let index = self.device_index(path);
         let device = self.device(index)?;
         let bytes = device.len_at(path);
         device.remove(path)?;

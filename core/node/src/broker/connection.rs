@@ -220,11 +220,11 @@ impl<S: LogStore> Connection<S> {
 
     /// Starts handling the connection's queued requests in order, and stops at the first that must
     /// still wait.
-    fn start_what_may(&mut self, cx: &mut Cx<'_, S>) {
+    fn start_ready_requests(&mut self, cx: &mut Cx<'_, S>) {
         while !self.closed && self.muted_until.is_none() {
             let may_start = self.backlog.front().is_some_and(|frame| self.may_start(frame));
             if may_start && let Some(frame) = self.backlog.pop_front() {
-                self.start(cx, frame);
+                self.start_request(cx, frame);
             } else if let Some(request) = self.delayed_metadata_request().filter(|_| !self.backlog.is_empty())
             {
                 // A request that waits for new metadata must not hold up the backlog.
@@ -246,7 +246,7 @@ impl<S: LogStore> Connection<S> {
     /// Passes a request frame through SASL authentication, and returns true if it may go on to the
     /// request handlers. Returns false if the frame was part of the login or was refused, both of
     /// which are handled here.
-    fn passes_login(&mut self, cx: &mut Cx<'_, S>, frame: &Bytes) -> bool {
+    fn authenticate_frame(&mut self, cx: &mut Cx<'_, S>, frame: &Bytes) -> bool {
         let Some(authentication) = &mut self.authentication else { return true };
         let (config, image) = (&*self.config, &self.published.image);
         match authentication
@@ -265,8 +265,8 @@ impl<S: LogStore> Connection<S> {
     }
 
     /// Parses and authorises the request in `frame`, and runs its handler.
-    fn start(&mut self, cx: &mut Cx<'_, S>, frame: Bytes) {
-        if !self.passes_login(cx, &frame) {
+    fn start_request(&mut self, cx: &mut Cx<'_, S>, frame: Bytes) {
+        if !self.authenticate_frame(cx, &frame) {
             return;
         }
         let bytes = frame.len();
@@ -284,7 +284,7 @@ impl<S: LogStore> Connection<S> {
             }
             Parsed::Request(mut request, body) => {
                 let (connection, api, version) = (self.id, request.api, request.version);
-                if let Some(api) = request.own_api() {
+                if let Some(api) = request.traced_api() {
                     cx.traces.emit(|| TraceEvent::RequestReceived { connection, api, version, bytes });
                 }
                 self.report_if_old(cx, &request);
@@ -442,7 +442,7 @@ impl<S: LogStore> Connection<S> {
                 }
                 State::Answered(frame) => {
                     let connection = self.id;
-                    if let Some(api) = request.own_api() {
+                    if let Some(api) = request.traced_api() {
                         cx.traces.emit(|| TraceEvent::ResponseSent { connection, api, bytes: frame.len });
                     }
                     cx.effects.push(Effect::Send { connection, frame });
@@ -534,7 +534,7 @@ impl<S: LogStore> Machine<S> for Connection<S> {
                 }
             }
         }
-        self.start_what_may(cx);
+        self.start_ready_requests(cx);
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -89,7 +89,7 @@ fn denial_event(context: &RequestContext, request: &Request, lacks: String) -> T
         principal: context.principal.clone(),
         host: context.host.clone(),
         api: request.api,
-        lacks: match request.own_api() {
+        lacks: match request.traced_api() {
             Some(_) => lacks,
             None => format!("{lacks}{FOR_REQUEST}{}", request.name()),
         },

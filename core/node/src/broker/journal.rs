@@ -107,7 +107,11 @@ impl<S: LogStore> Journal<S> {
             | JournalEvent::UpkeepSynced(SyncOutcome::Failed(reason)) => return Err(StoreError::Io(reason)),
             JournalEvent::Committed(_) if self.maintenance == Maintenance::Removing => {
                 self.remove(cx)?;
-                sync(cx, Waiter::Journal(self.log_dir), vec![SyncTarget::Directory(self.dir.clone())]);
+                request_sync(
+                    cx,
+                    Waiter::Journal(self.log_dir),
+                    vec![SyncTarget::Directory(self.dir.clone())],
+                );
             }
             JournalEvent::Committed(_) => {
                 self.committing
@@ -145,7 +149,11 @@ impl<S: LogStore> Journal<S> {
                     let is_skipped = cx.traces.planted().is(Mutation::JournalReusedEarly);
                     self.older_segments = std::mem::take(&mut self.segments).into_values().collect();
                     let segments = self.older_segments.iter().filter(|_| !is_skipped).cloned();
-                    sync(cx, Waiter::JournalUpkeep(self.log_dir), segments.map(SyncTarget::File).collect());
+                    request_sync(
+                        cx,
+                        Waiter::JournalUpkeep(self.log_dir),
+                        segments.map(SyncTarget::File).collect(),
+                    );
                 }
                 match writer.add(cx.store, *partition, append.as_ref()) {
                     // The segment was deleted or truncated while the append waited here.
@@ -171,7 +179,7 @@ impl<S: LogStore> Journal<S> {
             self.maintenance = Maintenance::Removing;
         }
         if !self.committing.is_empty() {
-            sync(cx, Waiter::Journal(self.log_dir), targets);
+            request_sync(cx, Waiter::Journal(self.log_dir), targets);
         }
         Ok(())
     }
@@ -225,7 +233,7 @@ impl<S: LogStore> Journal<S> {
             }
         }
         targets.extend(self.writer.iter().map(|writer| SyncTarget::File(writer.file().clone())));
-        sync(cx, Waiter::JournalUpkeep(self.log_dir), targets);
+        request_sync(cx, Waiter::JournalUpkeep(self.log_dir), targets);
         Ok(())
     }
 }
@@ -252,6 +260,6 @@ impl<S: LogStore> Machine<S> for Journal<S> {
 
 /// Asks for `targets` to be flushed to disk, without blocking. The result is sent to `waiter`
 /// later.
-fn sync<S: LogStore>(cx: &mut Cx<'_, S>, waiter: Waiter, targets: Vec<SyncTarget<S>>) {
+fn request_sync<S: LogStore>(cx: &mut Cx<'_, S>, waiter: Waiter, targets: Vec<SyncTarget<S>>) {
     cx.effects.push(Effect::Sync { targets, then: SyncCompletion { waiter, token: 0 } });
 }

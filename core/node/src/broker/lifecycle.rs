@@ -232,7 +232,7 @@ impl Lifecycle {
 
     /// Gives the broker's lifecycle manager the path and directory id of each online log directory,
     /// so that it can tell which are cordoned.
-    pub(super) fn with_paths(mut self, paths: Vec<(String, Uuid)>) -> Self {
+    pub(super) fn with_log_dirs(mut self, paths: Vec<(String, Uuid)>) -> Self {
         self.paths = paths;
         self.update_cordons();
         self
@@ -244,12 +244,12 @@ impl Lifecycle {
         let in_force = self.published.image.in_force(&self.config);
         self.cordoned =
             self.paths.iter().filter(|(path, _)| in_force.is_cordoned(path)).map(|(_, id)| *id).collect();
-        self.due = if self.has_cordons() { Some(Instant(0)) } else { self.due };
+        self.due = if self.must_report_cordons() { Some(Instant(0)) } else { self.due };
     }
 
     /// Tells whether heartbeats must list the cordoned log directories, which take no new replicas.
     /// They must if either the configuration or the broker's registration has any.
-    fn has_cordons(&self) -> bool {
+    fn must_report_cordons(&self) -> bool {
         let image = &self.published.image;
         let registered =
             image.broker(self.config.node_id).and_then(|broker| broker.cordoned_directories.as_ref());
@@ -292,7 +292,7 @@ impl Lifecycle {
         !self.is_alone
             || self.published.image.brokers().count() > 1
             || !self.failed.is_empty()
-            || self.has_cordons()
+            || self.must_report_cordons()
     }
 
     /// Returns whether the metadata version supports log directory ids.
@@ -332,7 +332,7 @@ impl Lifecycle {
                     want_fence: self.published.offset < epoch,
                     want_shut_down: matches!(self.phase, Phase::Leaving { .. }),
                     offline_log_dirs: self.said_failed.clone(),
-                    cordoned_log_dirs: self.has_cordons().then(|| self.cordoned.clone()),
+                    cordoned_log_dirs: self.must_report_cordons().then(|| self.cordoned.clone()),
                 })
             }
             Phase::Resigning | Phase::Left | Phase::Stopped => return,
@@ -456,7 +456,7 @@ impl Lifecycle {
         let interval_ms = match (self.phase, response.is_fenced) {
             (Phase::Leaving { .. }, _) => LEAVING_INTERVAL_MS,
             (_, true) => FENCED_INTERVAL_MS,
-            _ if self.is_waited_for() || self.failure_report_deadline().is_some() => 0,
+            _ if self.is_blocking_shutdown() || self.failure_report_deadline().is_some() => 0,
             _ => self.heartbeat_interval_ms(),
         };
         self.due = Some(now.plus_ms(interval_ms));
@@ -537,7 +537,7 @@ impl Lifecycle {
     /// Tells whether to send a heartbeat early, because a broker's controlled shutdown waits for
     /// this broker to confirm the latest metadata offset. Apache Kafka waits for the next regular
     /// heartbeat, which delays its shutdowns by up to a heartbeat interval.
-    fn is_waited_for(&self) -> bool {
+    fn is_blocking_shutdown(&self) -> bool {
         let leaves = |broker: &BrokerRegistration| broker.in_controlled_shutdown && !broker.fenced;
         self.said_offset < self.published.offset && self.published.image.brokers().any(leaves)
     }
@@ -589,7 +589,7 @@ impl Lifecycle {
         let is_fenced = self.published.image.broker(id).is_none_or(|broker| broker.fenced);
         // Any new metadata may let a fenced broker be unfenced. A new controller does not know yet
         // which connection belongs to which broker.
-        if self.due.is_none() || is_fenced || is_led_by_another || self.is_waited_for() {
+        if self.due.is_none() || is_fenced || is_led_by_another || self.is_blocking_shutdown() {
             self.due = Some(self.due.map_or(now, |due| due.min(now)));
         }
         self.reregister_with_directories(now);

@@ -30,7 +30,7 @@ use ottla_protocol::Uuid;
 
 use self::absent::MissingReplicas;
 use self::checkpoint_files::{ALL_CHECKPOINTS, PendingCheckpoint};
-use self::journals::Replay;
+use self::journals::JournalReplay;
 pub(super) use self::journals::remove_journal;
 use self::startup::HeldCheckpoints;
 use crate::config::ShardMap;
@@ -121,7 +121,7 @@ pub struct LogDirs<S: LogStore> {
     /// The next step after each running sync.
     pending: SmallMap<u64, PendingCheckpoint<S>>,
     /// The journal replays that wait for a sync, by its token.
-    replays: SmallMap<u64, Replay>,
+    replays: SmallMap<u64, JournalReplay>,
     next_token: u64,
     /// Whether the checkpoint files list other partitions than the directories hold.
     needs_rewrite: bool,

@@ -138,7 +138,7 @@ impl<S: LogStore> Node<S> {
             previous_epoch: if lacks_replicas { -1 } else { log_dirs.previous_broker_epoch() },
         };
         let lifecycle = Lifecycle::new(config.clone(), count, me, published.clone(), is_alone)
-            .with_paths(log_dirs.paths());
+            .with_log_dirs(log_dirs.paths());
         let (connections, quotas) = (BTreeMap::new(), Quotas::new(&config));
         let levels = Levels::default();
         let journaled = (0..).map(LogDirId).zip(&config.log_dirs).filter(|_| config.has_journal());
@@ -181,24 +181,24 @@ impl<S: LogStore> Node<S> {
     /// effects for the caller to perform.
     pub fn disconnect(&mut self, cx: &mut Cx<'_, S>, id: ConnectionId) -> Vec<Effect<S>> {
         let was_open = self.connections.remove(&id).is_some();
-        self.run(cx, closed(self.shards.len(), id).filter(|_| was_open).collect())
+        self.deliver_all(cx, closed(self.shards.len(), id).filter(|_| was_open).collect())
     }
 
     /// Delivers a message, and then every message that results from it. Returns the effects for the
     /// caller to perform, in order.
     pub fn deliver(&mut self, cx: &mut Cx<'_, S>, message: Message<S>) -> Vec<Effect<S>> {
-        self.run(cx, VecDeque::from([message]))
+        self.deliver_all(cx, VecDeque::from([message]))
     }
 
     /// Delivers the messages still queued between the node's state machines, such as those sent at
     /// startup, outside `Node::deliver`. Returns the effects for the caller to perform.
     pub fn settle(&mut self, cx: &mut Cx<'_, S>) -> Vec<Effect<S>> {
-        self.run(cx, VecDeque::new())
+        self.deliver_all(cx, VecDeque::new())
     }
 
     /// Delivers the messages in `queue`, and any that they trigger, to the node's state machines.
     /// Returns the external effects, which the caller must carry out.
-    fn run(&mut self, cx: &mut Cx<'_, S>, mut queue: VecDeque<Message<S>>) -> Vec<Effect<S>> {
+    fn deliver_all(&mut self, cx: &mut Cx<'_, S>, mut queue: VecDeque<Message<S>>) -> Vec<Effect<S>> {
         let mut outside = Vec::new();
         self.take_effects(cx, &mut queue, &mut outside);
         while let Some(message) = queue.pop_front() {
@@ -286,7 +286,7 @@ impl<S: LogStore> Node<S> {
         let now = cx.now.monotonic;
         let is_due = |deadline: Option<Instant>| deadline.is_some_and(|deadline| deadline <= now);
         let of_stalls = self.tick_stalls(now);
-        let mut effects = self.run(cx, of_stalls);
+        let mut effects = self.deliver_all(cx, of_stalls);
         let mut due = Vec::new();
         for (id, shard) in (0..).zip(&self.shards) {
             if is_due(shard.deadline()) && !self.stalled.contains_key(&ShardId(id)) {

@@ -194,14 +194,14 @@ impl<S: LogStore> OpeningPartitions<S> {
             let id = *self.urgent.front().or(self.queue.front())?;
             match self.stages.get(&id) {
                 Some(Stage::Waiting | Stage::Urgent | Stage::Opening(_)) => return Some(id),
-                Some(Stage::Syncing(_)) | None => self.pop(id),
+                Some(Stage::Syncing(_)) | None => self.dequeue_if_first(id),
             }
         }
     }
 
     /// Dequeues partition `id` from the partitions waiting to be opened, if it is next in line. It
     /// may be in both the urgent and the ordinary queue, so the front of each is checked.
-    fn pop(&mut self, id: TopicIdPartition) {
+    fn dequeue_if_first(&mut self, id: TopicIdPartition) {
         self.urgent.pop_front_if(|first| *first == id);
         self.queue.pop_front_if(|first| *first == id);
     }

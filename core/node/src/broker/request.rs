@@ -109,7 +109,7 @@ impl Request {
 
     /// Returns the API to name in this request's trace events. Returns `None` for an API such as
     /// UnregisterController, which borrows another API's `ApiKey` variant and would be mislabelled.
-    pub(crate) fn own_api(&self) -> Option<ApiKey> {
+    pub(crate) fn traced_api(&self) -> Option<ApiKey> {
         (self.api.key() == self.key).then_some(self.api)
     }
 

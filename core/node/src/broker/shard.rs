@@ -337,7 +337,7 @@ impl<S: LogStore> Shard<S> {
         }
         for id in self.due.by(now) {
             self.maybe_repair(cx, id);
-            self.maybe_ask_cleaners(cx, id);
+            self.poll_peer_compaction(cx, id);
             let Some(partition) = self.partitions.get_mut(&id) else { continue };
             partition.tick(cx);
             self.flush(cx, id);
@@ -499,7 +499,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             ShardEvent::LogDir { log_dir, state } => self.log_dir_changed(cx, log_dir, state),
             ShardEvent::StalledDirectories(stalled) => self.stalled_directories_changed(cx, stalled),
             ShardEvent::Resumed { paused_ms } if paused_ms < self.config.ottla_log_stall_timeout_ms => {}
-            ShardEvent::Resumed { .. } => self.end_watches(cx),
+            ShardEvent::Resumed { .. } => self.fail_waiting_fetches(cx),
             ShardEvent::CleanerBufferLent => self.cleaner.handle_buffer_lent(cx, &mut self.partitions),
             ShardEvent::Link(event) => self.handle_link_event(event),
             ShardEvent::IsrAnswered(answers) => self.handle_isr_responses(cx, answers),

@@ -133,7 +133,7 @@ impl Telemetry {
             _ => Instance {
                 id,
                 configured,
-                subscription: subscription(id, &self.software, context, configs),
+                subscription: merged_subscription(id, &self.software, context, configs),
                 asked_at: None,
                 pushed_at: None,
                 is_terminating: false,
@@ -182,7 +182,7 @@ impl Instance {
 
 /// Merges all client metrics subscriptions (KIP-714) that match a client into one. `id` is the
 /// client instance's id, and `name` and `version` describe its software.
-fn subscription(
+fn merged_subscription(
     id: Uuid,
     (name, version): &(Str, Str),
     context: &RequestContext,

@@ -11,7 +11,7 @@ use super::fields::{Password, config_struct};
 use super::listener::{Listener, parse_listeners, parse_protocol_map};
 use super::network::is_of_network;
 use super::rules;
-use super::settings::{Notice, Origin, Resolved, Setting, Settings, StartError, is_of_security};
+use super::settings::{Notice, Origin, Resolved, Setting, Settings, StartError, is_security_key};
 use super::topic::TopicConfig;
 use super::value::Value;
 use super::zookeeper::ZOOKEEPER_LISTENER;
@@ -308,7 +308,7 @@ impl BrokerConfig {
                 );
                 notices.extend(settings.unused_security_warnings(&config));
                 notices.extend(settings.controller_listener_warning(&config));
-                notices.extend(settings.scram_between_controllers(&config));
+                notices.extend(settings.controller_scram_warning(&config));
                 Ok(Resolved { config, notices })
             }
             Err((key, error)) => {
@@ -327,8 +327,8 @@ impl BrokerConfig {
         let mut settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };
         let Ok(mut config) = Self::build_dynamic(&settings) else {
             // A conflict between other keys must not bring back the file's passwords.
-            settings.cluster.retain(|name, _| is_of_security(name));
-            settings.broker.retain(|name, _| is_of_security(name));
+            settings.cluster.retain(|name, _| is_security_key(name));
+            settings.broker.retain(|name, _| is_security_key(name));
             return Self { settings, ..self.clone() };
         };
         config.software_version = self.software_version;
@@ -430,7 +430,7 @@ impl BrokerConfig {
     /// Tells whether a listener is a controller listener: one that is named in
     /// `controller.listener.names`, or that uses the node's ZooKeeper port.
     pub fn is_controller_listener(&self, name: &str) -> bool {
-        super::zookeeper::is_at_port(name)
+        super::zookeeper::is_on_zookeeper_port(name)
             || self.controller_listener_names.iter().any(|listener| listener == name)
     }
 
@@ -584,7 +584,7 @@ mod tests {
                 || of_topic
                 || of_group
                 || of_console
-                || super::super::settings::is_of_secure_listeners(key);
+                || super::super::settings::is_tls_or_sasl_key(key);
             assert!(known, "{} is honoured by nobody", key.name);
         }
         for name in BrokerConfig::FIELD_KEYS {

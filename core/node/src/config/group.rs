@@ -11,7 +11,7 @@ const STREAMS_ASSIGNORS: &[(&str, &str)] = &[("sticky", "streams.assignor.Sticky
 
 /// Returns the short name of the assignor `given` by short name or Java class name, or `None` if it
 /// is unknown. `known` pairs each short name with its class.
-fn assignor(known: &[(&'static str, &str)], given: &str) -> Option<&'static str> {
+fn resolve_assignor_name(known: &[(&'static str, &str)], given: &str) -> Option<&'static str> {
     let class = given.strip_prefix("org.apache.kafka.coordinator.group.");
     known
         .iter()
@@ -23,7 +23,7 @@ impl BrokerConfig {
     /// Returns `group.consumer.assignors` by their short names. The first is the default.
     pub fn consumer_assignors(&self) -> Vec<&'static str> {
         let given = self.group_list("group.consumer.assignors");
-        given.iter().filter_map(|given| assignor(CONSUMER_ASSIGNORS, given)).collect()
+        given.iter().filter_map(|given| resolve_assignor_name(CONSUMER_ASSIGNORS, given)).collect()
     }
 
     /// Whether `group.coordinator.rebalance.protocols` names `protocol`.
@@ -46,7 +46,9 @@ impl BrokerConfig {
             ("group.share.assignors", SHARE_ASSIGNORS),
             ("group.streams.assignors", STREAMS_ASSIGNORS),
         ] {
-            if let Some(given) = self.group_list(key).iter().find(|given| assignor(known, given).is_none()) {
+            if let Some(given) =
+                self.group_list(key).iter().find(|given| resolve_assignor_name(known, given).is_none())
+            {
                 let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
                 let sentence = format!("{key} names {given}; the assignors are {}", names.join(", "));
                 return Err((key, ConfigError::Rule(sentence)));

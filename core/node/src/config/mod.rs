@@ -46,7 +46,7 @@ pub(crate) use network::{check_network_value, is_listener_key, is_of_network};
 pub use ottla_auth::properties::{PropertiesError, Property, parse_properties};
 pub use ottla_auth::{SecurityProtocol, text};
 pub use settings::{Notice, Origin, Resolved, Setting, Settings, StartError, complaints};
-pub(crate) use settings::{is_of_security, why_dynamic_key_is_ignored};
+pub(crate) use settings::{is_security_key, why_dynamic_key_is_ignored};
 #[doc(hidden)]
 pub use shard_map::ShardMap;
 pub use sources::{file_settings, override_setting};

@@ -193,7 +193,7 @@ impl Settings {
 
     /// Returns a warning if several controllers authenticate to each other with SCRAM. They could
     /// not elect a leader, since SCRAM's users are in the log that they have yet to agree on.
-    pub(super) fn scram_between_controllers(&self, config: &super::BrokerConfig) -> Option<Notice> {
+    pub(super) fn controller_scram_warning(&self, config: &super::BrokerConfig) -> Option<Notice> {
         let listener = config.controller_listener_names.first()?;
         let of_listener = |key: &str| {
             let own = format!("listener.name.{}.{key}", listener.to_ascii_lowercase());
@@ -228,7 +228,7 @@ impl Settings {
                 {
                     return None;
                 }
-                Some((key, _)) if is_plain && is_of_secure_listeners(key) => "no listener uses it",
+                Some((key, _)) if is_plain && is_tls_or_sasl_key(key) => "no listener uses it",
                 _ => return None,
             };
             Some(Notice::WithoutEffect { name: name.clone(), origin: setting.origin.clone(), reason })
@@ -241,7 +241,7 @@ impl Settings {
 /// `of_listener` means that it was set with a listener's prefix.
 fn why_ignored(key: &ConfigKey, of_listener: bool) -> Option<&'static str> {
     let is_per_listener =
-        is_of_secure_listeners(key) || matches!(key.name, "max.connections" | "max.connection.creation.rate");
+        is_tls_or_sasl_key(key) || matches!(key.name, "max.connections" | "max.connection.creation.rate");
     match key.status {
         // The store is read in its own format, which is all that the key asks for.
         Status::Ignored(table::STORE_FORMAT) => None,
@@ -286,7 +286,7 @@ fn check_one(key: &ConfigKey, name: &str, text: &str) -> Result<(), ConfigError>
     key.parse(text).map_err(|e| {
         if key.is_sensitive() { ConfigError::invalid(name, "[hidden]", "it is malformed") } else { e }
     })?;
-    if key.status == Status::NotBuilt && !is_default(key, text) && !is_of_secure_listeners(key) {
+    if key.status == Status::NotBuilt && !is_default(key, text) && !is_tls_or_sasl_key(key) {
         let value = if key.is_sensitive() { "[hidden]" } else { text };
         return Err(ConfigError::NotBuilt { name: name.into(), value: value.into() });
     }
@@ -295,14 +295,14 @@ fn check_one(key: &ConfigKey, name: &str, text: &str) -> Result<(), ConfigError>
 
 /// Tells whether `name` is a TLS or SASL configuration key, with or without a `listener.name.NAME.`
 /// prefix.
-pub(crate) fn is_of_security(name: &str) -> bool {
+pub(crate) fn is_security_key(name: &str) -> bool {
     // A listener may be called SSL.
     let key = find(name).map_or(name, |(key, _)| key.name);
     ["ssl.", "sasl.", "reauth."].iter().any(|part| key.contains(part))
 }
 
 /// Tells whether a setting configures TLS or SASL, and so has no effect on plaintext listeners.
-pub(super) fn is_of_secure_listeners(key: &ConfigKey) -> bool {
+pub(super) fn is_tls_or_sasl_key(key: &ConfigKey) -> bool {
     key.name.starts_with("ssl.") || key.name.starts_with("sasl.") || key.name == "connections.max.reauth.ms"
 }
 

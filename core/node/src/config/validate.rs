@@ -65,7 +65,7 @@ pub fn validate_group_configs(broker: &BrokerConfig, configs: &Configs) -> Resul
         return rule(format!("{RACK_TAGS} must not contain duplicate tag keys."));
     }
     for name in BOUNDED_GROUP_KEYS.iter().filter(|name| configs.contains_key(**name)) {
-        let value = group_number(broker, configs, name);
+        let value = numeric_group_setting(broker, configs, name);
         let (family, rest) = name.split_once('.').unwrap_or((name, ""));
         let rest = rest.trim_start_matches("num.");
         let bound =
@@ -90,7 +90,9 @@ pub fn validate_group_configs(broker: &BrokerConfig, configs: &Configs) -> Resul
     for family in ["consumer", "share", "streams"] {
         let (session, heartbeat) =
             (format!("{family}.session.timeout.ms"), format!("{family}.heartbeat.interval.ms"));
-        if group_number(broker, configs, &session) <= group_number(broker, configs, &heartbeat) {
+        if numeric_group_setting(broker, configs, &session)
+            <= numeric_group_setting(broker, configs, &heartbeat)
+        {
             return Err(ConfigError::Rule(format!("{session} must be greater than {heartbeat}")));
         }
     }
@@ -120,7 +122,7 @@ const BOUNDED_GROUP_KEYS: &[&str] = &[
 
 /// Returns the value of the group setting `name` in `configs`, or else the broker's default.
 /// Returns 0 if `name` is not a numeric group setting.
-fn group_number(broker: &BrokerConfig, configs: &Configs, name: &str) -> i64 {
+fn numeric_group_setting(broker: &BrokerConfig, configs: &Configs, name: &str) -> i64 {
     let Some(key) = table::key(Scope::Group, name) else { return 0 };
     let set = configs.get(name).and_then(|text| key.parse(text).ok());
     match set.unwrap_or_else(|| group_default(broker, name)) {

@@ -75,7 +75,7 @@ const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
 /// Tells whether the listener with this name uses ZooKeeper's client port. A node opens such
 /// listeners when it replaces a ZooKeeper server.
-pub(crate) fn is_at_port(listener: &str) -> bool {
+pub(crate) fn is_on_zookeeper_port(listener: &str) -> bool {
     listener == ZOOKEEPER_LISTENER || listener == TOOLS_LISTENER
 }
 
@@ -165,7 +165,7 @@ pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) ->
         {
             given.remove(key);
         }
-        speak_tls_to_zookeeper(&mut given);
+        translate_zookeeper_tls(&mut given);
     }
     given
 }
@@ -173,7 +173,7 @@ pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) ->
 /// Rewrites a broker's legacy `zookeeper.ssl.*` settings to secure its connection to the
 /// controller, which takes ZooKeeper's place. Does nothing unless `zookeeper.ssl.client.enable` is
 /// true.
-fn speak_tls_to_zookeeper(given: &mut OrderedSettings) {
+fn translate_zookeeper_tls(given: &mut OrderedSettings) {
     let enables = |key: &String, setting: &Setting| {
         key == "zookeeper.ssl.client.enable" && setting.value.trim().eq_ignore_ascii_case("true")
     };

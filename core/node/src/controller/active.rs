@@ -108,7 +108,7 @@ impl<S: LogStore> MetadataReplica<S> {
         (token, asker): (Token, Asker),
         request: ControllerRequest,
     ) -> EffectsResult<S> {
-        let written = self.append(cx, self.metadata_version(), |runtime, now, log| {
+        let written = self.decide_and_append(cx, self.metadata_version(), |runtime, now, log| {
             runtime.coordinator_mut().set_asker(asker);
             runtime.submit(now, log, token, request);
         });
@@ -118,7 +118,8 @@ impl<S: LogStore> MetadataReplica<S> {
     /// Runs the active controller's timed work that is due, and appends the resulting records to
     /// the metadata log.
     pub(super) fn tick_decisions(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>) -> EffectsResult<S> {
-        let written = self.append(cx, self.metadata_version(), |runtime, now, log| runtime.tick(now, log));
+        let written =
+            self.decide_and_append(cx, self.metadata_version(), |runtime, now, log| runtime.tick(now, log));
         Ok(written.even_if_full()?)
     }
 
@@ -131,7 +132,9 @@ impl<S: LogStore> MetadataReplica<S> {
         records: Vec<MetadataRecord>,
     ) -> EffectsResult<S> {
         let decision = Decision::records(records);
-        Ok(self.append(cx, version, |runtime, now, log| runtime.carry_out(now, log, decision)).whole()?)
+        Ok(self
+            .decide_and_append(cx, version, |runtime, now, log| runtime.carry_out(now, log, decision))
+            .whole()?)
     }
 
     /// Appends the balancer's records to the metadata log, and sends `answer`, if any, once they
@@ -147,7 +150,9 @@ impl<S: LogStore> MetadataReplica<S> {
             None => Decision::records(records).divisible(),
         };
         Ok(self
-            .append(cx, self.metadata_version(), |runtime, now, log| runtime.carry_out(now, log, decision))
+            .decide_and_append(cx, self.metadata_version(), |runtime, now, log| {
+                runtime.carry_out(now, log, decision)
+            })
             .even_if_full()?)
     }
 
@@ -158,7 +163,7 @@ impl<S: LogStore> MetadataReplica<S> {
     /// Runs the controller operation `decide`, and appends the records that it produces to the
     /// metadata log. The operation sees the quorum's current state. If it asks for a
     /// `kraft.version` upgrade, the upgrade is appended last.
-    fn append(
+    fn decide_and_append(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
         version: MetadataVersion,

@@ -221,7 +221,7 @@ fn confirmations<'a>(
 /// Checks that a dynamic change of listeners or connection limits suits `node`, the receiving
 /// broker's static configuration. The controller validates everything else. With `replace`,
 /// settings that `asked` omits count as removed.
-pub(crate) fn check_network(
+pub(crate) fn check_network_settings(
     image: &MetadataImage,
     node: &BrokerConfig,
     resource: &ConfigResource,

@@ -219,7 +219,7 @@ impl<S: LogStore> MetadataReplica<S> {
         self.drive_balancer_links(cx, None);
         if self.balancer.report.as_deref() != report.as_ref() && self.has_published {
             self.balancer.report = report.map(Arc::new);
-            self.publish_again(cx);
+            self.republish(cx);
         }
     }
 

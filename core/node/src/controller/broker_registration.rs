@@ -28,7 +28,7 @@ pub fn broker_registration(
     next_offset: i64,
     request: &BrokerRegistrationRequest,
 ) -> (Vec<MetadataRecord>, BrokerRegistrationResponse) {
-    if let Err(error) = check(cluster, heartbeats, kraft_version, now, request) {
+    if let Err(error) = validate_registration(cluster, heartbeats, kraft_version, now, request) {
         let response =
             BrokerRegistrationResponse { error_code: error.code(), ..BrokerRegistrationResponse::default() };
         return (Vec::new(), response);
@@ -84,7 +84,7 @@ fn end_point(listener: &Listener) -> register_broker_record::BrokerEndpoint {
 }
 
 /// Validates a BrokerRegistration request's cluster id, broker id, log directories and features.
-fn check(
+fn validate_registration(
     cluster: Cluster<'_>,
     heartbeats: &Heartbeats,
     kraft_version: i16,

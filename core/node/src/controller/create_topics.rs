@@ -147,7 +147,7 @@ fn create_topic(
         error_message: None,
         num_partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
         replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
-        configs: Some(describe(in_force, &configs)),
+        configs: Some(describe_configs(in_force, &configs)),
         ..CreatableTopicResult::default()
     };
     Ok((records, created))
@@ -176,7 +176,7 @@ fn creation_configs(config: &BrokerConfig, topic: &CreatableTopic) -> Result<BTr
 
 /// Lists each setting of a new topic with its value and source, for the CreateTopics response
 /// (KIP-525). `own` holds the topic's overrides of the broker configuration `in_force`.
-fn describe(in_force: &BrokerConfig, own: &BTreeMap<Str, Str>) -> Vec<CreatableTopicConfigs> {
+fn describe_configs(in_force: &BrokerConfig, own: &BTreeMap<Str, Str>) -> Vec<CreatableTopicConfigs> {
     let described = config::describe_topic(in_force, own.iter().map(|(key, value)| (&**key, &**value)));
     described
         .into_iter()

@@ -117,7 +117,7 @@ impl Decisions {
     /// Returns when the next round of preferred leader elections is due, or `None` if they are
     /// disabled. `elected` counts the last round's elections. A round that hit the limit
     /// `ELECTIONS_MAX` may have left work, so the next is due at once.
-    fn rebalance_after(&self, now: Instant, elected: usize) -> Option<Instant> {
+    fn next_leader_rebalance(&self, now: Instant, elected: usize) -> Option<Instant> {
         let interval_ms = self.config.leader_imbalance_check_interval_seconds.saturating_mul(1_000);
         let due = now.plus_ms(if elected < ELECTIONS_MAX { interval_ms } else { 0 });
         self.config.auto_leader_rebalance_enable.then_some(due)
@@ -126,7 +126,7 @@ impl Decisions {
     /// Returns when to run the next round of unclean leader elections, normally after the
     /// configured interval. If the last round's count, `elected`, reached the limit
     /// `ELECTIONS_MAX`, more partitions may be waiting, so it returns `now`.
-    fn unclean_elections_after(&self, now: Instant, elected: usize) -> Option<Instant> {
+    fn next_unclean_election_at(&self, now: Instant, elected: usize) -> Option<Instant> {
         let interval_ms = self.config.unclean_leader_election_interval_ms;
         Some(now.plus_ms(if elected < ELECTIONS_MAX { interval_ms } else { 0 }))
     }
@@ -134,7 +134,7 @@ impl Decisions {
     /// Returns when to check again for expired delegation tokens, normally after the configured
     /// interval. If the last check `removed` its maximum of `EXPIRATIONS_MAX`, more may remain, so
     /// the next is due at once.
-    fn token_expirations_after(&self, now: Instant, removed: usize) -> Option<Instant> {
+    fn next_token_expiry_check(&self, now: Instant, removed: usize) -> Option<Instant> {
         let interval_ms = self.config.delegation_token_expiry_check_interval_ms;
         Some(now.plus_ms(if removed < EXPIRATIONS_MAX { interval_ms } else { 0 }))
     }
@@ -308,16 +308,16 @@ impl Coordinator for Decisions {
             registered.map_or_else(|_| Vec::new(), |broker| leadership::fence(cluster, broker))
         } else if is_due(self.rebalance_due) {
             let records = rebalance(cluster);
-            self.rebalance_due = self.rebalance_after(now, records.len());
+            self.rebalance_due = self.next_leader_rebalance(now, records.len());
             records
         } else if is_due(self.unclean_elections_due) {
             let records = elect_uncleanly(cluster);
-            self.unclean_elections_due = self.unclean_elections_after(now, records.len());
+            self.unclean_elections_due = self.next_unclean_election_at(now, records.len());
             records
         } else if is_due(self.token_expirations_due) {
             let tokens = Tokens { image: cluster.image, config: &self.config, now: cx.now.wall };
             let records = tokens.sweep();
-            self.token_expirations_due = self.token_expirations_after(now, records.len());
+            self.token_expirations_due = self.next_token_expiry_check(now, records.len());
             records
         } else {
             Vec::new()
@@ -343,9 +343,9 @@ impl Coordinator for Decisions {
     /// session.
     fn loaded(&mut self, now: Now, state: &MetadataState) {
         self.heartbeats.load(now.monotonic, state.tip());
-        self.rebalance_due = self.rebalance_after(now.monotonic, 0);
-        self.unclean_elections_due = self.unclean_elections_after(now.monotonic, 0);
-        self.token_expirations_due = self.token_expirations_after(now.monotonic, 0);
+        self.rebalance_due = self.next_leader_rebalance(now.monotonic, 0);
+        self.unclean_elections_due = self.next_unclean_election_at(now.monotonic, 0);
+        self.token_expirations_due = self.next_token_expiry_check(now.monotonic, 0);
     }
 
     fn append_failed(
@@ -362,13 +362,13 @@ impl Coordinator for Decisions {
         // interval.
         let is_due = |due: Option<Instant>| due.is_some_and(|due| due <= now.monotonic);
         if is_due(self.rebalance_due) {
-            self.rebalance_due = self.rebalance_after(now.monotonic, 0);
+            self.rebalance_due = self.next_leader_rebalance(now.monotonic, 0);
         }
         if is_due(self.unclean_elections_due) {
-            self.unclean_elections_due = self.unclean_elections_after(now.monotonic, 0);
+            self.unclean_elections_due = self.next_unclean_election_at(now.monotonic, 0);
         }
         if is_due(self.token_expirations_due) {
-            self.token_expirations_due = self.token_expirations_after(now.monotonic, 0);
+            self.token_expirations_due = self.next_token_expiry_check(now.monotonic, 0);
         }
         replies.into_iter().map(|(token, _)| (token, ControllerResponse::Failed(error))).collect()
     }

@@ -65,8 +65,10 @@ impl Tokens<'_> {
                 return (Vec::new(), response);
             }
         };
-        let max_timestamp =
-            self.time_after(at_most(self.config.delegation_token_max_lifetime_ms, request.max_lifetime_ms));
+        let max_timestamp = self.time_after(capped_duration(
+            self.config.delegation_token_max_lifetime_ms,
+            request.max_lifetime_ms,
+        ));
         let token = DelegationToken {
             owner,
             requester: requester.detached(),
@@ -99,7 +101,8 @@ impl Tokens<'_> {
                 return Err(ErrorCode::DelegationTokenExpired);
             }
             check_may_renew(token, principal)?;
-            let period_ms = at_most(self.config.delegation_token_expiry_time_ms, request.renew_period_ms);
+            let period_ms =
+                capped_duration(self.config.delegation_token_expiry_time_ms, request.renew_period_ms);
             Ok(self.expiry_record(id, token, period_ms))
         });
         let (records, error_code, expiry_timestamp_ms) = split(outcome);
@@ -183,7 +186,7 @@ pub fn split_principal(principal: &str) -> (&str, &str) {
 
 /// Limits the requested duration of a delegation token, `asked`, to `most`. Zero or a negative
 /// value requests the maximum.
-fn at_most(most: i64, asked: i64) -> i64 {
+fn capped_duration(most: i64, asked: i64) -> i64 {
     if asked > 0 { asked.min(most) } else { most }
 }
 

@@ -16,14 +16,14 @@ impl<S: LogStore> MetadataReplica<S> {
     /// Returns when the active controller's next timer is due: the expiry of a broker session or
     /// delegation token, or an automatic election. Returns `None` on a follower. Also returns
     /// `None` in a one-node cluster, whose broker cannot exit without its controller.
-    pub(super) fn brokers_deadline(&self) -> Option<Instant> {
+    pub(super) fn controller_deadline(&self) -> Option<Instant> {
         self.log.runtime().filter(|_| !self.is_alone || self.published.brokers().count() > 1)?.deadline()
     }
 
     /// Detects dead brokers early, if this is the active controller and fast fencing is enabled.
     /// Brokers whose heartbeats have stopped are fenced, and brokers whose connection has closed
     /// are probed.
-    pub(super) fn look_at_suspects(
+    pub(super) fn check_broker_liveness(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
     ) -> Result<(), OpenError> {
@@ -78,18 +78,18 @@ impl<S: LogStore> MetadataReplica<S> {
         let Some(runtime) = self.log.runtime_mut() else { return Ok(()) };
         let image = runtime.tip().tip().clone();
         runtime.coordinator_mut().suspect(&image, broker, epoch);
-        self.look_after_brokers(cx, cause)
+        self.run_due_task(cx, cause)
     }
 
     /// Runs the controller's next timed task, if one is due: broker session expiry, automatic
     /// leader election or delegation token expiry. If a broker gets fenced, `cause` is logged as
     /// the reason.
-    pub(super) fn look_after_brokers(
+    pub(super) fn run_due_task(
         &mut self,
         cx: &mut Cx<'_, S, impl ControllerMessage>,
         cause: &str,
     ) -> Result<(), OpenError> {
-        if self.brokers_deadline().is_none_or(|due| due > cx.now.monotonic) {
+        if self.controller_deadline().is_none_or(|due| due > cx.now.monotonic) {
             return Ok(());
         }
         let before = self.unfenced_brokers();

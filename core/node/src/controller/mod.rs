@@ -249,7 +249,7 @@ impl<S: LogStore> MetadataReplica<S> {
         let own = [
             self.quorum_deadline,
             self.snapshot_deadline(),
-            self.brokers_deadline(),
+            self.controller_deadline(),
             self.balancer.deadline(),
         ];
         let others =
@@ -360,7 +360,7 @@ impl<S: LogStore> MetadataReplica<S> {
             ControllerEvent::ConnectionClosed(connection) => {
                 self.parked.closed(connection);
                 self.suspects.closed(cx.now.monotonic, connection);
-                self.look_at_suspects(cx)
+                self.check_broker_liveness(cx)
             }
             // Without fast fencing the new leaders would come too late for waiting clients.
             ControllerEvent::Lost(broker) if self.config.ottla_broker_fast_fencing_enable => {
@@ -368,7 +368,7 @@ impl<S: LogStore> MetadataReplica<S> {
                 self.lost.retain(|_, until| until.plus_ms(LOST_LISTED_MS) > now);
                 self.lost.insert(broker, now.plus_ms(NEWS_MS));
                 if self.has_published {
-                    self.publish_again(cx);
+                    self.republish(cx);
                 }
                 Ok(())
             }
@@ -382,8 +382,8 @@ impl<S: LogStore> MetadataReplica<S> {
                 for (token, (context, request, version)) in due {
                     self.execute_or_forward(cx, (token, context), request, Some(version), false)?;
                 }
-                self.look_at_suspects(cx)?;
-                self.look_after_brokers(cx, "its session has ended")?;
+                self.check_broker_liveness(cx)?;
+                self.run_due_task(cx, "its session has ended")?;
                 self.balance(cx)?;
                 self.maybe_snapshot(cx)
             }
@@ -497,7 +497,7 @@ impl<S: LogStore> MetadataReplica<S> {
         for answer in self.peers.take_answers() {
             match answer {
                 Answered::Quorum(event) => {
-                    peers::tell_of_another_cluster(cx.traces, &self.config, &event);
+                    peers::report_cluster_id_mismatch(cx.traces, &self.config, &event);
                     self.drive_quorum(cx, event)?;
                 }
                 Answered::Forwarded(producer_ids::TOKEN, response)
@@ -572,7 +572,7 @@ impl<S: LogStore> MetadataReplica<S> {
                     effects.extend(self.handle_leader_change(cx, leader_id, epoch)?);
                     if self.has_published && self.quorum().leader_id().unwrap_or(-1) != self.leader_published
                     {
-                        self.publish_again(cx);
+                        self.republish(cx);
                     }
                 }
                 QuorumEffect::HighWatermarkAdvanced { high_watermark } => {

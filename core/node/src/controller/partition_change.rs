@@ -137,7 +137,7 @@ impl<'a> PartitionChange<'a> {
             record.leader = before.leader;
         }
         if has_elr {
-            record.last_known_elr = self.last_known_leader(record.leader);
+            record.last_known_elr = self.new_last_known_elr(record.leader);
         }
         if version.has_directories() {
             let directories = self.directories(partition_id);
@@ -224,7 +224,7 @@ impl<'a> PartitionChange<'a> {
     /// Returns the partition's new `last_known_elr` when its leader changes to `leader`, or `None`
     /// if the list is unchanged. Despite its name, the list holds the last leader of a leaderless
     /// partition. Electing a new leader clears it.
-    fn last_known_leader(&self, leader: i32) -> Option<Vec<i32>> {
+    fn new_last_known_elr(&self, leader: i32) -> Option<Vec<i32>> {
         let before = self.before;
         match leader {
             NO_LEADER if before.last_known_elr.is_empty() && before.leader >= 0 => Some(vec![before.leader]),

@@ -324,7 +324,7 @@ impl EnvelopedApi {
 
 /// Reports a fault if `event` is a controller's response with `INCONSISTENT_CLUSTER_ID`. Otherwise
 /// this node would keep waiting to join the quorum, with no hint why.
-pub(super) fn tell_of_another_cluster(traces: &mut Traces, config: &BrokerConfig, event: &QuorumEvent) {
+pub(super) fn report_cluster_id_mismatch(traces: &mut Traces, config: &BrokerConfig, event: &QuorumEvent) {
     let error_code = match event {
         QuorumEvent::Response { outcome: Ok(Response::Fetch(answer)), .. } => answer.error_code,
         QuorumEvent::Response { outcome: Ok(Response::Vote(answer)), .. } => answer.error_code,

@@ -24,14 +24,14 @@ pub struct Racks {
 /// One rack's brokers for replica placement, split into unfenced and fenced ones.
 #[derive(Debug, Default)]
 struct Rack {
-    unfenced: Stripe,
-    fenced: Stripe,
+    unfenced: BrokerRotation,
+    fenced: BrokerRotation,
 }
 
 /// A list of brokers in one rack that receive new replicas in round-robin order. Each rack has one
 /// list for its unfenced brokers and another for its fenced brokers.
 #[derive(Debug, Default)]
-struct Stripe {
+struct BrokerRotation {
     brokers: Vec<i32>,
     /// Where the next partition begins.
     start: usize,
@@ -129,7 +129,7 @@ impl Racks {
     }
 }
 
-impl Stripe {
+impl BrokerRotation {
     /// Picks the next broker of this rack, round-robin, for a replica of the partition being
     /// placed. Returns `None` once every broker in the rotation has been picked for that partition.
     fn take(&mut self) -> Option<i32> {

@@ -64,7 +64,7 @@ fn restore_leaderships(image: &MetadataImage, config: &BrokerConfig, online: &[U
             let directory = partition.directory_of(node_id).filter(|_| !are_all_online);
             let is_offline = directory.is_some_and(|directory| !online.contains(&directory));
             let change = match is_offline {
-                true => lose_lead(partition, node_id, has_elr),
+                true => leaderless_change(partition, node_id, has_elr),
                 false => take_lead(partition, node_id),
             };
             if let Some(change) = change {
@@ -101,7 +101,7 @@ fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<Partitio
 /// Builds the record that leaves a partition leaderless because its log directory on `node_id` is
 /// offline; `None` if nothing changes. If that replica is the ISR's only member, it stays there or,
 /// with `has_elr`, becomes an eligible leader replica (KIP-966).
-fn lose_lead(
+fn leaderless_change(
     partition: &PartitionRegistration,
     node_id: i32,
     has_elr: bool,

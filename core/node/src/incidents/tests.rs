@@ -20,7 +20,7 @@ fn describe(old: (i32, &[i32]), new: (i32, &[i32]), leader_recovery_state: i8) -
         })
     });
     let change = PartitionChange { image: &image, old, new };
-    (change.kind().unwrap(), change.sentence())
+    (change.kind().unwrap(), change.describe())
 }
 
 #[test]

@@ -15,7 +15,7 @@ pub fn encode(record: &MetadataRecord, metadata_version: MetadataVersion) -> Res
 fn version_of(record: &MetadataRecord, metadata_version: MetadataVersion) -> i16 {
     match record {
         MetadataRecord::RegisterBroker(_) => metadata_version.register_broker_record(),
-        MetadataRecord::BrokerRegistrationChange(change) => broker_registration_change(change),
+        MetadataRecord::BrokerRegistrationChange(change) => registration_change_version(change),
         MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => {
             metadata_version.partition_record()
         }
@@ -25,7 +25,7 @@ fn version_of(record: &MetadataRecord, metadata_version: MetadataVersion) -> i16
 
 /// Returns the lowest record version that can encode all fields that `change` uses, as in Kafka. It
 /// does not check whether `metadata.version` allows the change.
-fn broker_registration_change(change: &BrokerRegistrationChangeRecord) -> i16 {
+fn registration_change_version(change: &BrokerRegistrationChangeRecord) -> i16 {
     if change.cordoned_log_dirs.is_some() {
         3
     } else if !change.log_dirs.is_empty() {

@@ -44,7 +44,7 @@ impl<S: LogStore> Partition<S> {
         match self.log.to_clean(cx.store, cx.now.wall, self.log.recovery_point()) {
             Ok(to_clean) => {
                 let is_due = to_clean.is_due(self.log.config().min_cleanable_dirty_ratio);
-                Ok((is_due || self.may_remove_held_back()).then_some(to_clean))
+                Ok((is_due || self.may_remove_retained_tombstones()).then_some(to_clean))
             }
             Err(error) => Err(self.handle_cleaning_error(cx, &error)),
         }
@@ -83,7 +83,7 @@ impl<S: LogStore> Partition<S> {
             self.handle_cleaning_error(cx, &error)
         })?;
         if let Step::Done(stats) = &step {
-            self.end_removals(cx.now.monotonic, cleaning.removals);
+            self.record_compaction_outcome(cx.now.monotonic, cleaning.removals);
             cx.traces.emit(|| TraceEvent::LogCleaned {
                 partition: self.name.clone(),
                 first_dirty_offset: stats.first_dirty_offset,

@@ -128,7 +128,7 @@ impl<S: LogStore> Partition<S> {
         if has_unknown_tail || data.diverging.is_some() {
             return Followed::On { has_committed: false };
         }
-        if self.has_tail_among_cleaned(data.high_watermark) {
+        if self.has_unverifiable_tail(data.high_watermark) {
             let cause = "its uncommitted tail cannot be compared with a compacted log";
             let is_truncated = self.truncate_because(cx, self.log.high_watermark(), cause);
             return if is_truncated { Followed::On { has_committed: false } } else { Followed::Failed };
@@ -155,7 +155,7 @@ impl<S: LogStore> Partition<S> {
         }
         if data.log_start_offset > self.log.log_start_offset() && data.log_start_offset <= after {
             match self.log.increment_log_start_offset(cx.store, data.log_start_offset) {
-                Ok(true) => self.log_start_moved(cx),
+                Ok(true) => self.handle_log_start_change(cx),
                 Ok(false) => {}
                 Err(error) => {
                     self.handle_log_failure(cx, &error);
@@ -168,7 +168,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Tells whether this follower's log extends past its high watermark, and ends in an epoch
     /// older than the current leader's.
-    fn has_old_tail(&self) -> bool {
+    fn has_uncommitted_old_epoch_tail(&self) -> bool {
         self.log.high_watermark() < self.log.log_end_offset() && self.log.latest_epoch() < self.leader_epoch
     }
 
@@ -177,7 +177,7 @@ impl<S: LogStore> Partition<S> {
     /// the leader's starts, so the leader has forgotten that epoch. A longer log can still be
     /// checked, and its records have been acknowledged.
     fn has_unknown_tail(&self, leader_start_offset: i64) -> bool {
-        self.has_old_tail() && self.log.log_end_offset() == leader_start_offset
+        self.has_uncommitted_old_epoch_tail() && self.log.log_end_offset() == leader_start_offset
     }
 
     /// Tells whether this follower of a compacted topic ends in uncommitted records of an older
@@ -185,8 +185,10 @@ impl<S: LogStore> Partition<S> {
     /// epoch's first batches, and so overestimate where the previous epoch ends. Only a follower
     /// that ends below `leader_high_watermark` qualifies: it is out of sync, so it can drop those
     /// records without affecting any commit.
-    fn has_tail_among_cleaned(&self, leader_high_watermark: i64) -> bool {
-        self.is_compacted() && self.has_old_tail() && self.log.log_end_offset() < leader_high_watermark
+    fn has_unverifiable_tail(&self, leader_high_watermark: i64) -> bool {
+        self.is_compacted()
+            && self.has_uncommitted_old_epoch_tail()
+            && self.log.log_end_offset() < leader_high_watermark
     }
 
     /// Returns the offset to which a follower must truncate after diverging from the leader
@@ -232,7 +234,7 @@ impl<S: LogStore> Partition<S> {
             cx.effects.push(Effect::Incident(IncidentKind::Truncation, sentence));
         }
         let truncated = self
-            .keep_after_recovery(cx, offset)
+            .back_up_before_truncation(cx, offset)
             .and_then(|()| self.log.truncate_to(cx.store, cx.now, offset));
         self.finish_truncation(cx, truncated.map(|_| ()))
     }
@@ -240,7 +242,7 @@ impl<S: LogStore> Partition<S> {
     /// Backs up the records that a follower is about to truncate from `offset` on, if they predate
     /// a run of `ottla recover`. The copy goes to a separate directory. Recovered metadata may be
     /// stale, so the new leader may lack records that were acknowledged.
-    fn keep_after_recovery(
+    fn back_up_before_truncation(
         &self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         offset: i64,

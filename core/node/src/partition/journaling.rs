@@ -47,14 +47,14 @@ impl<S: LogStore> Partition<S> {
     /// Tells whether appends must wait because the log was just truncated. The log directory's
     /// write-ahead journal may still hold the removed records, which new records could contradict.
     /// A sync of the partition's own files ends the wait.
-    pub(super) fn awaits_release(&self) -> bool {
+    pub(super) fn has_stale_journal_entries(&self) -> bool {
         let unreleased = self.journaling.as_ref().and_then(|journaling| journaling.unreleased);
         unreleased.is_some() && self.if_current(unreleased).is_none()
     }
 
     /// Notes that the journal, the log directory's write-ahead log, may still hold appends from an
     /// earlier replica of this partition. This new replica must invalidate those entries.
-    pub(crate) fn inherit_entries(&mut self) {
+    pub(crate) fn mark_stale_journal_entries(&mut self) {
         if let Some(journaling) = &mut self.journaling {
             journaling.unreleased = Some((0, self.log.generation().wrapping_sub(1)));
         }
@@ -77,19 +77,21 @@ impl<S: LogStore> Partition<S> {
             return None;
         }
         let needs_release =
-            journaling.is_bypassed && journaling.unreleased.is_some() || self.awaits_release();
-        let is_due = due.is_some() || needs_release || self.has_unsubmitted() && self.next_entry().is_none();
+            journaling.is_bypassed && journaling.unreleased.is_some() || self.has_stale_journal_entries();
+        let is_due = due.is_some()
+            || needs_release
+            || self.has_unsubmitted() && self.next_journal_position().is_none();
         is_due.then_some(FlushScope::All)
     }
 
     /// Takes the newly appended data that has yet to go to the journal, the log directory's shared
     /// write-ahead log. It comes with the log's end offset and truncation count, which identify
     /// what the journal's sync will make durable. Call it after [`Partition::to_sync`].
-    pub(crate) fn next_append(
+    pub(crate) fn take_journal_append(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
     ) -> Option<(Append<S>, (i64, u32))> {
-        let at = self.next_entry().filter(|_| self.has_unsubmitted() && self.failure.is_none())?;
+        let at = self.next_journal_position().filter(|_| self.has_unsubmitted() && self.failure.is_none())?;
         let append = self
             .log
             .appended_since(cx.store, at)
@@ -157,7 +159,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Returns the position in the partition's log from which appends have yet to be copied to the
     /// write-ahead journal. Returns `None` if the partition cannot use the journal now.
-    fn next_entry(&self) -> Option<SegmentPosition> {
+    fn next_journal_position(&self) -> Option<SegmentPosition> {
         self.journaling.as_ref().filter(|journaling| journaling.syncs == 0 && !journaling.is_bypassed)?;
         Some(self.submitted_position()?.at).filter(|at| self.log.has_only_grown_since(*at))
     }

@@ -145,7 +145,7 @@ impl Leadership {
             .map(|broker| {
                 let known = before.iter().find(|follower| follower.broker == *broker).copied();
                 let directory = registration.directory(*broker).unwrap_or(DIRECTORY_UNASSIGNED);
-                Follower { directory, ..known.unwrap_or_else(|| Follower::unknown(*broker)) }
+                Follower { directory, ..known.unwrap_or_else(|| Follower::before_first_fetch(*broker)) }
             })
             .collect();
         self.brokers_changed(image);
@@ -272,7 +272,7 @@ impl Leadership {
 
     /// Records that the follower `broker` is being sent records from `offset`. Returns true if its
     /// previous read began at the same offset.
-    pub(super) fn is_repeated_read(&mut self, broker: i32, offset: i64) -> bool {
+    pub(super) fn record_follower_read(&mut self, broker: i32, offset: i64) -> bool {
         let follower = self.followers.iter_mut().find(|follower| follower.broker == broker);
         follower.is_some_and(|follower| std::mem::replace(&mut follower.sent_from, offset) == offset)
     }
@@ -435,7 +435,7 @@ pub struct ProposalContext {
 impl Follower {
     /// Creates the leader's state for a follower that has not fetched yet, so its offsets are
     /// unknown.
-    fn unknown(broker: i32) -> Self {
+    fn before_first_fetch(broker: i32) -> Self {
         Self {
             broker,
             log_start_offset: UNKNOWN_OFFSET,

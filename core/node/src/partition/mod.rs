@@ -291,7 +291,7 @@ impl<S: LogStore> Partition<S> {
     /// Writes are also refused while its stale entries in the log directory's write-ahead journal
     /// have yet to be invalidated.
     fn check_writable(&self) -> Result<(), ErrorCode> {
-        if self.has_room && !self.awaits_release() {
+        if self.has_room && !self.has_stale_journal_entries() {
             self.check_serving()
         } else {
             Err(ErrorCode::KafkaStorageError)
@@ -310,7 +310,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Converts a failed log operation to the error code for the client. For a storage failure or
     /// corruption, it also triggers the partition's failure handling.
-    fn log_error(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, error: &LogError) -> ErrorCode {
+    fn handle_log_error(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>, error: &LogError) -> ErrorCode {
         match error {
             LogError::Store(_) | LogError::HalfDone(_) | LogError::Corrupt { .. } => {
                 self.handle_log_failure(cx, error);
@@ -345,9 +345,9 @@ impl<S: LogStore> Partition<S> {
         }
         let moved = self.log.increment_log_start_offset(cx.store, offset);
         match moved {
-            Ok(true) => self.log_start_moved(cx),
+            Ok(true) => self.handle_log_start_change(cx),
             Ok(false) => {}
-            Err(error) => return Err(self.log_error(cx, &error)),
+            Err(error) => return Err(self.handle_log_error(cx, &error)),
         }
         if self.save_log_start(cx).is_err() {
             // On a full disk the response waits until the deletion has made room for the file.
@@ -371,7 +371,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Writes the log start offset to disk, and handles any storage error.
     fn save_log_start(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) -> Result<(), ErrorCode> {
-        self.log.save_start(cx.store).map_err(|error| self.log_error(cx, &error))
+        self.log.save_start(cx.store).map_err(|error| self.handle_log_error(cx, &error))
     }
 
     /// Saves the log's integrity files, which hold checksums and the list of segments, if the
@@ -385,7 +385,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Saves the new log start offset to disk, and emits a trace event for it. A failure to save is
     /// ignored, since the offset must still advance on a full disk to free space.
-    fn log_start_moved(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
+    fn handle_log_start_change(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         // On a full disk the start moves all the same, since that makes room.
         _ = self.save_log_start(cx);
         let (partition, log_start_offset) = (&self.name, self.log.log_start_offset());
@@ -416,7 +416,7 @@ impl<S: LogStore> Partition<S> {
     fn delete_old_segments(&mut self, cx: &mut Cx<'_, S, impl PartitionMessage>) {
         match self.log.delete_old_segments(cx.store, cx.now) {
             Ok(0) => {}
-            Ok(_) => self.log_start_moved(cx),
+            Ok(_) => self.handle_log_start_change(cx),
             Err(error) => self.handle_log_failure(cx, &error),
         }
     }
@@ -468,14 +468,14 @@ impl<S: LogStore> Partition<S> {
         }
         let scope = self.flush_due(cx.now.monotonic).filter(|_| self.failure.is_none())?;
         let plan = self.log.plan_flush(cx.store, cx.now, scope);
-        self.sync_targets(cx, plan)
+        self.begin_full_sync(cx, plan)
     }
 
     /// Begins a flush of the log, and returns the files and directories to fsync. The accompanying
     /// pair is the offset that will be durable and the log's generation, which reveals a truncation
     /// in the meantime. Returns `None` if there is nothing to sync, or if `plan` is an error, which
     /// is handled as a log failure.
-    fn sync_targets(
+    fn begin_full_sync(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         plan: Result<FlushPlan<S::File>, LogError>,
@@ -568,7 +568,7 @@ impl<S: LogStore> Partition<S> {
         }
         self.save_checksums(cx, true);
         let plan = self.log.rest(cx.store, cx.now);
-        self.sync_targets(cx, plan)
+        self.begin_full_sync(cx, plan)
     }
 
     /// Tells whether the log has unsynced records, which a power loss could take.
@@ -590,7 +590,7 @@ impl<S: LogStore> Partition<S> {
         if let Err(error) = &plan {
             self.fail(error.to_string());
         }
-        self.sync_targets(cx, plan)
+        self.begin_full_sync(cx, plan)
     }
 
     /// Calls `each` on the log's records from offset `from` towards `end`. One call reads about

@@ -63,7 +63,7 @@ impl<S: LogStore> Partition<S> {
     /// Records whether a finished compaction had to keep tombstones or transaction markers because
     /// other replicas are behind. Those replicas may then be asked at once how far they have
     /// compacted.
-    pub(super) fn end_removals(&mut self, now: Instant, removals: Removals) {
+    pub(super) fn record_compaction_outcome(&mut self, now: Instant, removals: Removals) {
         self.peer_cleaning.held = (removals.held_back > 0).then_some(removals);
         self.peer_cleaning.ask_at = now;
         self.peer_cleaning.backoffs = 0;
@@ -78,7 +78,7 @@ impl<S: LogStore> Partition<S> {
     /// Tells whether the tombstones and markers that the last compaction had to keep can now be
     /// removed. They are kept until the other replicas have compacted far enough. A true result is
     /// reason enough to compact again.
-    pub(super) fn may_remove_held_back(&self) -> bool {
+    pub(super) fn may_remove_retained_tombstones(&self) -> bool {
         self.peer_cleaning.held.is_some_and(|held| held.awaited_offset <= self.cleaned_by_peers())
     }
 
@@ -109,7 +109,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Records the offset up to which `broker` has compacted its replica of this partition. `None`
     /// means that the request for that offset has failed.
-    pub(crate) fn peer_has_cleaned(&mut self, broker: i32, offset: Option<i64>) {
+    pub(crate) fn record_peer_cleaned_offset(&mut self, broker: i32, offset: Option<i64>) {
         let high_watermark = self.log.high_watermark();
         let state = &mut self.peer_cleaning;
         state.asked.retain(|asked| *asked != broker);

@@ -71,7 +71,7 @@ impl<S: LogStore> Partition<S> {
         ) {
             Ok(info) if !info.is_duplicate => Ok(info),
             Err(error @ (LogError::Store(_) | LogError::HalfDone(_))) => {
-                let code = self.log_error(cx, &error);
+                let code = self.handle_log_error(cx, &error);
                 increment(&mut self.meters.failed_produce_requests, batches.len() as u64);
                 Err(self.produce_error(code))
             }
@@ -110,7 +110,7 @@ impl<S: LogStore> Partition<S> {
         let batch = validate_walked(records, origin, rules, cx.now.wall, cx.compressors)
             .map_err(|error| self.invalid_batch_error(&error))?;
         let info = self.append_validated(cx, LogOrigin::Client, &[(&batch).into()]).map_err(|error| {
-            let code = self.log_error(cx, &error);
+            let code = self.handle_log_error(cx, &error);
             self.produce_error(code)
         })?;
         Ok(Produced {
@@ -134,7 +134,7 @@ impl<S: LogStore> Partition<S> {
         let batch = validate(records, AppendOrigin::Coordinator, &self.rules, cx.now.wall, cx.compressors)
             .map_err(|error| error.error_code())?;
         let info = self.append_validated(cx, LogOrigin::Coordinator, &[(&batch).into()]);
-        info.map(|info| info.first_offset).map_err(|error| self.log_error(cx, &error))
+        info.map(|info| info.first_offset).map_err(|error| self.handle_log_error(cx, &error))
     }
 
     /// Appends the marker that ends a transaction. Returns its offset.

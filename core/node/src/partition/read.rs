@@ -48,12 +48,12 @@ impl<S: LogStore> Partition<S> {
             return Ok(Readable { is_idle: !self.needs_each_fetch(part, reader), ..nothing });
         }
         let bound = self.log.upper_bound(cx.store, reader.isolation.into());
-        let bound = bound.map_err(|error| self.log_error(cx, &error))?;
+        let bound = bound.map_err(|error| self.handle_log_error(cx, &error))?;
         if part.max_bytes < 0 {
             return Err(ErrorCode::UnknownServerError);
         }
         let from = self.log.offset_metadata(cx.store, part.fetch_offset);
-        let from = from.map_err(|error| self.log_error(cx, &error))?.at;
+        let from = from.map_err(|error| self.handle_log_error(cx, &error))?.at;
         // An older segment is full: nothing more will come to it.
         let at_once = from.segment_base_offset < bound.at.segment_base_offset;
         Ok(Readable { bytes: self.log.bytes_between(from, bound.at), at_once, ..nothing })
@@ -132,7 +132,7 @@ impl<S: LogStore> Partition<S> {
         }
         if part.max_bytes < 0 {
             let bound = self.log.upper_bound(cx.store, isolation.into());
-            let bound = bound.map_err(|error| self.log_error(cx, &error))?;
+            let bound = bound.map_err(|error| self.handle_log_error(cx, &error))?;
             if part.fetch_offset < bound.offset {
                 return Err(ErrorCode::UnknownServerError);
             }
@@ -151,19 +151,19 @@ impl<S: LogStore> Partition<S> {
             first_batch_whole,
             self.hint.as_ref(),
         );
-        let mut read = read.map_err(|error| self.log_error(cx, &error))?;
+        let mut read = read.map_err(|error| self.handle_log_error(cx, &error))?;
         let has_passed_gap = read.fetch_offset.at.segment_base_offset > part.fetch_offset;
         if has_passed_gap && !reader.is_peer {
             self.check_gap(cx, part.fetch_offset)?;
         }
-        let checked = match self.needs_check(reader, part.fetch_offset, read.size) {
+        let checked = match self.needs_crc_check(reader, part.fetch_offset, read.size) {
             true => self.log.check_read(cx.store, part.fetch_offset, &read, reader.is_broker()),
             false => self.log.check_headers(cx.store, part.fetch_offset, &read),
         };
-        checked.map_err(|error| self.log_error(cx, &error))?;
+        checked.map_err(|error| self.handle_log_error(cx, &error))?;
         if reader.is_peer {
             let aborted = self.log.aborted_among(cx.store, &read);
-            read.aborted_transactions = aborted.map_err(|error| self.log_error(cx, &error))?;
+            read.aborted_transactions = aborted.map_err(|error| self.handle_log_error(cx, &error))?;
         }
         if read.next.is_some() {
             self.hint = read.next;
@@ -197,12 +197,12 @@ impl<S: LogStore> Partition<S> {
     /// Tells whether a fetch at `offset` must verify the batches' checksums before sending them.
     /// Older records are verified, since they may have been corrupted on disk. New records are not,
     /// unless a follower fetches the same offset again, as it does after receiving corrupt data.
-    fn needs_check(&mut self, reader: &Reader, offset: i64, size: u64) -> bool {
+    fn needs_crc_check(&mut self, reader: &Reader, offset: i64, size: u64) -> bool {
         let (Some(replica), Role::Leader(leadership)) = (reader.replica, &mut self.role) else {
             return reader.is_peer || (size > 0 && offset < self.fresh_from);
         };
         size > 0
-            && (leadership.is_repeated_read(replica.broker, offset) || offset < self.log.high_watermark())
+            && (leadership.record_follower_read(replica.broker, offset) || offset < self.log.high_watermark())
     }
 
     /// Builds a fetch result without records that names the broker `replica` as the consumer's
@@ -219,12 +219,12 @@ impl<S: LogStore> Partition<S> {
         part: &ListOffsetsPart,
         isolation: Isolation,
     ) -> Result<ListedOffset, ErrorCode> {
-        self.list_offset_or(cx, part, isolation, None)
+        self.list_offset_with_remote(cx, part, isolation, None)
     }
 
     /// Answers ListOffsets for this partition. `remote` is the match for the timestamp in remote
     /// storage, if one was found. Otherwise the local log is searched.
-    pub(super) fn list_offset_or(
+    pub(super) fn list_offset_with_remote(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         part: &ListOffsetsPart,
@@ -250,7 +250,7 @@ impl<S: LogStore> Partition<S> {
             None => self.log.fetch_offset_by_timestamp(cx.store, cx.compressors, part.timestamp),
             found => Ok(found),
         };
-        match found.map_err(|error| self.log_error(cx, &error))? {
+        match found.map_err(|error| self.handle_log_error(cx, &error))? {
             // An offset that is not visible yet counts as not found.
             Some(found) if is_earliest || found.offset < visible => Ok(ListedOffset {
                 offset: found.offset,

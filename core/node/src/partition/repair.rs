@@ -88,7 +88,8 @@ impl<S: LogStore> Partition<S> {
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         offset: i64,
     ) -> Result<(), ErrorCode> {
-        let gap = self.log.unexplained_gap(cx.store, offset).map_err(|error| self.log_error(cx, &error))?;
+        let gap =
+            self.log.unexplained_gap(cx.store, offset).map_err(|error| self.handle_log_error(cx, &error))?;
         let Some(gap) = gap else { return Ok(()) };
         cx.effects.push(Effect::Warn(format!(
             "{}: the offsets {} to {} are missing",

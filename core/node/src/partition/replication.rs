@@ -244,7 +244,7 @@ impl<S: LogStore> Partition<S> {
         if self.is_remote(part.fetch_offset) {
             return Ok(false);
         }
-        let may_hold_unknown = self.may_hold_unknown(part);
+        let may_hold_unknown = self.follower_may_have_diverged(part);
         let fetch = FollowerFetch {
             broker: replica.broker,
             broker_epoch: replica.broker_epoch,
@@ -270,7 +270,7 @@ impl<S: LogStore> Partition<S> {
     /// Tells whether the follower that sent the fetch `part` may hold uncommitted records that this
     /// leader can no longer check for divergence. That is so if the follower's log ends where the
     /// leader's starts, and its last epoch predates the leader's epoch cache.
-    fn may_hold_unknown(&self, part: &WatchPart) -> bool {
+    fn follower_may_have_diverged(&self, part: &WatchPart) -> bool {
         let start = self.log.log_start_offset();
         let is_forgotten =
             |epoch: i32| self.log.leader_epochs().earliest().is_none_or(|first| epoch < first.epoch);

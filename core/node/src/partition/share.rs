@@ -73,7 +73,7 @@ impl<S: LogStore> Partition<S> {
         };
         let found = self.log.fetch_offset_by_timestamp(cx.store, cx.compressors, since);
         Ok(found
-            .map_err(|error| self.log_error(cx, &error))?
+            .map_err(|error| self.handle_log_error(cx, &error))?
             .map_or(high_watermark, |found| found.offset.min(high_watermark)))
     }
 
@@ -102,7 +102,7 @@ impl<S: LogStore> Partition<S> {
         mut turn: Acquisition<'_>,
     ) -> Result<Option<Acquired<S>>, ErrorCode> {
         self.check_leader()?;
-        self.try_acquire(cx, &mut turn).map_err(|error| self.log_error(cx, &error))
+        self.try_acquire(cx, &mut turn).map_err(|error| self.handle_log_error(cx, &error))
     }
 
     /// Acquires records from the local log for a share group member. Returns `None` if none are
@@ -179,7 +179,7 @@ impl<S: LogStore> Partition<S> {
         let (Ok(Some((held, ranges))), Some(active)) = (taken, self.log.segments().last()) else {
             return Ok(None);
         };
-        let empty = active.slice(cx.store, 0..0).map_err(|error| self.log_error(cx, &error.into()))?;
+        let empty = active.slice(cx.store, 0..0).map_err(|error| self.handle_log_error(cx, &error.into()))?;
         increment(&mut self.meters.bytes_out, held.end - held.start);
         Ok(Some(Acquired {
             records: (empty, 0),

@@ -200,7 +200,7 @@ impl<S: LogStore> Partition<S> {
         from: &mut i64,
     ) -> Poll<Result<ListedOffset, ErrorCode>> {
         let found = std::task::ready!(self.find_remotely(cx, remote, part.timestamp, from))?;
-        Poll::Ready(self.list_offset_or(cx, part, isolation, found))
+        Poll::Ready(self.list_offset_with_remote(cx, part, isolation, found))
     }
 
     /// Looks up a ListOffsets timestamp in remote storage, and returns `None` if there is no result
@@ -239,7 +239,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Resets a follower's local log to continue after the remote `segment`. The leader epochs and
     /// producer state are loaded from that segment, and the result is pending until they arrive.
-    pub(crate) fn restore(
+    pub(crate) fn restore_from_remote(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         mut remote: RemoteReadContext<'_>,
@@ -275,7 +275,7 @@ impl<S: LogStore> Partition<S> {
             self.awaits_tier = false;
             return false;
         };
-        if self.restore(cx, remote, last) != Poll::Ready(Ok(())) {
+        if self.restore_from_remote(cx, remote, last) != Poll::Ready(Ok(())) {
             return false;
         }
         self.awaits_tier = false;
@@ -359,7 +359,7 @@ impl<S: LogStore> Partition<S> {
             )?;
         }
         if self.log.log_start_offset() > before {
-            self.log_start_moved(cx);
+            self.handle_log_start_change(cx);
         }
         self.log.delete_old_segments(cx.store, cx.now)?;
         let copied = match self.is_planted(Mutation::UnfinishedCopyCounted) {

@@ -26,7 +26,7 @@ pub(crate) const LOST_KEY: &str = "ottla.log.lost";
 /// Tells whether the operator has accepted losing the data of `entry`, by listing it in
 /// `ottla.log.lost`. An entry is a directory id, a partition, or `*` for all partitions that have
 /// no other replica.
-pub(crate) fn is_given_up(config: &BrokerConfig, entry: &str) -> bool {
+pub(crate) fn is_loss_accepted(config: &BrokerConfig, entry: &str) -> bool {
     config.settings.text(LOST_KEY).is_some_and(|list| list.split(',').any(|named| named.trim() == entry))
 }
 

@@ -18,7 +18,7 @@ mod tests;
 
 pub use checkpoint::SnapshotId;
 pub use control::Voter;
-pub(crate) use directories::{CheckOutcome, LOST_KEY, Purpose, StoredMetadata, check, is_given_up};
+pub(crate) use directories::{CheckOutcome, LOST_KEY, Purpose, StoredMetadata, check, is_loss_accepted};
 #[doc(hidden)]
 pub use directories::{check_format, check_start};
 #[doc(hidden)]

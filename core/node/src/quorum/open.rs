@@ -16,7 +16,9 @@ use ottla_protocol::records::metadata::{
 use super::checkpoint::{Checkpoint, SnapshotId};
 use super::directories::{self, Directories};
 use super::format::{BOOTSTRAP_FILE, FormatError, bootstrap_servers, configured_voters, own_voter};
-use super::raft::{MovedVoters, Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumError, RoleName};
+use super::raft::{
+    Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumError, RecoveryInstructions, RoleName,
+};
 use super::{METADATA_DIR, METADATA_TOPIC, ToSync, join, metadata_dir, records};
 use crate::config::BrokerConfig;
 use crate::effect::{Cx, SyncTarget};
@@ -282,7 +284,7 @@ pub(crate) fn first_records<S: LogStore, M>(
         records.push(AbortTransactionRecord { reason }.into());
     }
     if state.image().features.metadata_version.is_some() {
-        let moved = MovedVoters::read(cx.store, &metadata_dir(config))?;
+        let moved = RecoveryInstructions::read(cx.store, &metadata_dir(config))?;
         if state.image().next_producer_id.unwrap_or(0) < moved.producer_id_min {
             let settings = moved.settings.iter().filter(|[topic, ..]| state.image().topic(topic).is_some());
             records.extend(settings.map(|[topic, key, value]| topic_setting(topic, key, value)));

@@ -10,7 +10,7 @@ use super::{Bucket, Plan, Step, Survey, folders, join_names, push_list_sentence}
 use crate::metadata::recovered::{EPOCH_JUMP, ID_JUMP, RecoveryOutcome, epoch_jump_records};
 use crate::quorum::checkpoint::Checkpoint;
 use crate::quorum::format::host_and_port;
-use crate::quorum::raft::{MovedVoters, Peer};
+use crate::quorum::raft::{Peer, RecoveryInstructions};
 use crate::quorum::{QuorumState, SnapshotId, Voter, bootstrap_servers, join, metadata_dir, quorum_state};
 use crate::zookeeper::log_format as znodes;
 
@@ -74,7 +74,7 @@ impl Survey<'_> {
     /// Plans the recovery after all nodes have been restored from a backup at their old addresses.
     pub fn restore_voters<S: LogStore>(&self, store: &mut S) -> Result<Plan, String> {
         let mut plan = self.give_up_replicas();
-        let earlier = MovedVoters::read(store, &metadata_dir(self.config)).unwrap_or_default();
+        let earlier = RecoveryInstructions::read(store, &metadata_dir(self.config)).unwrap_or_default();
         self.plan_moved_voters(store, earlier.moves, &mut plan).map(|()| plan)
     }
 
@@ -90,13 +90,13 @@ impl Survey<'_> {
         plan.actions.push("Let epochs and producer ids jump ahead at the first election.".into());
         plan.losses.push("If these files are a backup: all that was written after it, even if the store has it, and the local records that the backup's retention deletes.".into());
         plan.afterwards.push("Run this command on every voter, and then start them together.".into());
-        let moved = MovedVoters {
+        let moved = RecoveryInstructions {
             producer_id_min: self.image().next_producer_id.unwrap_or(0) + ID_JUMP / 2,
             moves,
             settings: Vec::new(),
         };
         for dir in self.quorum_dirs(store)? {
-            plan.steps.push(Step::Write(join(&dir, MovedVoters::FILE), moved.to_string().into()));
+            plan.steps.push(Step::Write(join(&dir, RecoveryInstructions::FILE), moved.to_string().into()));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use super::{Plan, Step, Survey, push_list_sentence};
 use crate::config::TopicConfig;
 use crate::metadata::recovered::{EPOCH_JUMP, is_epoch_jump};
 use crate::quorum::join;
-use crate::quorum::raft::MovedVoters;
+use crate::quorum::raft::RecoveryInstructions;
 use crate::remote::log::RemoteLog;
 use crate::remote::segment::{self, State, metadata_partition};
 use crate::remote::{METADATA_TOPIC, RemoteSegment, SegmentEvent};
@@ -107,9 +107,9 @@ impl Survey<'_> {
         explain_lifted_retention(plan, &draft.lifted);
         for step in &mut plan.steps {
             if let Step::Write(path, text) = step
-                && path.ends_with(MovedVoters::FILE)
+                && path.ends_with(RecoveryInstructions::FILE)
             {
-                text.extend(MovedVoters::lines_of(&draft.lifted).bytes());
+                text.extend(RecoveryInstructions::lines_of(&draft.lifted).bytes());
             }
         }
         Ok(())
@@ -144,7 +144,7 @@ impl Draft<'_> {
                 self.lift_retention(segments, now);
             }
             let Some(target) = self.lead_metadata_of(*id, rng) else { continue };
-            if !self.follows_local_records(store, rng, bucket, &new)? {
+            if !self.reconcile_with_local_log(store, rng, bucket, &new)? {
                 left_out.push(format!("{}-{}", new[0].topic, id.partition));
                 let start = self.survey.folders.get(id).map_or(0, |folder| folder.start_offset);
                 self.plan
@@ -185,7 +185,7 @@ impl Draft<'_> {
         events
             .iter()
             .filter(|(_, events)| !events.is_empty())
-            .try_for_each(|(id, events)| self.append(store, now, *id, events))
+            .try_for_each(|(id, events)| self.plan_segment_state_records(store, now, *id, events))
     }
 
     /// Keeps retention from deleting a partition's recovered remote `segments`. If any would
@@ -308,7 +308,7 @@ impl Draft<'_> {
     /// diverge. The last batch in common is compared, since a cluster restored from a backup reuses
     /// leader epochs. If a partition's only replica ends before the segments, its directory is set
     /// aside so that the log can resume after them.
-    fn follows_local_records<S: LogStore>(
+    fn reconcile_with_local_log<S: LogStore>(
         &mut self,
         store: &mut S,
         rng: &mut Rng,
@@ -365,7 +365,7 @@ impl Draft<'_> {
     /// Extends the recovery plan to record new states of remote segments. Each pair in `events`
     /// becomes a record at the end of the `__remote_log_metadata` partition `id`. The node's next
     /// start rebuilds the affected indexes, as after a crash.
-    fn append<S: LogStore>(
+    fn plan_segment_state_records<S: LogStore>(
         &mut self,
         store: &mut S,
         now: Now,

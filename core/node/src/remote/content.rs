@@ -113,7 +113,7 @@ impl Load {
                 let allowed = self.segment.offsets.start..below;
                 parse_chunk(bytes.clone(), start, allowed.clone()).or_else(|reason| {
                     let reason = format!("at byte {start}: {reason}");
-                    let next = cut_after_damage(&bytes, start, allowed);
+                    let next = boundary_after_damage(&bytes, start, allowed);
                     next.map(|next| Content::Damaged(damaged(&reason), next)).ok_or(reason)
                 })
             }
@@ -186,7 +186,7 @@ pub(super) fn chunk_boundaries(segment: &RemoteSegment, index: &[u8]) -> Vec<Cut
 /// Finds where reading a remote segment can resume after corruption: the start of the next valid
 /// batch in `bytes`, if any. `bytes` begins at `position` in the segment. A batch is valid only if
 /// its offsets lie in `allowed`.
-fn cut_after_damage(bytes: &Bytes, position: u64, allowed: Range<i64>) -> Option<Cut> {
+fn boundary_after_damage(bytes: &Bytes, position: u64, allowed: Range<i64>) -> Option<Cut> {
     let size = bytes.len() as u64;
     let mut check = BatchCheck::new(allowed, size, size);
     let Ok(_) = check.advance::<Infallible>(size, &mut |range| Ok(bytes.slice(range.start as usize..)));

@@ -117,7 +117,7 @@ impl RemoteLog {
         std::iter::from_fn(move || {
             let stretch = |segment: &'a RemoteSegment| {
                 let start = from.max(segment.offsets.start);
-                Some((start..common_end(log, segment, start)?, segment))
+                Some((start..matching_range_end(log, segment, start)?, segment))
                     .filter(|_| segment.state == State::CopyFinished)
             };
             let after_gap =
@@ -285,7 +285,7 @@ fn epoch_matches<S: LogStore>(log: &Log<S>, segment: &RemoteSegment, offset: i64
 /// Returns the end of an offset range from `start` in which a remote segment and the local `log`
 /// agree, judging by leader epochs. They may agree beyond it too. Returns `None` if they differ at
 /// `start`.
-fn common_end<S: LogStore>(log: &Log<S>, segment: &RemoteSegment, start: i64) -> Option<i64> {
+fn matching_range_end<S: LogStore>(log: &Log<S>, segment: &RemoteSegment, start: i64) -> Option<i64> {
     if epoch_matches(log, segment, segment.offsets.end - 1) {
         return Some(segment.offsets.end);
     }

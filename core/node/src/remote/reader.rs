@@ -62,7 +62,7 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
         store: &mut S,
         extent: RemoteReadParams,
     ) -> Result<Option<RemoteRecords>, Unready> {
-        let Some((offsets, segment, chunk)) = self.chunk(extent.offset)? else { return Ok(None) };
+        let Some((offsets, segment, chunk)) = self.chunk_at(extent.offset)? else { return Ok(None) };
         let is_committed = extent.isolation == FetchIsolation::TxnCommitted;
         let visible = if is_committed { self.log.last_stable_offset() } else { self.log.high_watermark() };
         let (before, rest) =
@@ -111,7 +111,7 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
                 let (older, _) = all.split_at(all.partition_point(|entry| entry.timestamp < timestamp));
                 *from = older.last().map_or(*from, |entry| entry.offset.clamp(*from, offsets.end));
             }
-            let Some((offsets, segment, chunk)) = self.chunk(*from)? else { break };
+            let Some((offsets, segment, chunk)) = self.chunk_at(*from)? else { break };
             self.cache.release(self.now, segment.id, chunk.position, true);
             let damaged =
                 |error| Unready::Failed(format!("the remote segment {segment} is damaged: {error}"));
@@ -170,7 +170,7 @@ impl<'a, S: LogStore> RemoteReader<'a, S> {
     /// Finds the downloaded chunk of a remote segment that holds the first batch at or after
     /// `offset`. Returns the offsets that the segment serves, the segment and the chunk, or `None`
     /// if that batch is in the local log.
-    fn chunk(
+    fn chunk_at(
         &mut self,
         mut offset: i64,
     ) -> Result<Option<(Range<i64>, &'a RemoteSegment, Arc<Chunk>)>, Unready> {

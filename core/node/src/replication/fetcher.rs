@@ -122,13 +122,13 @@ impl Fetcher {
     /// session begins on the other link.
     pub fn add(&mut self, id: TopicIdPartition) {
         self.set_state(id, State::Fetching);
-        self.leave_fetch_behind();
+        self.abandon_fetch();
     }
 
     /// Abandons the Fetch in flight, if any, so that a new Fetch can be sent at once. The old
     /// request still blocks its connection, so the fetcher switches to its other connection to the
     /// leader, with a fresh fetch session.
-    fn leave_fetch_behind(&mut self) {
+    fn abandon_fetch(&mut self) {
         if self.fetch.take().is_some() {
             std::mem::swap(&mut self.session, &mut self.left_behind);
             self.session.reset();
@@ -147,7 +147,7 @@ impl Fetcher {
         self.cancel_pending(id);
         self.partitions.remove(&id);
         self.changed.insert(id);
-        self.stop_awaiting(id);
+        self.stop_awaiting_sync(id);
     }
 
     /// Tells whether the fetcher has no partitions.
@@ -161,7 +161,7 @@ impl Fetcher {
         if self.partitions.contains_key(&id) {
             self.changed.insert(id);
         }
-        self.stop_awaiting(id);
+        self.stop_awaiting_sync(id);
     }
 
     /// Delays the next Fetch until the replica `id` has synced to disk and its new position is
@@ -174,7 +174,7 @@ impl Fetcher {
 
     /// Stops delaying the next Fetch for this partition's disk sync. The follower fetches again
     /// once it waits for no partition's sync.
-    fn stop_awaiting(&mut self, id: TopicIdPartition) {
+    fn stop_awaiting_sync(&mut self, id: TopicIdPartition) {
         if self.syncing.remove(&id) && self.syncing.is_empty() {
             self.retry_at = None;
         }
@@ -184,7 +184,7 @@ impl Fetcher {
     /// changed its address.
     pub fn source_changed(&mut self) {
         self.retry_at = None;
-        self.leave_fetch_behind();
+        self.abandon_fetch();
         self.session.reset();
     }
 
@@ -300,7 +300,7 @@ impl Fetcher {
     }
 
     /// Tells whether the replica fetcher has nothing to do but wait for its Fetch response.
-    pub(crate) fn only_waits(&self) -> bool {
+    pub(crate) fn is_only_awaiting_fetch(&self) -> bool {
         self.fetch.is_some() && self.asking.is_empty()
     }
 

@@ -70,7 +70,7 @@ impl Pacing {
             Some(last) => {
                 let inflow = high_watermark.saturating_sub(last.high_watermark).max(0) as f64 * bytes
                     / end.saturating_sub(start).max(1) as f64;
-                last.ahead_at(now, rate) + bytes - inflow
+                last.excess_bytes(now, rate) + bytes - inflow
             }
         };
         *pace = Some(Pace { ahead, at: now, high_watermark });
@@ -80,7 +80,7 @@ impl Pacing {
     /// to stay within the balancer's rate limit. Returns `None` if it need not wait.
     pub(crate) fn pause_ms(&self, now: Instant, id: TopicIdPartition) -> Option<i64> {
         let rate = self.rate_per_replica()?;
-        let ms = (self.replicas.get(&id)?.as_ref()?.ahead_at(now, rate) / rate * 1e3) as i64;
+        let ms = (self.replicas.get(&id)?.as_ref()?.excess_bytes(now, rate) / rate * 1e3) as i64;
         (ms > 0).then_some(ms.min(PAUSE_MS_MAX))
     }
 
@@ -94,7 +94,7 @@ impl Pacing {
 impl Pace {
     /// Returns by how many bytes the replica exceeds its replication throttle at `now`. `rate` is
     /// in bytes per second. A negative result is unused allowance.
-    fn ahead_at(&self, now: Instant, rate: f64) -> f64 {
+    fn excess_bytes(&self, now: Instant, rate: f64) -> f64 {
         (self.ahead - rate * now.ms_since(self.at) as f64 / 1e3).max(self.ahead.min(-rate * CREDIT_SECONDS))
     }
 }

@@ -2,17 +2,17 @@
 
 use ottla_auth::{Keys, NodeSettings};
 
-use crate::config::{Settings, is_listener_key, is_of_security};
+use crate::config::{Settings, is_listener_key, is_security_key};
 use crate::metadata::goals;
 
 impl NodeSettings for Settings {
     /// Returns the security keys; those set at run time override the file's.
     fn security_keys(&self) -> Keys {
         let mut keys = Keys::default();
-        for (key, setting) in self.fixed.iter().filter(|(key, _)| is_of_security(key)) {
+        for (key, setting) in self.fixed.iter().filter(|(key, _)| is_security_key(key)) {
             keys.set(key, &setting.value, &setting.origin.to_string());
         }
-        for (key, value) in self.dynamic_settings().filter(|(key, _)| is_of_security(key)) {
+        for (key, value) in self.dynamic_settings().filter(|(key, _)| is_security_key(key)) {
             keys.set(key, value, "kafka-configs");
         }
         keys
@@ -31,5 +31,5 @@ pub(crate) fn affects_authentication(key: &str) -> bool {
         "ssl.key.password",
     ];
     let is_harmless = key.starts_with(goals::PREFIX) || OF_KEY_STORE.iter().any(|name| key.ends_with(name));
-    is_listener_key(key) || is_of_security(key) && !is_harmless
+    is_listener_key(key) || is_security_key(key) && !is_harmless
 }

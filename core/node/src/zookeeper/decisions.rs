@@ -235,7 +235,7 @@ impl Decisions {
 
     /// Builds the ZooKeeper transaction that ends session `id`, which expired or was closed by its
     /// client. Returns `None` if the session is unknown.
-    fn close(&mut self, cx: &DecideCx<'_, Tree>, id: i64) -> Option<Transaction> {
+    fn close_session(&mut self, cx: &DecideCx<'_, Tree>, id: i64) -> Option<Transaction> {
         self.alive.remove(&id);
         cx.tip.session(id)?;
         let mut draft = self.begin_transaction(cx);
@@ -246,7 +246,7 @@ impl Decisions {
     /// Decides the outcome of a ZooKeeper session's write operations by running them on a copy of
     /// the znode tree. They succeed or fail together. Returns the transaction to append to the log,
     /// if any, and the response.
-    fn write(
+    fn prepare_write(
         &mut self,
         cx: &DecideCx<'_, Tree>,
         asker: Requester<'_>,
@@ -327,10 +327,10 @@ impl Coordinator for Decisions {
                 _ => (None, Answer::Refused(Code::SessionExpired)),
             },
             Ask::CloseSession { id } if self.has_moved(id) => (None, Answer::Refused(Code::SessionMoved)),
-            Ask::CloseSession { id } => (self.close(cx, id), Answer::Done(Vec::new())),
+            Ask::CloseSession { id } => (self.close_session(cx, id), Answer::Done(Vec::new())),
             Ask::Write { session, ids, operations, is_multi } => {
                 self.heard(now, session);
-                let written = self.write(cx, Requester { session, ids: &ids }, &operations, is_multi);
+                let written = self.prepare_write(cx, Requester { session, ids: &ids }, &operations, is_multi);
                 if written.0.as_ref().is_some_and(Transaction::has_fleeting) {
                     self.look_at.get_or_insert(now.plus_ms(OUTLIVED_INTERVAL_MS));
                 }
@@ -366,7 +366,7 @@ impl Coordinator for Decisions {
                 self.due.insert((alive.until, id));
                 Decision::none()
             }
-            Some(_) => Decision::records(self.close(cx, id).into_iter().collect()),
+            Some(_) => Decision::records(self.close_session(cx, id).into_iter().collect()),
             None => Decision::none(),
         }
     }

@@ -112,7 +112,7 @@ impl<S: LogStore> ZooKeeper<S> {
     ) -> Result<(), OpenError> {
         let Some(then) = self.inquiries.open.remove(&number) else { return Ok(()) };
         match (then, first_error_code(response)) {
-            (NextStep::Answer(more, written), None) if !more.is_empty() || self.has_active_controller() => {
+            (NextStep::Answer(more, written), None) if !more.is_empty() || self.is_active_controller() => {
                 self.send_controller_requests(cx, more, written);
             }
             (NextStep::Answer(_, written), None) => {
@@ -126,7 +126,7 @@ impl<S: LogStore> ZooKeeper<S> {
             }
             (NextStep::CatchUp(written), _) => {
                 let until = cx.now.monotonic.plus_ms(METADATA_MS);
-                let end_offset = end_offset(response).unwrap_or(i64::MAX);
+                let end_offset = quorum_high_watermark(response).unwrap_or(i64::MAX);
                 self.inquiries.behind.push((end_offset, until, written));
                 self.complete_waiting_writes(cx);
             }
@@ -159,7 +159,7 @@ impl<S: LogStore> ZooKeeper<S> {
 
     /// Tells whether this node is the active Kafka controller. If so, its ZooKeeper server need not
     /// wait for the metadata to catch up after a controller request.
-    fn has_active_controller(&self) -> bool {
+    fn is_active_controller(&self) -> bool {
         self.replica.metadata().leader_id == self.config.node_id
     }
 
@@ -206,7 +206,7 @@ fn describe_metadata() -> DescribeQuorumRequest {
 }
 
 /// Returns the metadata log's high watermark from a successful DescribeQuorum response.
-fn end_offset(response: &ControllerResponse) -> Option<i64> {
+fn quorum_high_watermark(response: &ControllerResponse) -> Option<i64> {
     let ControllerResponse::Quorum(rpc::Response::DescribeQuorum(response)) = response else { return None };
     let partition = response.topics.first()?.partitions.first()?;
     (partition.error_code == 0).then_some(partition.high_watermark)

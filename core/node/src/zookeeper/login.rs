@@ -16,7 +16,7 @@ impl<S: LogStore> ZooKeeper<S> {
     /// Handles the ConnectRequest of a ZooKeeper client that has yet to authenticate. A new session
     /// gets its id now, but is created only after the login. To resume a session, the server first
     /// syncs with the leader, so that stale state cannot make the session seem expired.
-    pub(super) fn connect_without_login(
+    pub(super) fn connect_before_login(
         &mut self,
         cx: &mut Cx<'_, S, impl ZooKeeperMessage>,
         connection: ConnectionId,

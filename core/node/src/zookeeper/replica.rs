@@ -255,7 +255,7 @@ impl<S: LogStore> Replica<S> {
             runtime.coordinator_mut().publish(&tree, self.metadata.clone());
         }
         self.follow_kraft_version(cx)?;
-        self.mirror(cx)
+        self.mirror_kafka_metadata(cx)
     }
 
     /// Upgrades the separate Raft log that stores znodes to the metadata log's `kraft.version`. An
@@ -276,12 +276,12 @@ impl<S: LogStore> Replica<S> {
             let tree = runtime.tip().clone();
             runtime.coordinator_mut().open_mirror(&tree);
         }
-        self.mirror(cx)
+        self.mirror_kafka_metadata(cx)
     }
 
     /// Brings the znodes that mirror Kafka's metadata up to date, by appending the queued changes
     /// to ZooKeeper's replicated log. Does nothing unless this replica is the leader.
-    fn mirror(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
+    fn mirror_kafka_metadata(&mut self, cx: &mut Cx<'_, S, impl ZooKeeperMessage>) -> Result<(), OpenError> {
         while self.log.runtime().is_some_and(|runtime| runtime.coordinator().has_changes()) {
             self.submit(cx, NOBODY, Ask::Mirror)?;
         }

@@ -257,7 +257,7 @@ fn read_body(op: i32, reader: &mut Reader<'_>) -> Result<Body, Malformed> {
         op::RECONFIG => Body::Refused(Code::ReconfigDisabled),
         op => match read_operation(op, reader)? {
             Some(operation) => Body::Write { operations: vec![operation], is_multi: false },
-            None => read_read(op, reader)?.map_or(Body::Refused(Code::Unimplemented), Body::Read),
+            None => parse_read_request(op, reader)?.map_or(Body::Refused(Code::Unimplemented), Body::Read),
         },
     })
 }
@@ -305,7 +305,7 @@ fn read_operation(op: i32, reader: &mut Reader<'_>) -> Result<Option<Operation>,
 }
 
 /// Parses a ZooKeeper read or watch request; `None` for any other opcode.
-fn read_read(op: i32, reader: &mut Reader<'_>) -> Result<Option<Read>, Malformed> {
+fn parse_read_request(op: i32, reader: &mut Reader<'_>) -> Result<Option<Read>, Malformed> {
     Ok(Some(match op {
         op::EXISTS => Read::Exists { path: read_path(reader)?, watch: reader.boolean()? },
         op::GET_DATA => Read::GetData { path: read_path(reader)?, watch: reader.boolean()? },
@@ -318,7 +318,7 @@ fn read_read(op: i32, reader: &mut Reader<'_>) -> Result<Option<Read>, Malformed
         op::GET_ALL_CHILDREN_NUMBER => Read::GetAllChildrenNumber { path: read_path(reader)? },
         op::GET_EPHEMERALS => Read::GetEphemerals { prefix: read_nullable_path(reader)? },
         op::MULTI_READ => Read::Multi(read_multi(reader, |op, reader| match op {
-            op::GET_DATA | op::GET_CHILDREN => read_read(op, reader)?.ok_or(Malformed),
+            op::GET_DATA | op::GET_CHILDREN => parse_read_request(op, reader)?.ok_or(Malformed),
             _ => Err(Malformed),
         })?),
         op::WHO_AM_I => Read::WhoAmI,

@@ -135,7 +135,7 @@ impl<S: LogStore> ZooKeeper<S> {
         }
         let Some(client) = self.clients.get(&connection) else { return Ok(()) };
         if client.needs_login {
-            return self.connect_without_login(cx, connection, asked);
+            return self.connect_before_login(cx, connection, asked);
         }
         let timeout_ms = client.timeout_ms;
         let ask = match session {

@@ -164,7 +164,7 @@ pub fn decode_outcomes(data: &[u8]) -> Result<Vec<Outcome>, Malformed> {
                 timeout_ms: reader.int()?,
                 password: read_password(reader)?,
             },
-            1 => Answer::Done(reader.vector(read_done)?),
+            1 => Answer::Done(reader.vector(read_write_result)?),
             2 => Answer::Refused(Code::from_number(reader.int()?).ok_or(Malformed)?),
             _ => return Err(Malformed),
         };
@@ -187,7 +187,7 @@ fn write_done(writer: &mut Writer, done: &Done) {
 }
 
 /// Decodes the result of one ZooKeeper write operation, such as creating or deleting a znode.
-fn read_done(reader: &mut Reader<'_>) -> Result<Done, Malformed> {
+fn read_write_result(reader: &mut Reader<'_>) -> Result<Done, Malformed> {
     Ok(match reader.int()? {
         0 => {
             let (path, wants_stat) = (reader.string()?.to_owned(), reader.boolean()?);

@@ -49,7 +49,7 @@ impl Translator<'_> {
             ('s' | 'S', Re2) => Escape::Class(self.format_ranges(RE2_SPACE, is_negated)),
             ('h' | 'H', Java) => Escape::Class(self.format_ranges(HORIZONTAL_SPACE, is_negated)),
             ('v' | 'V', Java) => Escape::Class(self.format_ranges(VERTICAL_SPACE, is_negated)),
-            ('p' | 'P', _) => Escape::Class(self.property(is_negated)?),
+            ('p' | 'P', _) => Escape::Class(self.translate_property(is_negated)?),
             _ if !letter.is_ascii_alphanumeric() => Escape::Letter(letter.into()),
             _ if is_in_class => return Err(INVALID.into()),
             ('b', Java) if self.rest.starts_with("{g}") => return Err(unsupported_escape_error(r"\b{g}")),

@@ -70,7 +70,7 @@ impl Translator<'_> {
 
     /// Translates a regular expression's Unicode property, such as `\pL` or `\p{Greek}`, whose `\p`
     /// has been read. Returns the contents of an equivalent character class, without the brackets.
-    pub(super) fn property(&mut self, is_negated: bool) -> Result<String, PatternError> {
+    pub(super) fn translate_property(&mut self, is_negated: bool) -> Result<String, PatternError> {
         let name = match self.take("{") {
             true => self.rest.split_once('}'),
             false => self.rest.split_at_checked(1),

@@ -157,7 +157,7 @@ impl Attached {
             self.update_view(view);
         }
         // Its own world has no events unless a terminal is busy.
-        self.playground.look_at_groups();
+        self.playground.sample_groups();
         let news = self.playground.take_moments();
         if !news.is_empty() {
             self.moments.extend(news);

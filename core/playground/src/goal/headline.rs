@@ -43,7 +43,7 @@ pub fn of(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
         _ => keys_headline(goal, sight)
             .or_else(|| group_headline(goal, sight))
             .or_else(|| write_headline(goal, sight))
-            .or_else(|| read_headline(goal, sight)),
+            .or_else(|| consumption_headline(goal, sight)),
     }
 }
 
@@ -295,7 +295,7 @@ fn write_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
 
 /// Builds the message shown when the learner reaches a lesson goal about consuming or copying
 /// records. `sight` supplies the cluster's current state for the details.
-fn read_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
+fn consumption_headline(goal: &Goal, sight: &Sight<'_>) -> Option<Headline> {
     Some(match goal {
         Goal::Reordered { topic } => {
             let read = sight.find_reordered_records(topic)?;

@@ -16,13 +16,13 @@ pub const VERBS: [&str; 4] = ["shared", "released", "redelivered", "archived"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGoal {
     group: String,
-    kind: Kind,
+    kind: ShareCondition,
 }
 
 /// What a share group must do to meet a playground lesson's goal, such as release a record or
 /// accept a redelivered record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ShareCondition {
     /// `shared GROUP COUNT`: COUNT running members have accepted records of one partition.
     Shared(usize),
     /// `released GROUP`: a member has given a record back.
@@ -38,12 +38,13 @@ impl FromStr for ShareGoal {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (group, kind) = match text.split_whitespace().collect::<Vec<_>>()[..] {
-            ["shared", group, count] => {
-                (group, Kind::Shared(count.parse().map_err(|_| format!("{text}: a number is missing"))?))
-            }
-            ["released", group] => (group, Kind::Released),
-            ["redelivered", group] => (group, Kind::Redelivered),
-            ["archived", group] => (group, Kind::Archived),
+            ["shared", group, count] => (
+                group,
+                ShareCondition::Shared(count.parse().map_err(|_| format!("{text}: a number is missing"))?),
+            ),
+            ["released", group] => (group, ShareCondition::Released),
+            ["redelivered", group] => (group, ShareCondition::Redelivered),
+            ["archived", group] => (group, ShareCondition::Archived),
             _ => return Err(format!("{text}: wrong number of words")),
         };
         Ok(Self { group: group.to_owned(), kind })
@@ -57,15 +58,15 @@ impl ShareGoal {
         let all = sight.deliveries.iter().filter(|delivery| *delivery.group == *self.group);
         let is_accepted = |delivery: &Delivery| delivery.answer == Some(AcknowledgeType::Accept);
         all.clone().rfind(|delivery| match self.kind {
-            Kind::Shared(count) => {
+            ShareCondition::Shared(count) => {
                 let beside =
                     all.clone().filter(|other| is_accepted(other) && other.is_of_same_partition(delivery));
                 let members = beside.map(|other| other.process).into_set();
                 members.iter().filter(|process| sight.world.program(**process).is_some()).count() >= count
             }
-            Kind::Released => delivery.answer == Some(AcknowledgeType::Release),
-            Kind::Redelivered => is_accepted(delivery) && delivery.count > 1,
-            Kind::Archived => delivery.archives(),
+            ShareCondition::Released => delivery.answer == Some(AcknowledgeType::Release),
+            ShareCondition::Redelivered => is_accepted(delivery) && delivery.count > 1,
+            ShareCondition::Archived => delivery.archives(),
         })
     }
 
@@ -76,7 +77,7 @@ impl ShareGoal {
         let place = format!("offset {offset} · delivery count {count}");
         let korean = format!("오프셋 {offset} · 전달 {count}회");
         let headline = match self.kind {
-            Kind::Shared(members) => {
+            ShareCondition::Shared(members) => {
                 let ko = format!("컨슈머 {members}개가 P{partition} 하나를 나누어 읽습니다");
                 let en = format!("{members} consumers share the one partition P{partition}");
                 return Some(Headline::new(
@@ -84,19 +85,19 @@ impl ShareGoal {
                     ["shared", &en, "each record goes to one of them"],
                 ));
             }
-            Kind::Released => Headline::new(
+            ShareCondition::Released => Headline::new(
                 ["release", "release한 레코드가 큐로 돌아갔습니다", &korean],
                 ["released", "The released record is back in the queue", &place],
             ),
-            Kind::Redelivered => Headline::new(
+            ShareCondition::Redelivered => Headline::new(
                 ["재전달", "다시 전달된 레코드를 accept했습니다", &korean],
                 ["redelivered", "The record was delivered again and accepted", &place],
             ),
-            Kind::Archived if answer == Some(AcknowledgeType::Reject) => Headline::new(
+            ShareCondition::Archived if answer == Some(AcknowledgeType::Reject) => Headline::new(
                 ["archived", "reject한 레코드는 더 전달하지 않습니다", &korean],
                 ["archived", "The rejected record is archived", &place],
             ),
-            Kind::Archived => Headline::new(
+            ShareCondition::Archived => Headline::new(
                 ["archived", &format!("{count}번 실패한 레코드는 더 전달하지 않습니다"), &korean],
                 ["archived", &format!("After {count} deliveries the record is archived"), &place],
             ),

@@ -117,7 +117,7 @@ impl Interpreters {
         if session.now_us() < session.ends_us() {
             return Some(session.ends_us());
         }
-        for (terminal, turn) in self.take_turns(session.playground(), now_ms, order) {
+        for (terminal, turn) in self.poll_programs(session.playground(), now_ms, order) {
             let input = Input::Python { terminal, turn };
             order(Order::Keep(
                 session.position(),
@@ -141,7 +141,7 @@ impl Interpreters {
     /// Polls the playground's Python programs, and returns each one's terminal id and its actions
     /// since the last call. For a new program in a terminal that may run Python, asks the page
     /// through `order` to start an interpreter.
-    fn take_turns(
+    fn poll_programs(
         &mut self,
         playground: &Playground,
         now_ms: f64,
@@ -150,7 +150,7 @@ impl Interpreters {
         let mut turns = Vec::new();
         for (terminal, id, process) in processes(playground) {
             if let Some(one) = self.running.iter_mut().find(|interpreter| interpreter.process == id) {
-                turns.extend(one.take_turn(process, now_ms).map(|turn| (terminal, turn)));
+                turns.extend(one.take_actions(process, now_ms).map(|turn| (terminal, turn)));
             } else if let Some((is_piped, words)) =
                 process.command.as_ref().filter(|_| self.allowed.contains(&terminal))
             {
@@ -186,7 +186,7 @@ impl Interpreter {
             }
             ["send", link, frame] => Action::Send {
                 link: link.parse().ok()?,
-                frame: self.frames.shorten(decode_base64url(frame)?),
+                frame: self.frames.delta_encode(decode_base64url(frame)?),
             },
             ["close", link] => Action::Close { link: link.parse().ok()? },
             ["out", line] => Action::Out(text(line)?),
@@ -218,7 +218,7 @@ impl Interpreter {
     /// Takes the actions, such as printing, that the Python program has requested since the last
     /// call, if any. If the interpreter is too busy to handle a pending Ctrl-C, adds an exit on the
     /// program's behalf.
-    fn take_turn(&mut self, process: &Process, now_ms: f64) -> Option<Turn> {
+    fn take_actions(&mut self, process: &Process, now_ms: f64) -> Option<Turn> {
         let is_deaf = match self.state {
             State::Loading => true,
             State::Busy { since_ms } => now_ms > since_ms + BUSY_MS_MAX,

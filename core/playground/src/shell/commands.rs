@@ -182,7 +182,7 @@ impl Terminal {
     /// Runs a built-in shell command, such as `cd`, `ls` or `cat`, with this release's behaviour.
     /// Sessions recorded by earlier playground releases use `legacy_command` instead. Returns false
     /// for other commands, including built-ins that are the same in all releases.
-    pub(super) fn run_dialect_command(
+    pub(super) fn run_current_builtin(
         &mut self,
         world: &mut Machines,
         files: &mut Files,
@@ -235,7 +235,7 @@ impl Terminal {
             "docker-compose" => self.compose(world, files, arguments),
             "kafka-server-start.sh" => self.tutorial_server_start(world, files, arguments),
             "kafka-server-stop.sh" if arguments.is_empty() => self.stop_all(world, files),
-            "kafka-storage.sh" if self.skips_format(world, files, arguments) => {}
+            "kafka-storage.sh" if self.intercept_needless_format(world, files, arguments) => {}
             "kafka-run-class.sh" if self.run_tool_class(arguments) => {}
             _ if command.contains('/') && self.run_file(world, files, command, None, arguments) => {}
             _ => return self.setup_step(world, files, bare_name(command), arguments),
@@ -249,7 +249,7 @@ impl Terminal {
         // An alias such as `ls='ls -l'` means the command of its own name.
         let text = if first_word(text) == name { format!("command {text}") } else { text.to_owned() };
         let quoted = arguments.iter().map(|word| format!(" '{}'", word.replace('\'', r"'\''")));
-        self.call_text(&(text + &quoted.collect::<String>()), None);
+        self.queue_script(&(text + &quoted.collect::<String>()), None);
         true
     }
 
@@ -323,7 +323,7 @@ impl Terminal {
         match operands {
             [_, _, ..] if has_text && is_windows => _ = self.call_commands(vec![operands.to_vec()]),
             [text, rest @ ..] if has_text => {
-                self.call_text(text, Some((options, rest.get(1..).unwrap_or_default())));
+                self.queue_script(text, Some((options, rest.get(1..).unwrap_or_default())));
             }
             [path, rest @ ..] if self.run_file(world, files, path, Some(options), rest) => {}
             [path, ..] if path.ends_with(".sh") => _ = self.call_commands(vec![operands.to_vec()]),
@@ -333,7 +333,7 @@ impl Terminal {
                 .input
                 .take()
                 .into_iter()
-                .for_each(|text| self.call_text(&text, Some((options, &[])))),
+                .for_each(|text| self.queue_script(&text, Some((options, &[])))),
         }
     }
 
@@ -352,7 +352,7 @@ impl Terminal {
         match found.ends_with(".py") {
             true => _ = self.call_commands(vec![[&["python".to_owned(), found], arguments].concat()]),
             false => match options.map_or_else(|| Options::of_script(&text), Ok) {
-                Ok(options) => self.call_text(&text, Some((options, arguments))),
+                Ok(options) => self.queue_script(&text, Some((options, arguments))),
                 Err(reason) => self.fail(2, &format!("{path}: {reason}")),
             },
         }
@@ -364,8 +364,8 @@ impl Terminal {
     fn source(&mut self, world: &Machines, files: &Files, operands: &[&str]) {
         let path = operands.first().copied().unwrap_or_default();
         match self.read(world, files, path) {
-            Some(text) => self.call_text(&text, None),
-            None if path.ends_with("activate") => self.needs_no_environment(),
+            Some(text) => self.queue_script(&text, None),
+            None if path.ends_with("activate") => self.explain_python_is_installed(),
             // A machine has these files, and nothing in them matters here.
             None if ["rc", "profile", "environment"].iter().any(|suffix| path.ends_with(suffix)) => {}
             None => self.fail(1, &format!("source: {path}: No such file or directory")),

@@ -27,13 +27,15 @@ impl Terminal {
             ("ps" | "ls", _) => self.list_containers(world, files, rest),
             ("volume", Some("rm" | "prune")) => self.explain_data_kept(),
             ("cp", _) => self.copy_with_container(world, files, rest),
-            ("pull" | "build", _) if !rest.iter().any(|word| is_server(word)) => self.has_no_image(),
+            ("pull" | "build", _) if !rest.iter().any(|word| is_server(word)) => {
+                self.fail_unsupported_image()
+            }
             ("network", Some("connect" | "disconnect")) => self.docker(world, files, words),
             (
                 "pull" | "build" | "images" | "image" | "rmi" | "network" | "volume" | "login" | "system",
                 _,
             )
-            | ("version" | "--version" | "-v" | "info", _) => self.needs_no_docker(),
+            | ("version" | "--version" | "-v" | "info", _) => self.explain_docker_unneeded(),
             ("kill" | "stop" | "start" | "restart" | "pause" | "unpause" | "rm" | "logs", _) => {
                 self.control_containers(world, files, verb, rest);
             }
@@ -43,7 +45,9 @@ impl Terminal {
 
     /// Runs a `docker compose` command on the playground's brokers.
     pub(super) fn compose(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
-        let Some((verb, rest)) = skip_options(arguments).split_first() else { return self.needs_no_docker() };
+        let Some((verb, rest)) = skip_options(arguments).split_first() else {
+            return self.explain_docker_unneeded();
+        };
         let has_service = rest.iter().any(|word| broker_of(world, files, word).is_some());
         // A tutorial's only broker stands for all of the tab's.
         let is_whole_cluster = has_service
@@ -79,7 +83,7 @@ impl Terminal {
                     "Their data was not removed. docker compose up starts the brokers again.",
                 );
             }
-            "pull" | "build" | "version" | "config" | "rm" | "create" => self.needs_no_docker(),
+            "pull" | "build" | "version" | "config" | "rm" | "create" => self.explain_docker_unneeded(),
             _ => self.fail(1, &format!("docker compose: unsupported command: {verb}")),
         }
     }
@@ -127,7 +131,7 @@ impl Terminal {
         let runs_tool =
             command.first().is_some_and(|name| commands::is_about_kafka(name) || name.ends_with("sh"));
         if !is_server(image) {
-            return self.has_no_image();
+            return self.fail_unsupported_image();
         }
         match image.contains("zookeeper") {
             _ if runs_tool => self.run_inside(world, files, command, option(arguments, &["-w", "--workdir"])),
@@ -231,7 +235,7 @@ impl Terminal {
 
     /// Prints a note that the user's Docker command is unnecessary, since the playground's Kafka
     /// containers already exist.
-    fn needs_no_docker(&mut self) {
+    fn explain_docker_unneeded(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. Kafka 컨테이너가 이미 있습니다: docker ps",
             "Not needed in this tab: Kafka's containers are there already, see docker ps.",
@@ -240,7 +244,7 @@ impl Terminal {
 
     /// Fails the command with a message that the playground can run no Docker images other than
     /// Kafka's.
-    fn has_no_image(&mut self) {
+    fn fail_unsupported_image(&mut self) {
         self.fail_unsupported(
             "이 탭에는 Kafka 브로커의 컨테이너만 있고, 다른 이미지는 실행할 수 없습니다.",
             "This tab has only the containers of Kafka's brokers, and cannot run other images.",

@@ -120,7 +120,7 @@ impl Terminal {
             self.find(world, files, from)
         };
         let source = file.as_ref().map_or_else(|| self.resolve(files, from), |(path, _)| path.clone());
-        let mut target = self.target(world, files, to, false);
+        let mut target = self.resolve_write_path(world, files, to, false);
         if entries(world, files, &target).is_some() {
             target = absolute(&target, from.trim_end_matches('/').rsplit('/').next().unwrap_or(from));
         }
@@ -138,7 +138,7 @@ impl Terminal {
         if below(&source, &target).is_some() {
             return Err(format!("cannot put '{from}' into itself"));
         }
-        let moved_link = self.link_at(files, from).filter(|_| command == "mv");
+        let moved_link = self.symlink_path(files, from).filter(|_| command == "mv");
         if command == "ln" || moved_link.is_some() {
             if files.read(&target).is_some() {
                 return Err(format!("'{to}': File exists"));
@@ -197,11 +197,11 @@ impl Terminal {
             self.explain_data_kept();
         }
         for operand in self.expand_globs(world, files, &operands) {
-            if let Some(link) = self.link_at(files, &operand) {
+            if let Some(link) = self.symlink_path(files, &operand) {
                 files.remove_all(&link);
                 continue;
             }
-            let path = self.target(world, files, &operand, false);
+            let path = self.resolve_write_path(world, files, &operand, false);
             if is_of_kafka(&path) {
                 self.explain_data_kept();
                 continue;
@@ -245,7 +245,7 @@ impl Terminal {
     /// Runs the shell's `touch` command, which creates each missing file empty.
     pub(super) fn touch(&mut self, world: &Machines, files: &mut Files, operands: &[&str]) {
         for operand in operands {
-            let path = self.target(world, files, operand, false);
+            let path = self.resolve_write_path(world, files, operand, false);
             if self.text_at(world, files, &path).is_none() && entries(world, files, &path).is_none() {
                 files.write(path, String::new()).unwrap_or_else(|reason| self.fail(1, &reason));
             }
@@ -260,7 +260,7 @@ impl Terminal {
             return self.fail(2, "tee: no input: use COMMAND | tee FILE");
         };
         for operand in operands {
-            let path = self.target(world, files, operand, options.contains('a'));
+            let path = self.resolve_write_path(world, files, operand, options.contains('a'));
             let before = self.text_at(world, files, &path).filter(|_| options.contains('a'));
             let written = files.write(path, before.unwrap_or_default() + &input);
             written.unwrap_or_else(|reason| self.fail(1, &reason));

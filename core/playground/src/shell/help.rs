@@ -163,7 +163,7 @@ impl Terminal {
 
     /// Prints `command not found` for `command` as it was typed, and suggests the known command
     /// closest to `name`, if any is similar.
-    pub(super) fn not_found(&mut self, command: &str, name: &str) {
+    pub(super) fn report_command_not_found(&mut self, command: &str, name: &str) {
         self.fail(127, &format!("{command}: command not found"));
         if command.split_once('=').is_some_and(|(key, _)| key.contains('.')) {
             return self.explain(

@@ -9,7 +9,7 @@ use crate::parts::{Command, PROGRAMS, PartJob, SCRIPTS};
 impl Terminal {
     /// Starts a command that uses the playground's Connect or SQL service, including `curl`.
     /// Returns false if `name` is no such command.
-    pub(super) fn start_part_command(
+    pub(super) fn start_service_command(
         &mut self,
         world: &mut Machines,
         files: &Files,

@@ -210,7 +210,9 @@ impl Terminal {
         }
         match self.feeding {
             Feeding::Begun if listens => world.tell(self.process()?, ToolEvent::EndOfInput),
-            Feeding::NotBegun if self.is_endless(world) && self.ahead.iter().any(Line::is_command) => {
+            Feeding::NotBegun
+                if self.runs_until_stopped(world) && self.ahead.iter().any(Line::is_command) =>
+            {
                 self.explain(
                     "Ctrl C로 이 프로그램을 끝내면 붙여 넣은 나머지 명령이 실행됩니다.",
                     "The other pasted commands run when you end this program with Ctrl C.",
@@ -230,7 +232,7 @@ impl Terminal {
             .ahead
             .iter()
             .position(|line| line.is_command() || line.is_plain_command())
-            .filter(|_| self.is_endless(world));
+            .filter(|_| self.runs_until_stopped(world));
         self.ahead.drain(..next.unwrap_or(self.ahead.len()));
         self.ahead.retain(|line| line.origin != Origin::Keyboard);
     }
@@ -242,7 +244,7 @@ impl Terminal {
     }
 
     /// Tells whether the terminal's current program keeps running until the user stops it.
-    fn is_endless(&self, world: &Machines) -> bool {
+    fn runs_until_stopped(&self, world: &Machines) -> bool {
         let is_named =
             |name| ENDLESS.contains(&name) && !self.arguments.iter().any(|argument| is_limit(argument));
         self.running().is_some_and(|name| is_named(name) || self.is_reading_input(world))
@@ -288,13 +290,13 @@ pub fn without_prompt(line: &str) -> &str {
         _ if is_account || name.starts_with("I have no name!@") => true,
         "%" => name.is_empty() && is_spaced,
         "$" if is_one_word => is_spaced,
-        _ => is_spaced && (name.starts_with("bash-") || name.starts_with("sh-") || is_directory(name)),
+        _ => is_spaced && (name.starts_with("bash-") || name.starts_with("sh-") || is_prompt_directory(name)),
     };
     if is_prompt { command.trim_start() } else { line }
 }
 
 /// Tells whether `name` looks like the directory in a pasted BusyBox prompt, such as
 /// `/opt/kafka/bin` in `/opt/kafka/bin $`.
-fn is_directory(name: &str) -> bool {
+fn is_prompt_directory(name: &str) -> bool {
     name.starts_with(['/', '~']) && !name.trim_end().contains([' ', '.']) && !name.contains("kafka-")
 }

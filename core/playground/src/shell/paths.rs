@@ -71,7 +71,7 @@ impl Terminal {
 
     /// Returns the absolute path of the symbolic link that `path` names, without following that
     /// link. Returns `None` if `path` is not a link.
-    pub(super) fn link_at(&self, files: &Files, path: &str) -> Option<String> {
+    pub(super) fn symlink_path(&self, files: &Files, path: &str) -> Option<String> {
         let path = self.make_absolute(path);
         let (parent, name) = path.rsplit_once('/')?;
         Some(absolute(&self.resolve(files, &format!("{parent}/")), name)).filter(|path| files.is_link(path))
@@ -104,7 +104,13 @@ impl Terminal {
     /// is set. A path copied from a tutorial may match an existing file elsewhere in the Kafka
     /// installation. Away from the starting directory this is generally limited to configuration
     /// files, so that a program of the same name is not overwritten.
-    pub(super) fn target(&self, world: &Machines, files: &Files, path: &str, modifies: bool) -> String {
+    pub(super) fn resolve_write_path(
+        &self,
+        world: &Machines,
+        files: &Files,
+        path: &str,
+        modifies: bool,
+    ) -> String {
         let own = self.resolve(files, path);
         let is_meant = |found: &String| match below(CONFIG, found) {
             _ if self.dialect != Dialect::Current => false,
@@ -127,7 +133,7 @@ impl Terminal {
         if self.dialect != Dialect::Current {
             return self.find(world, files, path);
         }
-        let path = self.target(world, files, path, true);
+        let path = self.resolve_write_path(world, files, path, true);
         self.text_at(world, files, &path).map(|text| (path, text))
     }
 

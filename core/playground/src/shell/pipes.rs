@@ -253,7 +253,7 @@ impl Terminal {
 
     /// Returns and clears the flag that says that the running program's output pipe no longer
     /// accepts data.
-    pub(super) fn has_broken_pipe(&mut self) -> bool {
+    pub(super) fn take_broken_pipe(&mut self) -> bool {
         self.pipe.take_broken() || self.calls.iter_mut().any(|call| call.pipe.take_broken())
     }
 
@@ -300,13 +300,13 @@ impl Terminal {
             None if self.calls.len() > calls => {}
             None => self.close(files),
             Some(_) if self.pipe.rest.is_empty() => {}
-            Some(_) => self.explain_sequence(),
+            Some(_) => self.explain_sequential_pipeline(),
         }
     }
 
     /// Prints a hint that a consumer in a shell pipeline needs `--max-messages`, since this
     /// terminal starts each program only after the previous program has exited.
-    pub(super) fn explain_sequence(&mut self) {
+    pub(super) fn explain_sequential_pipeline(&mut self) {
         self.explain(
             "이 터미널에서는 앞 프로그램이 끝나야 다음 프로그램이 시작합니다. 컨슈머에는 --max-messages를 붙입니다.",
             "Here the next program starts when this one has ended. Give a consumer --max-messages.",
@@ -361,7 +361,7 @@ impl Terminal {
             filters.push(filter);
             stdout = rest.pop_front().and_then(|next| next.stdout);
         }
-        let sink = self.sink(world, files, stdout.as_ref(), !rest.is_empty());
+        let sink = self.output_sink(world, files, stdout.as_ref(), !rest.is_empty());
         if let Sink::File(file) = &sink
             && dialect == Dialect::Current
             && file.is_directory(world, files)
@@ -412,7 +412,7 @@ impl Terminal {
     /// command from starting.
     fn redirect_errors(&mut self, world: &Machines, files: &Files, command: &Command) {
         self.pipe.stderr =
-            match command.error_file.as_ref().map(|file| self.sink(world, files, Some(file), false)) {
+            match command.error_file.as_ref().map(|file| self.output_sink(world, files, Some(file), false)) {
                 None => command.stderr,
                 Some(Sink::File(file)) => {
                     self.pipe.error_file = Some(file);
@@ -427,7 +427,13 @@ impl Terminal {
     /// Chooses where a shell command's standard output goes. `file` is its redirection, if any: the
     /// path, and whether to append. `has_next` tells whether another command follows in the
     /// pipeline.
-    fn sink(&self, world: &Machines, files: &Files, file: Option<&(String, bool)>, has_next: bool) -> Sink {
+    fn output_sink(
+        &self,
+        world: &Machines,
+        files: &Files,
+        file: Option<&(String, bool)>,
+        has_next: bool,
+    ) -> Sink {
         let is_current = self.dialect == Dialect::Current;
         match file.filter(|(path, _)| !is_current || path != OUTPUT_DEVICE) {
             None if has_next => Sink::NextCommand,
@@ -435,7 +441,7 @@ impl Terminal {
             Some((path, _)) if self.is_null_device(path) => Sink::Null,
             Some((path, _)) if is_current && path == ERROR_DEVICE => Sink::Errors,
             Some((path, appends)) => {
-                let path = self.target(world, files, path, *appends);
+                let path = self.resolve_write_path(world, files, path, *appends);
                 let beginning = self.read(world, files, &path).filter(|_| *appends).unwrap_or_default();
                 Sink::File(OutputFile { path, beginning, appends: *appends && is_current })
             }

@@ -36,7 +36,7 @@ impl Terminal {
             [option, module, ..]
                 if option == "-m" && module == "venv" && self.dialect == Dialect::Current =>
             {
-                return self.needs_no_environment();
+                return self.explain_python_is_installed();
             }
             [path, ..] if !path.starts_with('-') => match self.find(world, files, path) {
                 Some((found, _)) => *path = found,
@@ -132,7 +132,7 @@ impl Terminal {
                 Action::Close { link } => process.close(link),
                 Action::Out(line) => {
                     self.print(LineKind::Out, &(line + "\n"));
-                    self.count_as_printed(id, *is_on_host, process);
+                    self.mark_records_processed(id, *is_on_host, process);
                 }
                 Action::Err(line) => self.print(LineKind::Err, &(line + "\n")),
                 Action::Prompt { text, reads } => (process.prompt, process.reads_input) = (text, reads),
@@ -160,7 +160,7 @@ impl Terminal {
                 Action::Stop(why) => process.exit_code = Some(self.explain_stop(why)),
             }
         }
-        if self.has_broken_pipe() {
+        if self.take_broken_pipe() {
             process.exit_code.get_or_insert(INTERRUPTED);
         }
         world.tell(id, ToolEvent::Tick);
@@ -168,7 +168,7 @@ impl Terminal {
 
     /// Marks the records that a Python consumer has received as processed. Lesson goals count a
     /// record as processed once the program prints any output after receiving it.
-    fn count_as_printed(&mut self, id: ProcessId, is_on_host: bool, process: &mut Process) {
+    fn mark_records_processed(&mut self, id: ProcessId, is_on_host: bool, process: &mut Process) {
         let Some(client) = process.client.as_ref().filter(|_| !process.unprinted.is_empty()) else { return };
         let earlier =
             self.readings.pop_if(|last| last.process == id).into_iter().flat_map(|reading| reading.records);

@@ -295,7 +295,7 @@ impl Terminal {
             }
             Compound::While { goes_on, test, body } => {
                 if !self.is_direct() {
-                    self.explain_sequence();
+                    self.explain_sequential_pipeline();
                 }
                 self.pending.push_front(Step::Repeat { goes_on, test: test.clone(), body });
                 self.queue_front(test);
@@ -310,7 +310,7 @@ impl Terminal {
 
     /// Parses `text` as shell commands and queues them to run next. If `shell` is given, they run
     /// in a subshell, and `shell` holds its options and positional arguments.
-    pub(super) fn call_text(&mut self, text: &str, shell: Option<(Options, &[String])>) {
+    pub(super) fn queue_script(&mut self, text: &str, shell: Option<(Options, &[String])>) {
         let script = match syntax::parse(text) {
             Ok(script) => script,
             Err(error) => return self.fail(2, &error.to_string()),

@@ -70,7 +70,7 @@ impl Terminal {
         }
         // A tutorial's only server is the tab's whole cluster.
         let is_only = file.ends_with(SERVER) && processes(world).next().is_none();
-        match self.stopped_broker(world, files, file, arguments) {
+        match self.broker_to_start(world, files, file, arguments) {
             Some(_) if !is_only => {
                 self.server_start(world, files, &[&["-daemon".to_owned()], arguments].concat());
                 if self.exit_code == Some(0) && arguments.iter().all(|word| word != "-daemon") {
@@ -100,10 +100,15 @@ impl Terminal {
 
     /// Handles `kafka-storage format` for a simulated broker that is already running, by printing
     /// that it is not needed. Returns `true` if it did so, in which case the tool must not run.
-    pub(super) fn skips_format(&mut self, world: &Machines, files: &Files, arguments: &[String]) -> bool {
+    pub(super) fn intercept_needless_format(
+        &mut self,
+        world: &Machines,
+        files: &Files,
+        arguments: &[String],
+    ) -> bool {
         let file = option(arguments, &["-c", "--config"])
             .filter(|_| arguments.iter().any(|argument| argument == "format"));
-        let is_needless = file.is_some_and(|file| self.stopped_broker(world, files, file, &[]).is_none());
+        let is_needless = file.is_some_and(|file| self.broker_to_start(world, files, file, &[]).is_none());
         if is_needless {
             self.explain(
                 "이 탭에서는 필요 없습니다. 브로커의 로그 디렉터리는 이미 포맷되어 있습니다.",
@@ -116,7 +121,7 @@ impl Terminal {
     /// Returns the id of the broker that a start command names, in its properties `file` or in
     /// `arguments`. Returns `None` if that broker is already running, or the playground has no
     /// place for it.
-    fn stopped_broker(
+    fn broker_to_start(
         &self,
         world: &Machines,
         files: &Files,
@@ -133,7 +138,7 @@ impl Terminal {
     /// Makes a command pasted from a Docker Compose tutorial work in the playground. Returns
     /// `arguments` with the playground's server addresses in place of the tutorial's, and tells the
     /// user about each replacement.
-    pub(super) fn with_own_ports(
+    pub(super) fn replace_tutorial_addresses(
         &mut self,
         world: &Machines,
         files: &Files,
@@ -158,7 +163,7 @@ impl Terminal {
     /// Rewrites a tool's arguments from a tutorial to work in the playground. For `kafka-configs`,
     /// broker 0 becomes 1, the playground's first id. For the console consumer, `--zookeeper`,
     /// which Kafka 2.0 removed, becomes `--bootstrap-server`.
-    pub(super) fn with_own_cluster(&mut self, tool: &str, mut arguments: Vec<String>) -> Vec<String> {
+    pub(super) fn adapt_tutorial_arguments(&mut self, tool: &str, mut arguments: Vec<String>) -> Vec<String> {
         let is_of_brokers =
             matches!(option(&arguments, &["--entity-type"]), Some("brokers" | "broker-loggers"));
         for at in 1..arguments.len() {

@@ -86,12 +86,12 @@ impl Terminal {
             }
             ("tar", _) if names_kafka && !packs => self.explain_already_installed(),
             ("su", _) if let Some(text) = option(arguments, &["-c", "--command"]) => {
-                self.call_text(text, Some((Options::default(), &[])));
+                self.queue_script(text, Some((Options::default(), &[])));
             }
-            ("ssh", _) if let [_host, command @ ..] = after_options(arguments) && !command.is_empty() => {
-                self.call_text(&command.join(" "), Some((Options::default(), &[])));
+            ("ssh", _) if let [_host, command @ ..] = skip_options(arguments) && !command.is_empty() => {
+                self.queue_script(&command.join(" "), Some((Options::default(), &[])));
             }
-            ("wsl", _) if let command @ [_, ..] = after_options(arguments) => {
+            ("wsl", _) if let command @ [_, ..] = skip_options(arguments) => {
                 self.call_commands(vec![command.to_vec()]);
             }
             ("rpm" | "dpkg" | "gpg" | "sha512sum" | "shasum", _) if names_kafka => self.explain_already_installed(),
@@ -113,7 +113,7 @@ impl Terminal {
                 self.service(world, files, verb, units);
             }
             ("service", [unit, verb]) => self.service(world, files, verb, &[unit]),
-            ("systemctl" | "launchctl", _) => self.has_one_user(),
+            ("systemctl" | "launchctl", _) => self.explain_setup_not_needed(),
             ("journalctl", _) if names_kafka => self.docker_logs(world, files, &["kafka-1"]),
             ("confluent", [.., verb @ ("start" | "stop" | "status")]) => {
                 self.service(world, files, verb, &["kafka"]);
@@ -134,10 +134,10 @@ impl Terminal {
                 "This tab has no kcat. Use kafka-console-producer.sh for -P, and kafka-console-consumer.sh for -C.",
             ),
             ("virtualenv" | "activate" | "Activate.ps1" | "deactivate", _) | ("conda", ["create" | "activate", ..]) => {
-                self.needs_no_environment();
+                self.explain_python_is_installed();
             }
             _ if is_among(PACKAGE_MANAGERS, name) => self.install(&operands),
-            _ if is_among(ADMINISTRATION, name) => self.has_one_user(),
+            _ if is_among(ADMINISTRATION, name) => self.explain_setup_not_needed(),
             _ => return false,
         }
         true
@@ -182,7 +182,7 @@ impl Terminal {
             _ if units.iter().any(|unit| unit.contains("zookeeper")) && !units.iter().any(is_kafka) => {
                 self.explain_builtin_zookeeper();
             }
-            _ if !units.iter().any(is_kafka) => self.has_one_user(),
+            _ if !units.iter().any(is_kafka) => self.explain_setup_not_needed(),
             "start" | "run" => self.start_all(world, files),
             "stop" => self.stop_all(world, files),
             "restart" => {
@@ -195,7 +195,7 @@ impl Terminal {
                     self.print(LineKind::Out, &format!("kafka-{id}: {state}"));
                 }
             }
-            _ => self.has_one_user(),
+            _ => self.explain_setup_not_needed(),
         }
     }
 
@@ -253,7 +253,7 @@ impl Terminal {
 
     /// Prints that a Python setup command is not needed, since the playground already has Python
     /// and kafka-python.
-    pub(super) fn needs_no_environment(&mut self) {
+    pub(super) fn explain_python_is_installed(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. Python과 kafka-python이 이미 설치되어 있습니다.",
             "Not needed in this tab: Python and kafka-python are installed already.",
@@ -262,7 +262,7 @@ impl Terminal {
 
     /// Prints a note that the typed command is not needed, since the playground has no users,
     /// permissions, services or firewall to set up.
-    fn has_one_user(&mut self) {
+    fn explain_setup_not_needed(&mut self) {
         self.explain(
             "이 탭에서는 필요 없습니다. 설정할 사용자, 권한, 서비스, 방화벽이 없습니다.",
             "Not needed in this tab: it has no users, permissions, services or firewall to set up.",
@@ -279,7 +279,7 @@ impl Terminal {
 
 /// Returns the arguments of an `ssh` or `wsl` command that follow its leading options and their
 /// values.
-fn after_options(mut words: &[String]) -> &[String] {
+fn skip_options(mut words: &[String]) -> &[String] {
     while let Some(option) = words.first().filter(|word| word.starts_with('-')) {
         let count = match option.as_str() {
             "--" | "--exec" => 1,

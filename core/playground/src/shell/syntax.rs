@@ -165,12 +165,12 @@ impl Parser {
             if !self.redirection(&mut stage)? {
                 match self.rest().chars().next() {
                     None if is_empty => return Err(SyntaxError::Unfinished),
-                    Some(sign @ ('|' | '&' | ';' | ')')) if is_empty => return Err(unexpected(sign)),
+                    Some(sign @ ('|' | '&' | ';' | ')')) if is_empty => return Err(unexpected_token(sign)),
                     None | Some('\n' | '|' | '&' | ';' | ')') => return Ok(stage),
                     Some('(') if self.rest().starts_with("()") => {
                         return Err(SyntaxError::Unsupported("function"));
                     }
-                    Some('(') => return Err(unexpected('(')),
+                    Some('(') => return Err(unexpected_token('(')),
                     Some(_) if stage.compound.is_some() => return Ok(stage),
                     Some(_) => match self.assigned_name().filter(|_| stage.words.is_empty()) {
                         Some((name, length)) => {
@@ -258,7 +258,7 @@ impl Parser {
             self.skip_blanks()?;
             match self.rest().chars().next() {
                 None | Some('\n' | ';') => break,
-                Some(sign) if words::SIGNS.contains(sign) => return Err(unexpected(sign)),
+                Some(sign) if words::SIGNS.contains(sign) => return Err(unexpected_token(sign)),
                 Some(_) => values.push(self.word()?),
             }
         }
@@ -329,7 +329,7 @@ impl Parser {
         self.skip_blanks()?;
         match self.rest().chars().next() {
             None | Some('\n') => Err(SyntaxError::Unexpected("newline")),
-            Some(sign) if words::SIGNS.contains(sign) => Err(unexpected(sign)),
+            Some(sign) if words::SIGNS.contains(sign) => Err(unexpected_token(sign)),
             Some(_) => self.word(),
         }
     }
@@ -432,7 +432,7 @@ pub fn is_name(text: &str) -> bool {
 
 /// Builds the shell's "unexpected token" error for the operator `sign`, such as `|`. If `sign` is
 /// not an operator, the error names the token `newline`.
-fn unexpected(sign: char) -> SyntaxError {
+fn unexpected_token(sign: char) -> SyntaxError {
     let signs = ["|", "&", ";", "(", ")", "<", ">"];
     SyntaxError::Unexpected(signs.into_iter().find(|token| token.starts_with(sign)).unwrap_or("newline"))
 }

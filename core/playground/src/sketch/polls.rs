@@ -18,12 +18,12 @@ const ROW: i64 = 46;
 /// The data for a playground diagram that shows how long each simulated consumer took to process
 /// its first record, against its `max.poll.interval.ms`.
 #[derive(Clone, Debug, Default)]
-pub struct Polls(Vec<Poll>);
+pub struct Polls(Vec<PollTimeline>);
 
 /// The playground's timeline of a consumer processing its first polled record: the time spent, the
 /// heartbeats sent, and whether it committed.
 #[derive(Clone, Debug)]
-struct Poll {
+struct PollTimeline {
     process: ProcessId,
     group: Str,
     pace: Pace,
@@ -44,7 +44,7 @@ impl Polls {
             let is_new = self.0.iter().all(|poll| poll.process < process);
             if let Some((pace, group)) = program.pace.zip(program.group()).filter(|_| is_new) {
                 let (worked_ms, heartbeats_ms, is_committed) = (0, Vec::new(), None);
-                self.0.push(Poll {
+                self.0.push(PollTimeline {
                     process,
                     group,
                     pace,
@@ -96,7 +96,7 @@ impl Polls {
     }
 }
 
-impl Poll {
+impl PollTimeline {
     /// Updates the displayed state of a consumer's poll from the simulation: the time spent
     /// processing, the heartbeats sent, and whether its commit failed.
     fn look(&mut self, world: &Machines) {

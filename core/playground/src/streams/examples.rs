@@ -30,10 +30,10 @@ pub fn launch(words: &[String]) -> Result<Launch, String> {
         (&mut Options(options.iter().map(String::as_str).collect()), &StreamsBuilder::new());
     let from = options.required("--from")?;
     let name = match kind.as_str() {
-        "count" => count(builder, from, options)?,
+        "count" => word_count(builder, from, options)?,
         "copy" => copy(builder, from, options)?,
         "join" => join(builder, from, options)?,
-        "windows" => windows(builder, from, options)?,
+        "windows" => windowed_count(builder, from, options)?,
         _ => return Err(USAGE.into()),
     };
     let crashes = kind == "copy" && options.flag("--crash");
@@ -60,7 +60,7 @@ pub fn launch(words: &[String]) -> Result<Launch, String> {
 /// Adds the word count example to `builder`, reading lines from the topic `from`, and returns the
 /// example's name. Unlike the Kafka Streams quickstart, it splits at whitespace, so that Korean
 /// words are counted too.
-fn count(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
+fn word_count(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     builder
         .stream::<(), String>(from)
         .flat_map_values(|_, line| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
@@ -102,7 +102,7 @@ fn join(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Resu
 /// Builds the example topology that counts the records of topic `from` by key and window. `options`
 /// selects the window's kind and size, and the store is named after that kind. Returns the
 /// example's name, such as `tumbling-10`.
-fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
+fn windowed_count(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
     let kinds = ["--tumbling", "--hopping", "--sliding", "--session"];
     let option = kinds.into_iter().find(|kind| options.0.contains(kind)).ok_or(USAGE)?;
     let (kind, size) = (&option[2..], options.number(option, SECONDS_MAX)?.ok_or(USAGE)?);

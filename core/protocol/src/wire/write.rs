@@ -66,7 +66,7 @@ impl Writer<'_> {
             let mut counter = Encoder::counter();
             Writer { encoder: &mut counter, version, flexible: true }.field(field, held)?;
             self.encoder.put_varint(field.tag as u32);
-            self.encoder.put_varint(length(counter.len())?);
+            self.encoder.put_varint(checked_length(counter.len())?);
             self.field(field, held)?;
         }
         Ok(())
@@ -158,7 +158,7 @@ impl Writer<'_> {
 
     /// Writes the length prefix of an array, bytes or records.
     fn length(&mut self, count: usize, flexible: bool) -> Result<(), EncodeError> {
-        let count = length(count)?;
+        let count = checked_length(count)?;
         if flexible {
             self.encoder.put_varint(count + 1);
         } else {
@@ -170,7 +170,7 @@ impl Writer<'_> {
 
 /// Converts a length for encoding, and fails above `i32::MAX`. The compact encoding writes the
 /// length plus one, which then cannot overflow.
-fn length(count: usize) -> Result<u32, EncodeError> {
+fn checked_length(count: usize) -> Result<u32, EncodeError> {
     i32::try_from(count).map(|count| count as u32).map_err(|_| too_long(count))
 }
 

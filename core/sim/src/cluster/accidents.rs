@@ -16,7 +16,7 @@ impl Scenario {
     /// Checks that a healthy broker is not fenced, and its partitions do not change, when new
     /// connections briefly cannot reach it. Runs at the end of a simulation that has this fault
     /// enabled.
-    pub(super) fn lead_one_astray(&mut self) {
+    pub(super) fn check_unreachable_broker(&mut self) {
         // The sessions and heartbeat estimates of earlier faults have to run out first.
         self.advance(5_000_000);
         let kinds = [(Fault::AddressLost, Astray::Nameless), (Fault::ClosedAtOnce, Astray::ClosedAtOnce)];

@@ -117,7 +117,7 @@ impl Scenario {
     /// would after consumers have failed. A broker might never detect them, since a fetch sends
     /// file bytes unchecked. A flip in a segment that awaits upload to remote storage is left in
     /// place.
-    pub(super) fn restore_unread_damage(&mut self) {
+    pub(super) fn undo_undetected_corruption(&mut self) {
         if self.damage.flips.is_empty() {
             return;
         }
@@ -146,10 +146,10 @@ impl Scenario {
     /// upload if there is no segment, or if local retention applies to the chosen one. In that case
     /// the broker may already have verified the remote copy, and would delete its local copy
     /// without noticing the damage.
-    pub(super) fn harm_some_object(&mut self, rng: &mut Rng, fault: Fault) {
-        let objects: Vec<Uuid> = self.objects().collect();
+    pub(super) fn damage_remote_segment(&mut self, rng: &mut Rng, fault: Fault) {
+        let objects: Vec<Uuid> = self.remote_segment_ids().collect();
         let stays_local = |object: &Uuid| {
-            let places = self.places_in_object(*object);
+            let places = self.records_in_remote_segment(*object);
             places.iter().all(|(id, _)| !self.model.histories[id].policy.has_local_retention)
         };
         match pick(rng, &objects).copied().filter(stays_local) {
@@ -162,25 +162,25 @@ impl Scenario {
     /// next upload.
     pub(super) fn damage_upload(&mut self) {
         let Some((fault, older)) = &self.damage.next_upload else { return };
-        let Some(object) = self.objects().find(|object| !older.contains(object)) else { return };
+        let Some(object) = self.remote_segment_ids().find(|object| !older.contains(object)) else { return };
         self.damage_object(object, *fault);
         self.damage.next_upload = None;
     }
 
     /// Returns the ids of the segments whose files are in the simulated tiered storage.
-    fn objects(&self) -> impl Iterator<Item = Uuid> {
+    fn remote_segment_ids(&self) -> impl Iterator<Item = Uuid> {
         self.world.remote.segments.iter().filter(|(_, files)| files.is_some()).map(|(id, _)| *id)
     }
 
     /// Returns the partition and offset of each record in the remote segment whose id is `object`.
-    fn places_in_object(&self, object: Uuid) -> Vec<RecordLocation> {
+    fn records_in_remote_segment(&self, object: Uuid) -> Vec<RecordLocation> {
         let files = self.world.remote.segments[&object].as_ref();
         files.map(|files| record_locations(&self.model, &files.records)).unwrap_or_default()
     }
 
     /// Corrupts or removes a remote segment, but only if all replicas still have its records.
     fn damage_object(&mut self, object: Uuid, fault: Fault) {
-        let places = self.places_in_object(object);
+        let places = self.records_in_remote_segment(object);
         let Some((id, offset)) = places.first().copied() else { return };
         if !places.iter().all(|place| self.is_on_all_replicas(*place)) {
             return;

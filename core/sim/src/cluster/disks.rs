@@ -96,10 +96,10 @@ impl Scenario {
         let brokers = self.shape.brokers.clone();
         let fails = |id: &i32| self.device_count(*id) > 1 && self.impair_disk(*id, Trouble::Dead, bad);
         if brokers.iter().any(fails) {
-            self.pass_under_load(2_000_000);
+            self.advance_under_load(2_000_000);
             self.advance(HAND_OVER_US);
-            self.check_hand_over();
-            self.mend_all_disks();
+            self.check_no_leader_on_failed_dir();
+            self.expire_disk_faults();
         }
     }
 
@@ -187,12 +187,12 @@ impl Scenario {
 
     /// Makes every injected disk fault expire now, so that the simulation repairs all failed and
     /// full disks at its next check.
-    pub(super) fn mend_all_disks(&mut self) {
+    pub(super) fn expire_disk_faults(&mut self) {
         self.bad_disks.values_mut().for_each(|bad| bad.until_us = 0);
     }
 
     /// Checks that no broker still leads a partition from a log directory that has failed.
-    fn check_hand_over(&mut self) {
+    fn check_no_leader_on_failed_dir(&mut self) {
         let mut seen = Vec::new();
         for (id, bad) in self.bad_disks.iter().filter(|(_, bad)| !bad.is_full) {
             let Some((node, newest)) = self.node(*id).zip(self.model.metadata.as_ref()) else { continue };

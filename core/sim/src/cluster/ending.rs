@@ -17,7 +17,7 @@ impl Scenario {
     /// Heals the cluster, lets all work finish, and runs the final checks.
     pub(super) fn end(&mut self) {
         self.heal();
-        self.strike_healthy_cluster();
+        self.inject_final_faults();
         self.finish_work();
         self.wait_for(Promise::DamageRepaired, |run| {
             run.replicas().find_map(|(node, replica)| {
@@ -40,7 +40,7 @@ impl Scenario {
         self.wait_for(Promise::WorkEnds, |run| run.workloads.auditor.as_ref()?.outstanding(run));
         self.inspect();
         if self.plan.has(Feature::Tiering) {
-            self.empty_store();
+            self.check_remote_cleanup();
         }
     }
 
@@ -55,7 +55,7 @@ impl Scenario {
         for id in self.shape.nodes() {
             self.world.host_mut(id).into_iter().for_each(|host| host.wall_off_ms = 0);
         }
-        self.mend_all_disks();
+        self.expire_disk_faults();
         while let Some(stage) = self.growth.stages.front().copied().filter(|_| !self.promises.is_broken()) {
             self.wait_for(Promise::BalancedRests, |run| {
                 (run.growth.stages.front() == Some(&stage))
@@ -67,10 +67,10 @@ impl Scenario {
 
     /// Injects, at the end of a simulation run, the faults whose effects can be checked only on an
     /// otherwise healthy cluster. It waits for the cluster to recover after each.
-    fn strike_healthy_cluster(&mut self) {
+    fn inject_final_faults(&mut self) {
         let last_faults: [(&[Fault], fn(&mut Self)); 6] = [
             (&[Fault::DirectoryFailed], Self::lose_a_directory),
-            (&[Fault::AddressLost, Fault::ClosedAtOnce], Self::lead_one_astray),
+            (&[Fault::AddressLost, Fault::ClosedAtOnce], Self::check_unreachable_broker),
             (&[Fault::SlowHandOver], Self::stop_leader_slowly),
             (&[Fault::DirectoryMissing, Fault::DirectoriesSwapped], Self::mix_up_disks),
             (Fault::MISTAKES, Self::make_mistakes),
@@ -87,7 +87,7 @@ impl Scenario {
     /// Pauses a broker for `HANG_US`, preferably one that leads a partition with an open
     /// transaction.
     fn hang(&mut self) {
-        self.pass_under_load(1_000_000);
+        self.advance_under_load(1_000_000);
         let awaiting_marker = self.model.partitions().find(|history| history.first_open().is_some());
         let leader = awaiting_marker.and_then(|history| Some(self.registration(history.id)?.leader));
         let node = leader.unwrap_or_else(|| one_of(&mut self.rng, &self.shape.brokers));
@@ -99,7 +99,7 @@ impl Scenario {
 
     /// Advances the simulation by `microseconds`, running the clients' workloads only during that
     /// time.
-    pub(super) fn pass_under_load(&mut self, microseconds: u64) {
+    pub(super) fn advance_under_load(&mut self, microseconds: u64) {
         self.is_loaded = true;
         self.advance(microseconds);
         self.is_loaded = false;
@@ -127,7 +127,8 @@ impl Scenario {
             true => {
                 let start = log.log_start_offset();
                 // Retention may leave a copy uncounted that overlaps another or a local segment.
-                let uncounted = (1 + self.world.remote.overlaps(replica.id(), start)) * SEGMENT_BYTES_MAX;
+                let uncounted =
+                    (1 + self.world.remote.count_overlaps(replica.id(), start)) * SEGMENT_BYTES_MAX;
                 self.model.histories[&replica.id()].bytes_from(start).saturating_sub(uncounted)
             }
             false => log.size(),
@@ -139,7 +140,7 @@ impl Scenario {
 
     /// Checks that deleting the workloads' topics eventually removes all their remote segments,
     /// even while the remote store fails intermittently.
-    fn empty_store(&mut self) {
+    fn check_remote_cleanup(&mut self) {
         self.needs_topics = false;
         self.world.remote.failures_in_100 = 30;
         self.wait_for(Promise::StoreEmptied, |run| {

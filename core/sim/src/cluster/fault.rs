@@ -184,7 +184,7 @@ impl Fault {
 
     /// Returns the base chance, in per cent, that a simulation run includes this fault. Harsher
     /// runs multiply it. Faults that take long to simulate get a low chance.
-    pub(super) fn weight(self) -> u64 {
+    pub(super) fn base_percentage(self) -> u64 {
         use Fault::*;
         match self {
             Crash | Absence | RecreateTopic | DeleteRecords | SegmentDamaged => 20,

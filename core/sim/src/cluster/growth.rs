@@ -125,7 +125,7 @@ impl Scenario {
 
     /// Advances the simulation's plan for adding and removing nodes. Moves on to the plan's next
     /// stage once the current stage is done.
-    pub(super) fn grow(&mut self) {
+    pub(super) fn advance_resize(&mut self) {
         let Some(stage) = self.growth.stages.front().copied() else { return };
         let Some(goals) = self.model.image().map(Goals::stored) else { return };
         let is_done = match stage {
@@ -143,7 +143,7 @@ impl Scenario {
                 true
             }
             Stage::Remove(id) => return self.instruct_balancer(Order::Remove(id)),
-            Stage::AwaitBalance => self.await_balance(),
+            Stage::AwaitBalance => self.poll_balanced(),
             Stage::AwaitHealing(id) => !self.growth.layout.values().flatten().any(|node| *node == id),
             Stage::SwitchOff(id) => self.switch_off(id),
         };
@@ -205,7 +205,7 @@ impl Scenario {
     /// Tells whether the balancer has reported a balanced cluster for at least `SETTLED_US`. In a
     /// run without faults or dead nodes, it then verifies that report by checking the number of
     /// voters and the spread of replicas.
-    fn await_balance(&mut self) -> bool {
+    fn poll_balanced(&mut self) -> bool {
         let members: Vec<i32> =
             self.shape.brokers.iter().copied().filter(|id| Some(*id) != self.growth.removed).collect();
         let balanced = self.balance().filter(|report| {

@@ -76,7 +76,7 @@ impl Scenario {
             SegmentDamaged => return self.damage_segment(rng).is_some(),
             ObjectDamaged | ObjectLost => {
                 // The fault is counted once it has hit an object.
-                self.harm_some_object(rng, fault);
+                self.damage_remote_segment(rng, fault);
                 return false;
             }
             StoreTrouble if self.plan.has(Feature::Tiering) => {
@@ -96,7 +96,7 @@ impl Scenario {
         }
         let (operation, after) = (one_of(rng, &DiskOp::ALL), rng.below(8));
         self.world.host_mut(id).into_iter().for_each(|host| host.store.die_at(operation, after));
-        self.pass_while_up(FAULT_MAX_US / 10, Some(id));
+        self.advance_while_up(FAULT_MAX_US / 10, Some(id));
         self.world.host_mut(id).into_iter().for_each(|host| _ = host.store.live_on());
         self.allow_unsynced_loss(id);
         self.world.power_loss(id);

@@ -76,12 +76,12 @@ impl Shape {
     /// Creates each simulated node's configuration and formatted disk. `planted` selects any
     /// deliberate bug to inject.
     pub fn build(&self, rng: &mut Rng, planted: Planted) -> Vec<(Arc<BrokerConfig>, SimDisk)> {
-        self.build_with(MetadataVersion::LATEST, rng, planted, &[])
+        self.build_nodes_with(MetadataVersion::LATEST, rng, planted, &[])
     }
 
     /// Creates the configuration and formatted disk of each simulated node. `settings` override the
     /// generated settings. `planted` selects deliberate bugs, which test the simulation's checks.
-    pub(crate) fn build_with(
+    pub(crate) fn build_nodes_with(
         &self,
         version: MetadataVersion,
         rng: &mut Rng,

@@ -77,7 +77,9 @@ impl Operation {
                 session.send(now, to, (1, 1), set_configs(ConfigResourceType::Group, name.into(), settings))
             }
             Self::DeleteRecords(name, offset) => session.send(now, to, (0, 2), delete_records(name, offset)),
-            Self::Reassign(name, replicas) => session.send(now, to, (0, 0), reassign(name, replicas)),
+            Self::Reassign(name, replicas) => {
+                session.send(now, to, (0, 0), reassignment_request(name, replicas))
+            }
             Self::Elect => session.send(
                 now,
                 to,
@@ -220,7 +222,7 @@ fn delete_records(name: TopicPartition, offset: i64) -> DeleteRecordsRequest {
 }
 
 /// Builds the request that reassigns one partition to the brokers `replicas`.
-fn reassign(name: TopicPartition, replicas: Vec<i32>) -> AlterPartitionReassignmentsRequest {
+fn reassignment_request(name: TopicPartition, replicas: Vec<i32>) -> AlterPartitionReassignmentsRequest {
     let partitions =
         vec![ReassignablePartition { partition_index: name.partition, replicas: Some(replicas) }];
     let topics = vec![ReassignableTopic { name: name.topic, partitions }];

@@ -45,7 +45,7 @@ impl Scenario {
                 let count = self.model.partitions_of(&name.topic).count() as i32 + 1;
                 (count <= PARTITIONS_MAX).then_some(Operation::AddPartitions(name.topic, count))?
             }
-            Fault::ChangeSetting => Operation::SetTopic(name.topic, self.draw_change(rng)),
+            Fault::ChangeSetting => Operation::SetTopic(name.topic, self.random_topic_setting(rng)),
             Fault::DeleteRecords => {
                 let last = pick(rng, history.between(history.removable_below..history.end()))?;
                 Operation::DeleteRecords(name, last.offset + 1)
@@ -134,7 +134,7 @@ impl Scenario {
 
     /// Picks a random topic setting and a new value for it. The choices depend on the features that
     /// this simulation exercises, such as compaction or tiered storage.
-    fn draw_change(&self, rng: &mut Rng) -> Setting {
+    fn random_topic_setting(&self, rng: &mut Rng) -> Setting {
         let mut changes =
             vec![("segment.ms", "1000"), ("internal.segment.bytes", "2000"), ("retention.ms", "-1")];
         for feature in &self.plan.features {

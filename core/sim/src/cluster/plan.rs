@@ -160,7 +160,7 @@ impl Plan {
         };
         let mut is_drawn = |fault: &Fault| match is_favoured(fault) {
             true => rng.chance(2, 3),
-            false => rng.chance(density * fault.weight(), 100),
+            false => rng.chance(density * fault.base_percentage(), 100),
         };
         let faults: Vec<Fault> = Fault::every().filter(|fault| !is_calm && is_drawn(fault)).collect();
         let request_timeout_ms = if faults.contains(&Fault::SlowHandOver) { 5_000 } else { 1_000 };

@@ -196,7 +196,7 @@ impl Scenario {
             version = older_metadata_version();
         }
         for (config, disk) in
-            self.shape.build_with(version, &mut self.rng, planted, &self.plan.node_settings())
+            self.shape.build_nodes_with(version, &mut self.rng, planted, &self.plan.node_settings())
         {
             self.down.insert(config.node_id, 0);
             self.world.set_up_host(config, disk);
@@ -273,12 +273,12 @@ impl Scenario {
 
     /// Advances the simulation, and stops early if an invariant is violated.
     pub(super) fn advance(&mut self, microseconds: u64) {
-        self.pass_while_up(microseconds, None);
+        self.advance_while_up(microseconds, None);
     }
 
     /// Runs the simulation for `microseconds`. Stops early if an invariant is violated, or as soon
     /// as `node` dies.
-    pub(super) fn pass_while_up(&mut self, microseconds: u64, node: Option<i32>) {
+    pub(super) fn advance_while_up(&mut self, microseconds: u64, node: Option<i32>) {
         let end_us = self.now_us() + microseconds;
         while self.now_us() < end_us && !self.promises.is_broken() {
             if self.now_us().is_multiple_of(POLL_US) {
@@ -317,7 +317,7 @@ impl Scenario {
                 self.create_missing_topic();
             }
             if self.step > 0 {
-                self.grow();
+                self.advance_resize();
             }
         }
         self.poll_admin();
@@ -345,7 +345,7 @@ impl Scenario {
                 });
             }
             if self.now_us() > since_us + super::damage::REPAIR_US {
-                self.restore_unread_damage();
+                self.undo_undetected_corruption();
             }
             self.advance(WATCH_US);
         }

@@ -174,7 +174,8 @@ impl<P: Program> Stage<P> {
         let mut world = World::new(WorldConfig { seed: rng.next_u64(), ..WorldConfig::default() });
         world.plant(planted);
         world.watch_flights();
-        for (mut config, disk) in shape.build_with(MetadataVersion::LATEST, &mut rng, planted, settings) {
+        for (mut config, disk) in shape.build_nodes_with(MetadataVersion::LATEST, &mut rng, planted, settings)
+        {
             let small = Arc::make_mut(&mut config);
             small.transaction_state_log_num_partitions = COORDINATORS;
             small.share_coordinator_state_topic_num_partitions = COORDINATORS;

@@ -45,14 +45,14 @@ impl Ledger {
                 continue;
             }
             for record in batch.records(&Compressors::default()).into_iter().flatten().map_while(Result::ok) {
-                self.set(record.key.as_deref(), record.value.as_deref());
+                self.apply_record(record.key.as_deref(), record.value.as_deref());
             }
         }
     }
 
     /// Applies a record to the key-value map that the simulated quorum replicates, and updates the
     /// map's hash. Ignores the record unless its key holds a `u32` and its value a `u64`.
-    fn set(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
+    fn apply_record(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let key = key.and_then(|key| Some(u32::from_be_bytes(*key.first_chunk()?)));
         let value = value.and_then(|value| Some(u64::from_be_bytes(*value.first_chunk()?)));
         let (Some(key), Some(value)) = (key, value) else { return };

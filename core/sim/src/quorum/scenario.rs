@@ -296,7 +296,7 @@ impl Scenario {
             // Give replicas that lost the leader time to find it again.
             self.advance(TROUBLE_US, false);
             self.await_convergence();
-            self.leave_in_peace();
+            self.check_leader_undisturbed();
         }
         if !self.has_violation() {
             self.heal();
@@ -553,7 +553,7 @@ impl Scenario {
             }
             23 => self.add_voter(),
             24 => self.remove_voter(),
-            _ => self.come_back_changed(victim),
+            _ => self.replace_disk_or_port(victim),
         }
     }
 
@@ -671,7 +671,7 @@ impl Scenario {
 
     /// Injects a fault: restarts the replica `victim` with either an empty disk or another port,
     /// chosen at random. Does nothing unless the quorum's voters are dynamic.
-    fn come_back_changed(&mut self, victim: i32) {
+    fn replace_disk_or_port(&mut self, victim: i32) {
         if !self.is_dynamic() {
             return;
         }
@@ -832,7 +832,7 @@ impl Scenario {
 
     /// Checks that one faulty follower cannot cost a healthy quorum's leader its leadership or
     /// epoch. To do so, it cuts off, pauses or kills a random follower.
-    fn leave_in_peace(&mut self) {
+    fn check_leader_undisturbed(&mut self) {
         let (Some(leader), Some(voters)) = (self.leader(), self.voters()) else { return };
         let live = |id: &i32| {
             let key = self.world.nodes.get(id).map(Node::key);

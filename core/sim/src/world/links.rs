@@ -188,7 +188,7 @@ impl<S: Disk, P: Program> World<S, P> {
         let (opener, host_id, port) = (link.opener, link.host, link.port);
         if self.astray.get(&host_id) == Some(&Astray::ClosedAtOnce) {
             self.notify_opened(connection);
-            return self.closed_by_host(connection, "closed by the other side");
+            return self.notify_opener_of_close(connection, "closed by the other side");
         }
         let listener = self.hosts.get_mut(&host_id).and_then(|host| host.admits(port));
         let Some(listener) = listener else {
@@ -235,7 +235,7 @@ impl<S: Disk, P: Program> World<S, P> {
 
     /// Tells the side that opened a simulated connection, after the network's delay, that the host
     /// at the other end has closed it.
-    pub(super) fn closed_by_host(&mut self, connection: ConnectionId, reason: &str) {
+    pub(super) fn notify_opener_of_close(&mut self, connection: ConnectionId, reason: &str) {
         let Some(at) = self.draw_arrival_time(connection, false) else { return };
         let Some(link) = self.links.get(connection) else { return };
         let event = LinkEvent::Closed(link.link, reason.to_owned());
@@ -267,7 +267,7 @@ impl<S: Disk, P: Program> World<S, P> {
             if is_reset {
                 self.reset(connection);
             } else {
-                self.closed_by_host(connection, "the broker is gone");
+                self.notify_opener_of_close(connection, "the broker is gone");
             }
         }
         for connection in self.links.of(|link| link.opener.place() == host) {
@@ -284,7 +284,7 @@ impl<S: Disk, P: Program> World<S, P> {
                 Chunk::Bytes(chunk) => bytes.extend_from_slice(chunk),
                 Chunk::Slice(slice) => match host.store.read_slice(slice) {
                     Ok(slice) => bytes.extend_from_slice(&slice),
-                    Err(_) => return self.closed_by_host(connection, "the log could not be read"),
+                    Err(_) => return self.notify_opener_of_close(connection, "the log could not be read"),
                 },
             }
         }

@@ -544,7 +544,7 @@ impl<S: Disk, P: Program> World<S, P> {
         for effect in effects {
             match effect {
                 Effect::Send { connection, frame } => self.send(host_id, connection, &frame),
-                Effect::Close { connection, reason } => self.closed_by_host(connection, &reason),
+                Effect::Close { connection, reason } => self.notify_opener_of_close(connection, &reason),
                 Effect::Sync { targets, then } => {
                     let Some(host) = self.hosts.get_mut(&host_id) else { continue };
                     let (incarnation, pending) = (host.incarnation(), host.store.begin_sync(&targets));

@@ -32,7 +32,7 @@ impl RemoteStore {
     /// Counts the places, from offset `start` on, where one of a partition's remote segments ends
     /// in the middle of another. Unfinished uploads are included. The simulation's retention check
     /// allows extra bytes for each such overlap.
-    pub(crate) fn overlaps(&self, partition: TopicIdPartition, start: i64) -> u64 {
+    pub(crate) fn count_overlaps(&self, partition: TopicIdPartition, start: i64) -> u64 {
         let copies = || self.begun.iter().filter(|(of, _)| *of == partition).map(|(_, offsets)| offsets);
         let ends = BTreeSet::from_iter(copies().map(|copy| copy.end));
         ends.range(start..).filter(|end| copies().any(|copy| copy.start < **end && **end < copy.end)).count()

@@ -27,13 +27,13 @@ pub struct ZooKeeperPort {
     pub cluster: Cluster,
     connect: String,
     waits_for_broker: bool,
-    stage: Stage,
+    stage: DiscoveryStage,
 }
 
 /// The stage that a command-line tool has reached in finding a server for its admin requests,
 /// starting from `--zookeeper` addresses.
 #[derive(Clone, Debug)]
-enum Stage {
+enum DiscoveryStage {
     Due(Instant),
     /// All servers are probed at once. If they all fail, the `fallback` addresses are probed.
     Probing {
@@ -65,7 +65,7 @@ impl ZooKeeperPort {
             cluster: Cluster::default(),
             connect: connect.to_owned(),
             waits_for_broker,
-            stage: Stage::Due(Instant(0)),
+            stage: DiscoveryStage::Due(Instant(0)),
         }
     }
 
@@ -77,14 +77,14 @@ impl ZooKeeperPort {
     /// Returns the server from `--zookeeper` that has been found to accept Kafka requests, or
     /// `None` until one is found.
     pub fn server(&self) -> Option<&Target> {
-        if let Stage::Found(target) = &self.stage { Some(target) } else { None }
+        if let DiscoveryStage::Found(target) = &self.stage { Some(target) } else { None }
     }
 
     /// Runs the network's timers, and probes the configured ZooKeeper addresses if an attempt is
     /// due.
     pub fn tick(&mut self, now: Instant) {
         self.network.tick(now);
-        if matches!(self.stage, Stage::Due(at) if at <= now) {
+        if matches!(self.stage, DiscoveryStage::Due(at) if at <= now) {
             let (servers, fallback) = addresses(&self.connect);
             self.probe(now, servers, fallback, None);
         }
@@ -93,12 +93,12 @@ impl ZooKeeperPort {
     /// Gives up on the current server, and schedules a new search for a reachable one among the
     /// `--zookeeper` addresses after a backoff.
     pub fn search_again(&mut self, now: Instant) {
-        self.stage = Stage::Due(now.plus_ms(BACKOFF_MS));
+        self.stage = DiscoveryStage::Due(now.plus_ms(BACKOFF_MS));
     }
 
     /// Returns when the next connection attempt or network timer is due, if any.
     pub fn deadline(&self) -> Option<Instant> {
-        let due = if let Stage::Due(at) = self.stage { Some(at) } else { None };
+        let due = if let DiscoveryStage::Due(at) = self.stage { Some(at) } else { None };
         due.into_iter().chain(self.network.deadline()).min()
     }
 
@@ -107,8 +107,8 @@ impl ZooKeeperPort {
     /// again.
     pub fn answered(&mut self, now: Instant, reply: &Reply) -> Result<(), Missed> {
         let outcome = match &self.stage {
-            Stage::Probing { .. } => self.handle_probe_reply(now, reply),
-            Stage::Listing(id, target) if *id == reply.id => {
+            DiscoveryStage::Probing { .. } => self.handle_probe_reply(now, reply),
+            DiscoveryStage::Listing(id, target) if *id == reply.id => {
                 self.handle_metadata_reply(target.clone(), reply)
             }
             _ => Ok(()),
@@ -125,14 +125,14 @@ impl ZooKeeperPort {
             (self.network.send(now, &target, (1, 2), request, TIMEOUT_MS), target)
         });
         let probes = probes.collect();
-        self.stage = Stage::Probing { probes, fallback, trouble };
+        self.stage = DiscoveryStage::Probing { probes, fallback, trouble };
     }
 
     /// Continues the search for a usable server among the `--zookeeper` addresses, given one
     /// server's DescribeCluster response. A server that knows the quorum's leader is next asked for
     /// metadata. Once all have failed, the fallback addresses are tried.
     fn handle_probe_reply(&mut self, now: Instant, reply: &Reply) -> Result<(), Missed> {
-        let Stage::Probing { probes, fallback, trouble } = &mut self.stage else { return Ok(()) };
+        let DiscoveryStage::Probing { probes, fallback, trouble } = &mut self.stage else { return Ok(()) };
         let Some((_, target)) = probes.extract_if(.., |(id, _)| *id == reply.id).next() else {
             return Ok(());
         };
@@ -148,7 +148,7 @@ impl ZooKeeperPort {
                 self.network.send(now, &target, (0, 0), request, TIMEOUT_MS);
                 let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
                 let id = self.network.send(now, &target, (1, 13), request, TIMEOUT_MS);
-                self.stage = Stage::Listing(id, target);
+                self.stage = DiscoveryStage::Listing(id, target);
                 return Ok(());
             }
             Err(failure) => Trouble::of(&failure, reply.reach),
@@ -174,7 +174,7 @@ impl ZooKeeperPort {
             return Err(Missed::Trouble(Trouble::NoBroker));
         }
         self.cluster.update(&answer, false);
-        self.stage = Stage::Found(target);
+        self.stage = DiscoveryStage::Found(target);
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use ottla_log::txn_index::TXN_INDEX_ENTRY_SIZE;
 
 use super::report::FileLocation;
 use super::segment::ScanState;
-use super::{LogStore, Run};
+use super::{CheckContext, LogStore};
 
 /// The aborted transactions listed in one segment's `.txnindex` file, loaded to be checked against
 /// the log.
@@ -24,7 +24,7 @@ impl AbortedTransactions {
     /// `mended` means that the broker's next start repairs the file, so problems are reported as
     /// notes rather than faults.
     pub(super) fn read<S: LogStore>(
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         path: String,
         (base_offset, next_base): (i64, Option<i64>),
         mended: bool,
@@ -37,12 +37,12 @@ impl AbortedTransactions {
         for (slot, bytes) in entries.iter().enumerate() {
             let at = position(slot);
             let Some(entry) = AbortedTxn::from_array(bytes) else {
-                read.fault(run, at, "an entry of an unknown version");
+                read.report_problem(run, at, "an entry of an unknown version");
                 continue;
             };
             let AbortedTxn { first_offset, last_offset, last_stable_offset, .. } = entry;
             if last_offset <= last || next_base.is_some_and(|next| last_offset >= next) {
-                read.fault(
+                read.report_problem(
                     run,
                     at,
                     format_args!("the marker's offset {last_offset} is out of order or of another segment"),
@@ -53,13 +53,13 @@ impl AbortedTransactions {
                     "first offset {first_offset}, last offset {last_offset} and last stable offset {last_stable_offset} \
                      do not fit together"
                 );
-                read.fault(run, at, what);
+                read.report_problem(run, at, what);
             }
             last = last.max(last_offset);
             read.entries.insert(last_offset, (at, entry));
         }
         if !rest.is_empty() {
-            read.fault(run, position(entries.len()), "the last entry is cut");
+            read.report_problem(run, position(entries.len()), "the last entry is cut");
         }
         read
     }
@@ -67,7 +67,12 @@ impl AbortedTransactions {
     /// Checks the segment's next batch against its `.txnindex` file, and reports mismatches to
     /// `run`. An abort marker needs an index entry if the scan has seen records of its transaction.
     /// `walk` tracks the open transactions.
-    pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, batch: &Batch, walk: &mut ScanState) {
+    pub(super) fn pass<S: LogStore>(
+        &mut self,
+        run: &mut CheckContext<'_, S>,
+        batch: &Batch,
+        walk: &mut ScanState,
+    ) {
         let header = batch.header();
         if !header.is_transactional() {
             return;
@@ -85,14 +90,14 @@ impl AbortedTransactions {
                     "producer {} at offset {}: there is no marker of its abort",
                     entry.producer_id, entry.last_offset
                 );
-                self.fault(run, at, what);
+                self.report_problem(run, at, what);
             }
             (None, Some(first_offset)) if !marker.is_commit => {
                 let what = format_args!(
                     "producer {} aborted offsets {first_offset} to {}: no entry says so",
                     header.producer_id, header.base_offset
                 );
-                run.report.fault_unless(self.mended, &self.path, FileLocation::Whole, what);
+                run.report.fault_or_note(self.mended, &self.path, FileLocation::Whole, what);
             }
             _ => {}
         }
@@ -100,17 +105,22 @@ impl AbortedTransactions {
 
     /// Reports the index entries whose abort marker was not found in the segment. With
     /// `may_have_gaps` it reports nothing, since compaction may have removed the markers.
-    pub(super) fn finish<S: LogStore>(self, run: &mut Run<'_, S>, may_have_gaps: bool) {
+    pub(super) fn finish<S: LogStore>(self, run: &mut CheckContext<'_, S>, may_have_gaps: bool) {
         for (at, entry) in self.entries.values().filter(|_| !may_have_gaps) {
             let what = format_args!("there is no marker of an abort at offset {}", entry.last_offset);
-            self.fault(run, *at, what);
+            self.report_problem(run, *at, what);
         }
     }
 
     /// Reports the problem `what` at byte `at` of the `.txnindex` file. It is downgraded from a
     /// fault to a note if the broker will repair the file at its next start.
-    fn fault<S: LogStore>(&self, run: &mut Run<'_, S>, at: u64, what: impl std::fmt::Display) {
-        run.report.fault_unless(self.mended, &self.path, FileLocation::Byte(at), what);
+    fn report_problem<S: LogStore>(
+        &self,
+        run: &mut CheckContext<'_, S>,
+        at: u64,
+        what: impl std::fmt::Display,
+    ) {
+        run.report.fault_or_note(self.mended, &self.path, FileLocation::Byte(at), what);
     }
 }
 

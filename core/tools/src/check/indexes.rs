@@ -6,7 +6,7 @@ use ottla_log::time_index::TIME_INDEX_ENTRY_SIZE;
 use ottla_log::{offset_index, time_index};
 
 use super::report::FileLocation;
-use super::{LogStore, Run};
+use super::{CheckContext, LogStore};
 
 /// The entries of an index file, with a cursor at the next one to check.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl<T: Copy> Entries<T> {
     /// recovery will rebuild it after an unclean shutdown, so the preallocated space at its end is
     /// ignored.
     fn read<S: LogStore>(
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         path: String,
         mended: bool,
         entry_size: usize,
@@ -39,7 +39,7 @@ impl<T: Copy> Entries<T> {
         if bytes.len().checked_rem(entry_size) != Some(0) {
             let torn = bytes.len().saturating_sub(bytes.len().checked_rem(entry_size).unwrap_or(0));
             let what = format_args!("{} bytes are not entries of {entry_size}", bytes.len());
-            run.report.fault_unless(mended, &path, FileLocation::Byte(torn as u64), what);
+            run.report.fault_or_note(mended, &path, FileLocation::Byte(torn as u64), what);
         }
         // In the metadata log, Apache Kafka 4.4 leaves that space after a clean shutdown too.
         if mended || path.contains(ottla_node::quorum::METADATA_DIR) {
@@ -61,14 +61,14 @@ impl<T: Copy> Entries<T> {
 
     /// Reports the problem `what` in the index entry number `slot`. It counts as a fault, or only
     /// as a note if the broker's next start will repair the index.
-    fn fault<S: LogStore>(&self, run: &mut Run<'_, S>, slot: usize, what: impl std::fmt::Display) {
+    fn fault<S: LogStore>(&self, run: &mut CheckContext<'_, S>, slot: usize, what: impl std::fmt::Display) {
         let at = FileLocation::Byte((slot as u64).saturating_mul(self.entry_size));
-        run.report.fault_unless(self.mended, &self.path, at, what);
+        run.report.fault_or_note(self.mended, &self.path, at, what);
     }
 
     /// Reports each index file entry that is out of order. `rises(previous, next)` tells whether
     /// two neighbouring entries are in order.
-    fn check_order<S: LogStore>(&self, run: &mut Run<'_, S>, rises: impl Fn(T, T) -> bool) {
+    fn check_order<S: LogStore>(&self, run: &mut CheckContext<'_, S>, rises: impl Fn(T, T) -> bool) {
         for (slot, pair) in (1..).zip(self.entries.windows(2)) {
             if let [before, after] = *pair
                 && !rises(before, after)
@@ -87,7 +87,7 @@ impl OffsetEntries {
     /// Reads an `.index` file, and checks that its entries ascend. `mended` means that the broker's
     /// next start repairs the file, so problems are reported as notes rather than faults.
     pub(super) fn read<S: LogStore>(
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         path: String,
         base_offset: i64,
         mended: bool,
@@ -103,7 +103,12 @@ impl OffsetEntries {
     /// Checks the offset index as far as the batch at byte `position`, during a scan of the
     /// segment. Reports an entry that does not point at the start of a batch, or whose offset is
     /// below that batch's base offset.
-    pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, position: u64, header: &BatchHeader) {
+    pub(super) fn pass<S: LogStore>(
+        &mut self,
+        run: &mut CheckContext<'_, S>,
+        position: u64,
+        header: &BatchHeader,
+    ) {
         while let Some(entry) = self.0.current().filter(|entry| entry.position <= position) {
             if entry.position < position {
                 let what = format_args!("no batch begins at byte {} of the log", entry.position);
@@ -120,7 +125,7 @@ impl OffsetEntries {
     }
 
     /// Reports the index entries that point past the segment's end.
-    pub(super) fn finish<S: LogStore>(&mut self, run: &mut Run<'_, S>, next_offset: i64, len: u64) {
+    pub(super) fn finish<S: LogStore>(&mut self, run: &mut CheckContext<'_, S>, next_offset: i64, len: u64) {
         while let Some(entry) = self.0.current() {
             let what =
                 format_args!("byte {} is not in the log's batches, whose file has {len}", entry.position);
@@ -147,7 +152,7 @@ impl TimeEntries {
     /// Reads a `.timeindex` file, and checks that its entries ascend. `mended` means that the
     /// broker's next start repairs the file, so problems are reported as notes rather than faults.
     pub(super) fn read<S: LogStore>(
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         path: String,
         base_offset: i64,
         mended: bool,
@@ -163,7 +168,7 @@ impl TimeEntries {
     /// Checks the time index against the segment's next batch, and reports wrong entries up to that
     /// batch's last offset. An entry's timestamp must lie between the segment's highest timestamp
     /// before this batch and its highest including this batch.
-    pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, header: &BatchHeader) {
+    pub(super) fn pass<S: LogStore>(&mut self, run: &mut CheckContext<'_, S>, header: &BatchHeader) {
         self.newest_before = self.newest;
         self.newest = self.newest.max(header.max_timestamp);
         while let Some(entry) = self.entries.current().filter(|entry| entry.offset <= header.last_offset()) {
@@ -186,7 +191,7 @@ impl TimeEntries {
 
     /// Ends the check of a segment's time index. Each remaining entry is reported as a fault, since
     /// it points past the segment's last batch.
-    pub(super) fn finish<S: LogStore>(&mut self, run: &mut Run<'_, S>, next_offset: i64) {
+    pub(super) fn finish<S: LogStore>(&mut self, run: &mut CheckContext<'_, S>, next_offset: i64) {
         while let Some(entry) = self.entries.current() {
             let what = format_args!(
                 "offset {} is not in the segment, which ends before {next_offset}",

@@ -15,7 +15,7 @@ use ottla_protocol::Uuid;
 use super::metadata::Metadata;
 use super::partition::{Extent, ReplicaDirectory};
 use super::report::FileLocation;
-use super::{LogStore, Run};
+use super::{CheckContext, LogStore};
 
 /// A readable log directory that `ottla check` inspects, with its partitions and checkpoints.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(super) struct LogDir {
 
 impl LogDir {
     /// Reads the log directory's contents. `None` if it is unreadable.
-    pub(super) fn open<S: LogStore>(run: &mut Run<'_, S>, path: &str) -> Option<Self> {
+    pub(super) fn open<S: LogStore>(run: &mut CheckContext<'_, S>, path: &str) -> Option<Self> {
         let entries = match run.store.list(path) {
             Ok(entries) => entries,
             Err(error) => {
@@ -104,7 +104,7 @@ impl LogDir {
 
     /// Checks every replica in the log directory except the metadata log. Then checks that the
     /// offsets in the checkpoint files agree with those replicas.
-    pub(super) fn check<S: LogStore>(&self, run: &mut Run<'_, S>, metadata: Option<&Metadata>) {
+    pub(super) fn check<S: LogStore>(&self, run: &mut CheckContext<'_, S>, metadata: Option<&Metadata>) {
         let mut extents = BTreeMap::new();
         for (topic, partition) in &self.partitions {
             let place =
@@ -131,7 +131,7 @@ impl LogDir {
     /// Checks a replica's `partition.metadata`, and compares the replica with the metadata log.
     fn check_identity<S: LogStore>(
         &self,
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         dir: &str,
         (topic, partition): (&str, i32),
         metadata: Option<&Metadata>,
@@ -158,7 +158,7 @@ impl LogDir {
     /// Checks that every offset of a checkpoint file lies within its log.
     fn check_checkpoint_offsets<S: LogStore>(
         &self,
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         name: &str,
         extents: &BTreeMap<(String, i32), Option<Extent>>,
     ) {
@@ -184,7 +184,7 @@ impl LogDir {
                     extent.log_end_offset
                 );
                 // A power loss can take records that a checkpoint already covers.
-                run.report.fault_unless(!self.clean, &path, line, what);
+                run.report.fault_or_note(!self.clean, &path, line, what);
             }
         }
     }
@@ -192,7 +192,7 @@ impl LogDir {
 
 /// Checks that all log directories belong to one node, and that no two have the same directory id
 /// or hold the same replica.
-pub(super) fn compare<S: LogStore>(run: &mut Run<'_, S>, log_dirs: &[LogDir]) {
+pub(super) fn check_consistency<S: LogStore>(run: &mut CheckContext<'_, S>, log_dirs: &[LogDir]) {
     let known = || log_dirs.iter().filter_map(|log_dir| Some((log_dir, log_dir.properties.as_ref()?)));
     let Some((first_dir, first)) = known().next() else { return };
     for (at, (log_dir, properties)) in known().enumerate().skip(1) {
@@ -230,7 +230,7 @@ pub(super) fn compare<S: LogStore>(run: &mut Run<'_, S>, log_dirs: &[LogDir]) {
 /// Checks a log directory's write-ahead journal, which holds appends not yet synced to their
 /// segments. Reports any problems, and how many bytes the broker's next start would restore from
 /// it.
-fn check_journal<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) {
+fn check_journal<S: LogStore>(run: &mut CheckContext<'_, S>, log_dir: &str) {
     let path = journal::path(log_dir);
     match journal::Replay::plan(run.store, log_dir) {
         Ok(None) => {}
@@ -250,7 +250,7 @@ fn check_journal<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) {
 
 /// Reads `meta.properties`. Reports the problem and returns `None` if it is missing, unreadable or
 /// invalid.
-fn properties<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) -> Option<MetaProperties> {
+fn properties<S: LogStore>(run: &mut CheckContext<'_, S>, log_dir: &str) -> Option<MetaProperties> {
     let path = format!("{log_dir}/{META_PROPERTIES}");
     let text = match run.store.read(&path) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
@@ -273,7 +273,7 @@ fn properties<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) -> Option<MetaPr
 }
 
 /// Reads a checkpoint file. A malformed one counts as empty: `check_checkpoint_offsets` reports it.
-fn checkpoint<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str, name: &str) -> OffsetCheckpoint {
+fn checkpoint<S: LogStore>(run: &mut CheckContext<'_, S>, log_dir: &str, name: &str) -> OffsetCheckpoint {
     let bytes = run.read_whole_file(&format!("{log_dir}/{name}")).unwrap_or_default();
     parse_offsets(&bytes).unwrap_or_default()
 }
@@ -289,7 +289,7 @@ fn line_of(bytes: &[u8], topic: &str, partition: i32) -> FileLocation {
 }
 
 /// Returns the total size of the `.log` files in a directory.
-fn segment_bytes<S: LogStore>(run: &mut Run<'_, S>, directory: &str) -> u64 {
+fn segment_bytes<S: LogStore>(run: &mut CheckContext<'_, S>, directory: &str) -> u64 {
     // A failure to list the directory is reported when the partition is checked.
     let entries = run.store.list(directory).unwrap_or_default();
     let segments = entries.iter().filter(|entry| entry.name.ends_with(LOG_SUFFIX));

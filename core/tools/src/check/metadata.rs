@@ -17,7 +17,7 @@ use ottla_protocol::records::MetadataRecord;
 use super::log_dir::LogDir;
 use super::partition::Extent;
 use super::report::{FileLocation, Report};
-use super::{LogStore, Run};
+use super::{CheckContext, LogStore};
 
 /// The metadata that results from replaying the metadata log.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(super) struct Metadata {
 impl Metadata {
     /// Checks the metadata log of the node, and reads it. `None` if it is in none of the
     /// directories.
-    pub(super) fn read<S: LogStore>(run: &mut Run<'_, S>, log_dirs: &[LogDir]) -> Option<Self> {
+    pub(super) fn read<S: LogStore>(run: &mut CheckContext<'_, S>, log_dirs: &[LogDir]) -> Option<Self> {
         let log_dir = log_dirs.iter().find(|log_dir| log_dir.has_metadata())?;
         let properties = log_dir.properties.as_ref();
         let cluster_id = properties.map(|properties| properties.cluster_id.clone()).unwrap_or_default();
@@ -68,7 +68,7 @@ impl Metadata {
     /// Checks a replica's topic id, node and directory against the metadata.
     pub(super) fn check_identity<S: LogStore>(
         &self,
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         log_dir: &LogDir,
         path: &str,
         (topic, partition): (&str, i32),
@@ -103,7 +103,7 @@ impl Metadata {
     /// Reports the replicas that are assigned to the directory but are missing from it.
     pub(super) fn report_missing_replicas<S: LogStore>(
         &self,
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         log_dir: &LogDir,
         found: &BTreeMap<(String, i32), Option<Extent>>,
     ) {
@@ -114,7 +114,7 @@ impl Metadata {
                 if is_here && !found.contains_key(&(topic.name.to_string(), *partition)) {
                     let path = format!("{}/{}-{partition}", log_dir.path, topic.name);
                     let what = "it is missing: the metadata assigns the replica to this directory";
-                    run.report.fault_unless(!log_dir.clean, &path, FileLocation::Whole, what);
+                    run.report.fault_or_note(!log_dir.clean, &path, FileLocation::Whole, what);
                 }
             }
         }
@@ -174,7 +174,7 @@ impl Replay {
 }
 
 /// Checks that `bootstrap.checkpoint` can be decoded, if it exists.
-fn check_bootstrap<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) {
+fn check_bootstrap<S: LogStore>(run: &mut CheckContext<'_, S>, log_dir: &str) {
     let path = join(log_dir, BOOTSTRAP_FILE);
     let Some(bytes) = run.read_whole_file(&path) else { return };
     if let Err(reason) = Checkpoint::decode(&bytes.into(), run.compressors) {
@@ -184,13 +184,13 @@ fn check_bootstrap<S: LogStore>(run: &mut Run<'_, S>, log_dir: &str) {
 
 /// Reports a missing or malformed `quorum-state` file in `dir`. A malformed file counts as a fault
 /// only if the node's last shutdown was `clean`.
-fn check_quorum_state<S: LogStore>(run: &mut Run<'_, S>, dir: &str, clean: bool) {
+fn check_quorum_state<S: LogStore>(run: &mut CheckContext<'_, S>, dir: &str, clean: bool) {
     let path = join(dir, quorum_state::FILE);
     match run.read_whole_file(&path) {
         None => run.report.note(&path, FileLocation::Whole, "it is missing"),
         Some(bytes) => {
             if let Err(reason) = QuorumState::parse(&String::from_utf8_lossy(&bytes)) {
-                run.report.fault_unless(!clean, &path, FileLocation::Whole, reason);
+                run.report.fault_or_note(!clean, &path, FileLocation::Whole, reason);
             }
         }
     }
@@ -198,7 +198,7 @@ fn check_quorum_state<S: LogStore>(run: &mut Run<'_, S>, dir: &str, clean: bool)
 
 /// Checks that the metadata log's `partition.metadata`, if there is one, has the metadata topic's
 /// id.
-fn check_topic_id<S: LogStore>(run: &mut Run<'_, S>, dir: &str) {
+fn check_topic_id<S: LogStore>(run: &mut CheckContext<'_, S>, dir: &str) {
     let path = join(dir, PARTITION_METADATA);
     match partition_metadata::read(run.store, dir) {
         Ok(None | Some(Uuid::METADATA_TOPIC)) => {}
@@ -214,7 +214,7 @@ fn check_topic_id<S: LogStore>(run: &mut Run<'_, S>, dir: &str) {
 }
 
 /// Lists the snapshots in a directory, oldest first.
-fn snapshots<S: LogStore>(run: &mut Run<'_, S>, dir: &str) -> Vec<SnapshotId> {
+fn snapshots<S: LogStore>(run: &mut CheckContext<'_, S>, dir: &str) -> Vec<SnapshotId> {
     // A failure to list the directory is reported when the partition is checked.
     let entries = run.store.list(dir).unwrap_or_default();
     let mut ids: Vec<SnapshotId> =
@@ -226,7 +226,7 @@ fn snapshots<S: LogStore>(run: &mut Run<'_, S>, dir: &str) -> Vec<SnapshotId> {
 /// Checks every metadata snapshot, loads the newest intact one into `state`, and returns its id.
 /// Returns the default id if none is intact.
 fn load_newest<S: LogStore>(
-    run: &mut Run<'_, S>,
+    run: &mut CheckContext<'_, S>,
     dir: &str,
     snapshots: &[SnapshotId],
     state: &mut MetadataState,
@@ -246,7 +246,7 @@ fn load_newest<S: LogStore>(
         match replayed {
             Ok(()) if loaded.is_none() => loaded = Some((*id, attempt)),
             Ok(()) => {}
-            Err(reason) => run.report.fault_unless(!clean, &path, FileLocation::Whole, reason),
+            Err(reason) => run.report.fault_or_note(!clean, &path, FileLocation::Whole, reason),
         }
     }
     let Some((id, newest)) = loaded else { return SnapshotId::default() };
@@ -257,7 +257,7 @@ fn load_newest<S: LogStore>(
 /// Checks that there is no gap between the loaded snapshot and the log, and notes snapshots beyond
 /// the log's end.
 fn check_snapshot_offsets<S: LogStore>(
-    run: &mut Run<'_, S>,
+    run: &mut CheckContext<'_, S>,
     dir: &str,
     snapshots: &[SnapshotId],
     loaded: SnapshotId,

@@ -12,7 +12,7 @@ use ottla_node::quorum::{METADATA_DIR, checkpoint::SnapshotId, quorum_state};
 
 use super::report::{FileLocation, Report};
 use super::segment::{ScanState, Segments};
-use super::{LogStore, Run};
+use super::{CheckContext, LogStore};
 
 /// Called for every intact batch, with its path and position.
 pub(super) type OnBatch<'a> = &'a mut dyn FnMut(&mut Report<'_>, &str, u64, &Batch);
@@ -56,7 +56,11 @@ impl ReplicaDirectory {
 
     /// Checks a replica's segments, indexes, leader epochs and producer snapshots. Returns the
     /// log's range of offsets, or `None` if that cannot be determined.
-    pub(super) fn check<S: LogStore>(&self, run: &mut Run<'_, S>, on_batch: OnBatch<'_>) -> Option<Extent> {
+    pub(super) fn check<S: LogStore>(
+        &self,
+        run: &mut CheckContext<'_, S>,
+        on_batch: OnBatch<'_>,
+    ) -> Option<Extent> {
         run.report.partitions = run.report.partitions.saturating_add(1);
         let files = self.files(run)?;
         let epochs = self.epochs(run);
@@ -67,7 +71,7 @@ impl ReplicaDirectory {
             segments.check(run, (base_offset, bases.peek().copied()), &mut walk, on_batch);
         }
         let Some(base_offset) = files.logs.first().copied() else {
-            run.report.fault_unless(!self.clean, &self.dir, FileLocation::Whole, "there is no segment");
+            run.report.fault_or_note(!self.clean, &self.dir, FileLocation::Whole, "there is no segment");
             return None;
         };
         let extent = Extent { base_offset, log_end_offset: walk.next_offset? };
@@ -80,7 +84,7 @@ impl ReplicaDirectory {
 
     /// Lists the replica's files by kind, and notes leftovers and indexes without a segment.
     /// Returns `None` if the directory is unreadable.
-    fn files<S: LogStore>(&self, run: &mut Run<'_, S>) -> Option<Files> {
+    fn files<S: LogStore>(&self, run: &mut CheckContext<'_, S>) -> Option<Files> {
         let entries = match run.store.list(&self.dir) {
             Ok(entries) => entries,
             Err(error) => {
@@ -133,7 +137,7 @@ impl ReplicaDirectory {
 
     /// Reads the leader epoch checkpoint as pairs of epoch and start offset, or returns `None` if
     /// it is missing or unusable.
-    fn epochs<S: LogStore>(&self, run: &mut Run<'_, S>) -> Option<Vec<(i32, i64)>> {
+    fn epochs<S: LogStore>(&self, run: &mut CheckContext<'_, S>) -> Option<Vec<(i32, i64)>> {
         let path = format!("{}/{LEADER_EPOCH_CHECKPOINT}", self.dir);
         let bytes = run.read_whole_file(&path)?;
         if bytes.is_empty() {
@@ -142,14 +146,19 @@ impl ReplicaDirectory {
         match parse_epochs(&bytes) {
             Ok(epochs) => Some(epochs),
             Err(error) => {
-                run.report.fault_unless(!self.clean, &path, FileLocation::Line(error.line), error.reason);
+                run.report.fault_or_note(!self.clean, &path, FileLocation::Line(error.line), error.reason);
                 None
             }
         }
     }
 
     /// Checks that the leader epochs ascend, and that none starts past the log end offset.
-    fn check_epochs<S: LogStore>(&self, run: &mut Run<'_, S>, epochs: &[(i32, i64)], extent: Extent) {
+    fn check_epochs<S: LogStore>(
+        &self,
+        run: &mut CheckContext<'_, S>,
+        epochs: &[(i32, i64)],
+        extent: Extent,
+    ) {
         let path = format!("{}/{LEADER_EPOCH_CHECKPOINT}", self.dir);
         let mended = !self.clean;
         let mut before: Option<(i32, i64)> = None;
@@ -159,14 +168,14 @@ impl ReplicaDirectory {
                 let what = format_args!(
                     "epoch {epoch} from offset {start_offset} does not come after the one before"
                 );
-                run.report.fault_unless(mended, &path, FileLocation::Line(line), what);
+                run.report.fault_or_note(mended, &path, FileLocation::Line(line), what);
             }
             if start_offset > extent.log_end_offset {
                 let what = format_args!(
                     "epoch {epoch} begins with offset {start_offset}, and the log ends with {}",
                     extent.log_end_offset
                 );
-                run.report.fault_unless(mended, &path, FileLocation::Line(line), what);
+                run.report.fault_or_note(mended, &path, FileLocation::Line(line), what);
             }
             before = Some((epoch, start_offset));
         }
@@ -174,7 +183,12 @@ impl ReplicaDirectory {
 
     /// Checks that the producer snapshot at `offset` can be parsed and refers only to earlier
     /// offsets.
-    fn check_producer_snapshot<S: LogStore>(&self, run: &mut Run<'_, S>, offset: i64, extent: Extent) {
+    fn check_producer_snapshot<S: LogStore>(
+        &self,
+        run: &mut CheckContext<'_, S>,
+        offset: i64,
+        extent: Extent,
+    ) {
         let path = format!("{}/{}", self.dir, with_offset(offset, SNAPSHOT_SUFFIX));
         let Some(bytes) = run.read_whole_file(&path) else { return };
         if offset > extent.log_end_offset {
@@ -183,7 +197,7 @@ impl ReplicaDirectory {
         }
         let producers = match producer_snapshot::read(&bytes) {
             Ok(producers) => producers,
-            Err(error) => return run.report.fault_unless(!self.clean, &path, FileLocation::Byte(0), error),
+            Err(error) => return run.report.fault_or_note(!self.clean, &path, FileLocation::Byte(0), error),
         };
         let mut seen = BTreeMap::new();
         for (position, (producer_id, producer)) in producer_snapshot::positions().zip(producers) {

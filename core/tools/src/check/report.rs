@@ -70,7 +70,7 @@ impl<'a> Report<'a> {
 
     /// Reports the problem `what` in the file `path`. It counts as a fault, or only as a note if
     /// `mended` says that the broker repairs it at startup.
-    pub(super) fn fault_unless(&mut self, mended: bool, path: &str, at: FileLocation, what: impl Display) {
+    pub(super) fn fault_or_note(&mut self, mended: bool, path: &str, at: FileLocation, what: impl Display) {
         match mended {
             true => self.note(path, at, format_args!("{what} (recovery mends it)")),
             false => self.fault(path, at, what),

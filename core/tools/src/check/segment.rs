@@ -12,7 +12,7 @@ use super::aborted::AbortedTransactions;
 use super::indexes::{OffsetEntries, TimeEntries};
 use super::partition::{OnBatch, ReplicaDirectory};
 use super::report::FileLocation;
-use super::{LogStore, Run};
+use super::{CheckContext, LogStore};
 
 /// The state carried from one segment to the next while a log is checked: the expected offset, the
 /// leader epochs and the open transactions.
@@ -65,7 +65,7 @@ impl Segments<'_> {
     /// to the next.
     pub(super) fn check<S: LogStore>(
         &self,
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         (base_offset, next_base): (i64, Option<i64>),
         walk: &mut ScanState,
         on_batch: OnBatch<'_>,
@@ -81,8 +81,8 @@ impl Segments<'_> {
             epochs_differ: false,
         };
         segment.check_base_offset(run, walk);
-        let mut offsets = self.index(run, &segment, INDEX_SUFFIX, OffsetEntries::read);
-        let mut times = self.index(run, &segment, TIME_INDEX_SUFFIX, TimeEntries::read);
+        let mut offsets = self.read_index(run, &segment, INDEX_SUFFIX, OffsetEntries::read);
+        let mut times = self.read_index(run, &segment, TIME_INDEX_SUFFIX, TimeEntries::read);
         let mut aborted = AbortedTransactions::read(
             run,
             self.path(base_offset, TXN_INDEX_SUFFIX),
@@ -125,18 +125,18 @@ impl Segments<'_> {
 
     /// Loads a segment's offset or time index, as the file `suffix` selects, using the parser
     /// `read`. If the file is missing, reports that and returns an empty index.
-    fn index<S: LogStore, I: Default>(
+    fn read_index<S: LogStore, I: Default>(
         &self,
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         segment: &Segment<'_>,
         suffix: &'static str,
-        read: impl Fn(&mut Run<'_, S>, String, i64, bool) -> I,
+        read: impl Fn(&mut CheckContext<'_, S>, String, i64, bool) -> I,
     ) -> I {
         let path = self.path(segment.base_offset, suffix);
         if self.indexes.contains(&(segment.base_offset, suffix)) {
             return read(run, path, segment.base_offset, segment.mended);
         }
-        run.report.fault_unless(segment.mended, &path, FileLocation::Whole, "it is missing");
+        run.report.fault_or_note(segment.mended, &path, FileLocation::Whole, "it is missing");
         I::default()
     }
 
@@ -148,7 +148,7 @@ impl Segments<'_> {
 
 impl Segment<'_> {
     /// Checks that the segment begins where the previous one ended.
-    fn check_base_offset<S: LogStore>(&self, run: &mut Run<'_, S>, walk: &mut ScanState) {
+    fn check_base_offset<S: LogStore>(&self, run: &mut CheckContext<'_, S>, walk: &mut ScanState) {
         let next_offset = *walk.next_offset.get_or_insert(self.base_offset);
         if self.base_offset < next_offset {
             let what =
@@ -158,17 +158,17 @@ impl Segment<'_> {
             // Records below the recovery point were synced, so a crash cannot have lost them.
             let mended = self.mended && next_offset >= self.place.recovery_point;
             let what = describe_gap(next_offset, self.base_offset);
-            run.report.fault_unless(mended, &self.path, FileLocation::Whole, what);
+            run.report.fault_or_note(mended, &self.path, FileLocation::Whole, what);
         }
         walk.next_offset = Some(next_offset.max(self.base_offset));
     }
 
     /// Reports that the rest of the segment is corrupt or unreadable.
-    fn report_corrupt_tail<S: LogStore>(&self, run: &mut Run<'_, S>, error: LogError) {
+    fn report_corrupt_tail<S: LogStore>(&self, run: &mut CheckContext<'_, S>, error: LogError) {
         match error {
             LogError::Corrupt { position, reason, .. } => {
                 let mended = self.mended && self.is_last;
-                run.report.fault_unless(mended, &self.path, FileLocation::Byte(position), reason);
+                run.report.fault_or_note(mended, &self.path, FileLocation::Byte(position), reason);
             }
             error => report_log_error(run, &self.path, error),
         }
@@ -177,7 +177,7 @@ impl Segment<'_> {
     /// Checks a batch. Returns `false` if its records cannot be trusted.
     fn check_batch<S: LogStore>(
         &mut self,
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         position: u64,
         batch: &Batch,
         walk: &mut ScanState,
@@ -218,7 +218,7 @@ impl Segment<'_> {
     /// Checks the batch's leader epoch against `leader-epoch-checkpoint`.
     fn check_epoch<S: LogStore>(
         &mut self,
-        run: &mut Run<'_, S>,
+        run: &mut CheckContext<'_, S>,
         position: u64,
         header: &BatchHeader,
         walk: &ScanState,
@@ -234,7 +234,7 @@ impl Segment<'_> {
         let known = known.unwrap_or(-1);
         let what =
             format_args!("written in leader epoch {written}, and leader-epoch-checkpoint says {known}");
-        run.report.fault_unless(self.mended, &self.path, FileLocation::Byte(position), what);
+        run.report.fault_or_note(self.mended, &self.path, FileLocation::Byte(position), what);
     }
 }
 
@@ -270,7 +270,7 @@ fn records_fault(batch: &Batch, compressors: &ottla_log::record::Compressors) ->
 
 /// Adds an error from reading the segment file `path` to the check's report. A storage error counts
 /// as an unreadable file, and any other error as faulty contents.
-fn report_log_error<S: LogStore>(run: &mut Run<'_, S>, path: &str, error: LogError) {
+fn report_log_error<S: LogStore>(run: &mut CheckContext<'_, S>, path: &str, error: LogError) {
     match error {
         LogError::Store(error) => run.report.unreadable(path, &error),
         error => run.report.fault(path, FileLocation::Whole, error),

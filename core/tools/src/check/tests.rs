@@ -121,7 +121,8 @@ fn directory() -> MemoryStore {
         let compressors = Compressors::default();
         let mut say = |_: Output| {};
         let mut store = ReadOnly(&mut store);
-        let mut run = Run { store: &mut store, compressors: &compressors, report: Report::new(&mut say, 1) };
+        let mut run =
+            CheckContext { store: &mut store, compressors: &compressors, report: Report::new(&mut say, 1) };
         let log_dir = LogDir::open(&mut run, DATA).unwrap();
         Metadata::read(&mut run, &[log_dir]).unwrap().topic_id("t").unwrap()
     };

@@ -72,7 +72,7 @@ pub fn warnings(tool: &str, properties: &Properties) -> Vec<String> {
         [OF_ALL, OF_PRODUCERS, OF_CONSUMERS, SERDES, SECURITY_KEYS].iter().any(|keys| keys.contains(&key))
             || PREFIXES.iter().any(|prefix| key.starts_with(prefix))
     };
-    let unused = properties.keys().filter(|key| !is_known(key) || is_left_out(tool, key));
+    let unused = properties.keys().filter(|key| !is_known(key) || is_ignored_by(tool, key));
     let warnings = unused
         .map(|key| properties.at(key, format!("{key} is accepted without effect: {tool} does not read it")));
     warnings.chain(properties.partitioner_warning()).collect()
@@ -80,7 +80,7 @@ pub fn warnings(tool: &str, properties: &Properties) -> Vec<String> {
 
 /// Tells whether `tool` ignores the client property `key`, although other tools support it. For
 /// example, the console producer ignores `transactional.id`.
-fn is_left_out(tool: &str, key: &str) -> bool {
+fn is_ignored_by(tool: &str, key: &str) -> bool {
     let is_of_load = matches!(key, "buffer.memory" | "transaction.timeout.ms" | "transactional.id");
     match tool {
         "kafka-console-producer" | "kafka-verifiable-producer" => is_of_load,

@@ -132,21 +132,21 @@ impl Changes {
 
 impl Configs {
     /// Returns the first entity type given to `kafka-configs`, such as `topics`.
-    fn kind(&self) -> &'static str {
+    fn entity_type(&self) -> &'static str {
         self.command.types.first().copied().unwrap_or_default()
     }
 
     /// Returns the name of the first entity, such as a topic, on the `kafka-configs` command line.
     /// It is empty for `--entity-default`, or if no name is given.
-    fn name(&self) -> Str {
+    fn entity_name(&self) -> Str {
         self.command.names.first().cloned().unwrap_or_default()
     }
 
     /// Returns two protocol codes for the kind of entity being configured, such as a topic. The
     /// first is its `ResourceType`. The second is the `ConfigSource` of its dynamic settings, or
     /// `None` for broker loggers.
-    fn resource(&self) -> (i8, Option<i8>) {
-        match self.kind() {
+    fn resource_codes(&self) -> (i8, Option<i8>) {
+        match self.entity_type() {
             TOPICS => (resources::TOPIC, Some(1)),
             BROKERS => (resources::BROKER, Some(2)),
             CLIENT_METRICS => (resources::CLIENT_METRICS, Some(7)),
@@ -157,7 +157,7 @@ impl Configs {
 
     /// Returns the entity type in the singular, such as `topic` for `topics`.
     fn singular(&self) -> &'static str {
-        let kind = self.kind();
+        let kind = self.entity_type();
         kind.get(..kind.len().saturating_sub(1)).unwrap_or_default()
     }
 
@@ -168,7 +168,7 @@ impl Configs {
             let ids = admin.brokers().into_iter().map(|id| Str::from(id.to_string().as_str()));
             return Ok(Some(ids.collect()));
         };
-        Ok(match self.kind() {
+        Ok(match self.entity_type() {
             TOPICS => {
                 let answer: MetadataResponse = last.decode()?;
                 let topics = answer.topics.iter().filter(|topic| topic.error_code == 0);
@@ -198,7 +198,7 @@ impl Configs {
                 ));
                 return Next::Exit(0);
             }
-            None if self.kind() == BROKERS => entities.push(Str::default()),
+            None if self.entity_type() == BROKERS => entities.push(Str::default()),
             None => {}
         }
         if entities.is_empty() {
@@ -211,23 +211,24 @@ impl Configs {
     /// Prints an entity's settings from a `DescribeConfigs` response.
     fn print_configs(&self, out: &mut String, name: &str, reply: &Reply) -> Result<(), Refusal> {
         if self.command.is_old {
-            let source = self.resource().1.map(|source| if name.is_empty() { source + 1 } else { source });
+            let source =
+                self.resource_codes().1.map(|source| if name.is_empty() { source + 1 } else { source });
             let settings = described(reply)?.into_iter().filter(|setting| source == Some(setting.source));
             let settings = settings.map(|setting| {
                 format!("{}={}", setting.name, setting.value.unwrap_or_else(|| "null".into()))
             });
             let (entity, settings) =
-                (format_entity(self.kind(), name), settings.collect::<Vec<_>>().join(","));
+                (format_entity(self.entity_type(), name), settings.collect::<Vec<_>>().join(","));
             out.push_str(&format!("Configs for {entity} are {settings}\n"));
             return Ok(());
         }
         let which = if self.command.all { "All" } else { "Dynamic" };
         out.push_str(&match name {
-            "" => format!("Default configs for {} in the cluster are:\n", self.kind()),
+            "" => format!("Default configs for {} in the cluster are:\n", self.entity_type()),
             name => format!("{which} configs for {} {name} are:\n", self.singular()),
         });
         // Cluster-wide broker defaults have their own config source.
-        let source = self.resource().1.map(|source| if name.is_empty() { source + 1 } else { source });
+        let source = self.resource_codes().1.map(|source| if name.is_empty() { source + 1 } else { source });
         let source = source.filter(|_| !self.command.all);
         for setting in
             described(reply)?.iter().filter(|setting| source.is_none_or(|wanted| wanted == setting.source))
@@ -244,7 +245,7 @@ impl Configs {
 
     /// Prints that the update is complete, and exits.
     fn print_completed(&self, out: &mut String) -> Next {
-        let name = self.name();
+        let name = self.entity_name();
         if self.command.is_old {
             let entities = self.command.types.iter().zip(&self.command.names);
             let entities =
@@ -253,7 +254,7 @@ impl Configs {
             return Next::Exit(0);
         }
         out.push_str(&match &*name {
-            "" => format!("Completed updating default config for {} in the cluster.\n", self.kind()),
+            "" => format!("Completed updating default config for {} in the cluster.\n", self.entity_type()),
             name => format!("Completed updating config for {} {name}.\n", self.singular()),
         });
         Next::Exit(0)
@@ -284,9 +285,9 @@ fn format_entity(kind: &str, name: &str) -> String {
 
 impl Steps for Configs {
     fn ask(&mut self, now: Instant, admin: &mut Admin) {
-        let (kind, _) = self.resource();
+        let (kind, _) = self.resource_codes();
         match &self.step {
-            Step::Entities => match self.kind() {
+            Step::Entities => match self.entity_type() {
                 TOPICS => ask_metadata(now, admin, None),
                 CLIENT_METRICS => ask_resources(now, admin, kind),
                 GROUPS => {
@@ -300,8 +301,8 @@ impl Steps for Configs {
                     ask_describe(now, admin, kind, name);
                 }
             }
-            Step::Loggers(_) => ask_describe(now, admin, kind, &self.name()),
-            Step::Alter(settings) => ask_alter(now, admin, kind, &self.name(), settings),
+            Step::Loggers(_) => ask_describe(now, admin, kind, &self.entity_name()),
+            Step::Alter(settings) => ask_alter(now, admin, kind, &self.entity_name(), settings),
             Step::Limits | Step::OldLimits(..) => quotas::ask_limits(now, admin, &self.command),
             Step::Credentials => quotas::ask_credentials(now, admin, &self.command.names),
             Step::AlterLimits(limits) => quotas::ask_alter_limits(now, admin, &self.command, limits),

@@ -108,8 +108,8 @@ impl Command {
         }
         let clash = options.exclude("describe", &["alter", "add-config", "delete-config"]);
         clash.map_err(|message| MANUAL.usage(&message))?;
-        let types = types(&options).map_err(|sentence| Exit::error(&sentence))?;
-        let names = names(&options);
+        let types = entity_types(&options).map_err(|sentence| Exit::error(&sentence))?;
+        let names = entity_names(&options);
         check(&options, &types, &names).map_err(|sentence| Exit::error(&sentence))?;
         if alter && types.len() != names.len() {
             return Err(Exit::error("An entity name must be specified for every entity type"));
@@ -136,7 +136,7 @@ pub fn complaint(line: &str, refusal: Refusal) -> Exit {
 
 /// Returns the entity types, such as `topics`, that the options of `kafka-configs` name. Fails
 /// unless there is exactly one, or `users` together with `clients`.
-fn types(options: &Options) -> Result<Vec<&'static str>, String> {
+fn entity_types(options: &Options) -> Result<Vec<&'static str>, String> {
     let mut types = Vec::new();
     let mut unknown = None;
     for word in options.values("entity-type") {
@@ -176,7 +176,7 @@ fn types(options: &Options) -> Result<Vec<&'static str>, String> {
 /// Returns the entity names on a `kafka-configs` command line. Values of `--entity-name` come
 /// first, in order, followed by those of options such as `--topic`. A default entity has an empty
 /// name.
-fn names(options: &Options) -> Vec<Str> {
+fn entity_names(options: &Options) -> Vec<Str> {
     let mut named = options.values("entity-name");
     let mut names: Vec<Str> = Vec::new();
     for option in &options.order {
@@ -213,7 +213,7 @@ fn check(options: &Options, types: &[&str], names: &[Str]) -> Result<(), String>
             "The entity name for {kind} must be a valid integer broker id, but it is: {name}"
         ));
     }
-    if let Some(name) = named(&[IPS]).filter(|name| !may_resolve(name)) {
+    if let Some(name) = named(&[IPS]).filter(|name| !is_ip_or_localhost(name)) {
         return Err(format!(
             "The entity name for {kind} must be a valid IP or resolvable host, but it is: {name}"
         ));
@@ -250,7 +250,7 @@ fn check(options: &Options, types: &[&str], names: &[Str]) -> Result<(), String>
 
 /// Tells whether a host name is known to be valid without a DNS lookup: it is an IP address or
 /// `localhost`.
-fn may_resolve(name: &str) -> bool {
+fn is_ip_or_localhost(name: &str) -> bool {
     name.parse::<core::net::IpAddr>().is_ok() || name == "localhost"
 }
 

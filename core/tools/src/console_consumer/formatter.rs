@@ -206,7 +206,7 @@ impl Formatter {
         }
         let header = |(key, value): &(Bytes, Option<Bytes>)| {
             let value = self.deserialize_to_text(&self.headers_deserializer, value.as_ref())?;
-            Ok(format!("{}:{value}", self.raw(key)))
+            Ok(format!("{}:{value}", self.bytes_to_text(key)))
         };
         let headers: Result<Vec<String>, String> = record.headers.iter().map(header).collect();
         Ok(headers?.join(&self.headers_separator))
@@ -220,12 +220,12 @@ impl Formatter {
         bytes: Option<&Bytes>,
     ) -> Result<String, String> {
         let Some(bytes) = bytes else { return Ok(self.null_literal.clone()) };
-        Ok(deserializer.read(bytes)?.unwrap_or_else(|| self.raw(bytes)))
+        Ok(deserializer.read(bytes)?.unwrap_or_else(|| self.bytes_to_text(bytes)))
     }
 
     /// Converts a record's bytes to text for printing. If the tool's output accepts binary data,
     /// invalid UTF-8 is encoded so that the output can restore it. Otherwise it is replaced.
-    fn raw(&self, bytes: &[u8]) -> String {
+    fn bytes_to_text(&self, bytes: &[u8]) -> String {
         match self.takes_bytes {
             true => text::of_bytes(bytes),
             false => String::from_utf8_lossy(bytes).into_owned(),

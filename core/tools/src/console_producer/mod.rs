@@ -154,7 +154,7 @@ impl ConsoleProducer {
 
     /// Parses an input line into the record to produce. If a hook for rewriting records is
     /// installed, the record then passes through it.
-    fn read(&mut self, line: &str) -> Result<ProducerRecord, String> {
+    fn parse_line(&mut self, line: &str) -> Result<ProducerRecord, String> {
         let mut record = self.reader.read(line)?;
         let rewritten = self.rewrite.as_ref().map_or(Ok(()), |rewrite| rewrite.0(&mut record));
         rewritten.map(|()| record).map_err(|error| format!("Line {}: {error}", self.reader.line_number()))
@@ -166,7 +166,7 @@ impl ConsoleProducer {
         cx.output.stdout.push_str(&std::mem::take(&mut self.warnings));
         match event {
             ToolEvent::Link(event) => self.producer.handle(cx.now, cx.compressors, event),
-            ToolEvent::Line(line) if self.ending.is_none() => match self.read(&line) {
+            ToolEvent::Line(line) if self.ending.is_none() => match self.parse_line(&line) {
                 Ok(record) => {
                     self.producer.send(cx.now, record);
                     if text::has_stand_ins(&line) && !std::mem::replace(&mut self.has_warned, true) {

@@ -16,14 +16,14 @@ const UNQUOTED_MAX: usize = 24;
 /// `group,topic,partition,offset`, or may be `topic,partition,offset` if `group` is given.
 pub fn read(text: &str, group: Option<&Str>) -> Result<BTreeMap<Str, Offsets>, Refusal> {
     let lines: Vec<Vec<String>> = text.lines().filter(|line| !line.is_empty()).map(fields).collect();
-    let group = group.filter(|_| lines.first().is_some_and(|line| row(line).is_some()));
+    let group = group.filter(|_| lines.first().is_some_and(|line| parse_offset_row(line).is_some()));
     let mut plan: BTreeMap<Str, Offsets> = BTreeMap::new();
     for line in &lines {
         let (group, line) = match (group, line.split_first()) {
             (None, Some((of_line, rest))) => (Str::from(of_line.as_str()), rest),
             (group, _) => (group.cloned().unwrap_or_default(), line.as_slice()),
         };
-        let Some((place, offset)) = row(line) else {
+        let Some((place, offset)) = parse_offset_row(line) else {
             let sentence = format!("java.io.IOException: Unreadable line: {}", line.join(","));
             return Err(Refusal::new("RuntimeException", sentence));
         };
@@ -34,7 +34,7 @@ pub fn read(text: &str, group: Option<&Str>) -> Result<BTreeMap<Str, Offsets>, R
 
 /// Parses a `topic,partition,offset` row of an offset reset's CSV file. Missing trailing numbers
 /// default to 0.
-fn row(fields: &[String]) -> Option<(TopicPartition, i64)> {
+fn parse_offset_row(fields: &[String]) -> Option<(TopicPartition, i64)> {
     let number = |at: usize| fields.get(at).map_or(Some(0), |text| text.trim().parse().ok());
     let partition = i32::try_from(number(1)?).ok()?;
     let topic = fields.first().filter(|_| fields.len() <= 3)?;

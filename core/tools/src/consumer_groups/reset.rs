@@ -328,7 +328,7 @@ impl Reset {
 
     /// Returns the offset that an earlier ListOffsets request for `timestamp` gave for the
     /// partition `place`, or -1 if there is none.
-    fn offset(&self, timestamp: i64, place: &TopicPartition) -> i64 {
+    fn listed_offset(&self, timestamp: i64, place: &TopicPartition) -> i64 {
         self.known.get(&timestamp).and_then(|known| known.get(place)).copied().unwrap_or(-1)
     }
 
@@ -338,18 +338,18 @@ impl Reset {
         for place in &self.partitions {
             let (topic, partition) = place;
             let requested = match &command.scenario {
-                Some(Scenario::Earliest) => self.offset(EARLIEST, place),
-                Some(Scenario::Latest) | None => self.offset(LATEST, place),
+                Some(Scenario::Earliest) => self.listed_offset(EARLIEST, place),
+                Some(Scenario::Latest) | None => self.listed_offset(LATEST, place),
                 Some(Scenario::Current) => {
-                    self.committed.get(place).copied().unwrap_or_else(|| self.offset(LATEST, place))
+                    self.committed.get(place).copied().unwrap_or_else(|| self.listed_offset(LATEST, place))
                 }
                 Some(Scenario::Datetime(_) | Scenario::Duration(_)) => {
-                    match self.offset(self.timestamp, place) {
+                    match self.listed_offset(self.timestamp, place) {
                         -1 => {
                             cx.output.stdout.push_str(&format!(
                             "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset.\n"
                         ));
-                            self.offset(LATEST, place)
+                            self.listed_offset(LATEST, place)
                         }
                         offset => offset,
                     }
@@ -376,7 +376,7 @@ impl Reset {
 
     /// Clamps an offset to the log's range, with a warning if that changes it.
     fn clamp_offset(&self, cx: &mut ToolCx<'_>, place: &TopicPartition, requested: i64) -> i64 {
-        let (start, end) = (self.offset(EARLIEST, place), self.offset(LATEST, place));
+        let (start, end) = (self.listed_offset(EARLIEST, place), self.listed_offset(LATEST, place));
         let (than, kept) = if requested > end {
             ("higher than latest", end)
         } else if requested < start {

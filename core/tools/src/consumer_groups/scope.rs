@@ -169,7 +169,7 @@ impl Command {
     pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Self, Options), Exit> {
         let arguments: Vec<String> =
             arguments.iter().filter(|argument| *argument != OLD_OPTION).cloned().collect();
-        let options = MANUAL.read_listing(&arguments)?;
+        let options = MANUAL.parse_with_output_option(&arguments)?;
         let needed = if options.has("validate-regex") { &[][..] } else { &["bootstrap-server"] };
         options.require(needed).map_err(|message| usage(&message))?;
         let warning = check(&options)?;

@@ -39,7 +39,7 @@ impl Mismatches {
 
     /// Records that the time index at `path` has an entry for the offset `indexed`, at which no
     /// batch ends. `found` is the last offset of the batch found instead, or -1.
-    pub(super) fn not_found(&mut self, path: &str, indexed: i64, found: i64) {
+    pub(super) fn record_missing_offset(&mut self, path: &str, indexed: i64, found: i64) {
         self.not_found.entry(path.to_owned()).or_default().push((indexed, found));
     }
 

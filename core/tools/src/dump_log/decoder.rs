@@ -92,7 +92,7 @@ fn java_text(bytes: &[u8]) -> String {
 impl Decoder {
     /// Tells whether this decoder reads the record format of an internal topic, such as
     /// `__consumer_offsets`, rather than plain keys and values.
-    pub(super) fn is_of_a_topic(self) -> bool {
+    pub(super) fn is_for_internal_topic(self) -> bool {
         !matches!(self, Self::Plain { .. })
     }
 
@@ -112,9 +112,9 @@ impl Decoder {
                     Some(shown.unwrap_or_else(|why| format!("Error at offset {offset}, skipping. {why}"))),
                 ))
             }
-            Self::Offsets => coordinator::<GroupKey, GroupValue>(record),
-            Self::Transactions => coordinator::<TransactionKey, TransactionValue>(record),
-            Self::ShareGroups => coordinator::<ShareKey, ShareValue>(record),
+            Self::Offsets => format_coordinator_record::<GroupKey, GroupValue>(record),
+            Self::Transactions => format_coordinator_record::<TransactionKey, TransactionValue>(record),
+            Self::ShareGroups => format_coordinator_record::<ShareKey, ShareValue>(record),
         }
     }
 }
@@ -233,7 +233,7 @@ fn consumer_protocol_json<M: Message>(bytes: &[u8]) -> Option<String> {
 /// Formats a record of a coordinator's internal topic, such as `__consumer_offsets`, as a JSON key
 /// and value. An undecodable record gives an error message in place of the key, and no value. Fails
 /// if the record has no key.
-fn coordinator<K: Key<Value = V>, V: Value>(
+fn format_coordinator_record<K: Key<Value = V>, V: Value>(
     record: &Record,
 ) -> Result<(Option<String>, Option<String>), Refusal> {
     let offset = record.offset;
@@ -276,7 +276,7 @@ pub(super) fn control_record(record: &Record) -> String {
             let epoch = value.get(2..6).and_then(|bytes| bytes.try_into().ok()).map(i32::from_be_bytes);
             format!(" endTxnMarker: {name} coordinatorEpoch: {}", epoch.unwrap_or(-1))
         }
-        Some(kind) => raft(kind, value),
+        Some(kind) => format_raft_control_record(kind, value),
         None => {
             let kind = key.get(2..4).and_then(|bytes| bytes.try_into().ok()).map(i16::from_be_bytes);
             format!(" controlType: UNKNOWN({})", kind.unwrap_or(-1))
@@ -286,7 +286,7 @@ pub(super) fn control_record(record: &Record) -> String {
 
 /// Formats the value of a KRaft control record, such as a leader change. Returns an empty string
 /// for a transaction marker, which is not a KRaft record.
-fn raft(kind: ControlRecordType, value: Bytes) -> String {
+fn format_raft_control_record(kind: ControlRecordType, value: Bytes) -> String {
     match kind {
         ControlRecordType::LeaderChange => {
             format!(" LeaderChange: {}", message::<LeaderChangeMessage>(value))

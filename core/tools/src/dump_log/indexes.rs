@@ -149,7 +149,7 @@ impl<S: LogStore> Dump<'_, S> {
         let offsets = IndexBytes::<OFFSET_INDEX_ENTRY_SIZE>::read(self.store, &index_path, base_offset)?;
         let index = IndexBytes::<TIME_INDEX_ENTRY_SIZE>::read(self.store, path, base_offset)?;
         if self.tool.index == IndexView::SanityCheck {
-            self.time_index_is_sane(path, &index)?;
+            self.sanity_check_time_index(path, &index)?;
             self.line(format_args!("{path} passed sanity check."));
             return Ok(());
         }
@@ -182,7 +182,7 @@ impl<S: LogStore> Dump<'_, S> {
                 }
                 found => {
                     let found = found.map_or(-1, |(_, header)| header.last_offset());
-                    self.complaints.not_found(&file, offset, found);
+                    self.complaints.record_missing_offset(&file, offset, found);
                 }
             }
             if self.tool.index == IndexView::Entries {
@@ -195,7 +195,7 @@ impl<S: LogStore> Dump<'_, S> {
 
     /// Checks a time index for corruption. Fails if its last timestamp is below its first, its last
     /// offset is below the base offset, or it ends in a partial entry.
-    fn time_index_is_sane(
+    fn sanity_check_time_index(
         &self,
         path: &str,
         index: &IndexBytes<TIME_INDEX_ENTRY_SIZE>,

@@ -31,7 +31,7 @@ pub(super) fn format_value(value: Bytes) -> Result<String, String> {
     let version = i16::try_from(version).map_err(|_| format!("version {version} is unknown"))?;
     match kind {
         0 => segment_metadata(&read(decoder, version)?),
-        1 => update(&read(decoder, version)?),
+        1 => format_update(&read(decoder, version)?),
         2 => partition_delete(&read(decoder, version)?),
         3 => snapshot(&read(decoder, version)?),
         other => Err(format!("record type {other} is unknown")),
@@ -58,16 +58,16 @@ fn segment_metadata(record: &RemoteLogSegmentMetadataRecord) -> Result<String, S
         record.broker_id,
         record.max_timestamp_ms,
         record.event_timestamp_ms,
-        leader_epochs(epochs)?,
+        format_leader_epochs(epochs)?,
         record.segment_size_in_bytes,
         custom_metadata(record.custom_metadata.as_ref()),
-        state(&SEGMENT_STATES, record.remote_log_segment_state)?,
+        state_name(&SEGMENT_STATES, record.remote_log_segment_state)?,
         record.txn_index_empty,
     ))
 }
 
 /// Formats the record as Kafka prints a `RemoteLogSegmentMetadataUpdate`.
-fn update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String, String> {
+fn format_update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String, String> {
     let id = &record.remote_log_segment_id;
     let of = &id.topic_id_partition;
     Ok(format!(
@@ -76,7 +76,7 @@ fn update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String, Strin
         partition(of.id, &of.name, of.partition),
         id.id,
         custom_metadata(record.custom_metadata.as_ref()),
-        state(&SEGMENT_STATES, record.remote_log_segment_state)?,
+        state_name(&SEGMENT_STATES, record.remote_log_segment_state)?,
         record.event_timestamp_ms,
         record.broker_id,
     ))
@@ -88,7 +88,7 @@ fn partition_delete(record: &RemotePartitionDeleteMetadataRecord) -> Result<Stri
     Ok(format!(
         "RemotePartitionDeleteMetadata{{topicPartition={}, state={}, eventTimestampMs={}, brokerId={}}}",
         partition(of.id, &of.name, of.partition),
-        state(&DELETE_STATES, record.remote_partition_delete_state)?,
+        state_name(&DELETE_STATES, record.remote_partition_delete_state)?,
         record.event_timestamp_ms,
         record.broker_id,
     ))
@@ -104,10 +104,10 @@ fn snapshot(record: &RemoteLogSegmentMetadataSnapshotRecord) -> Result<String, S
         record.start_offset,
         record.end_offset,
         record.max_timestamp_ms,
-        leader_epochs(epochs)?,
+        format_leader_epochs(epochs)?,
         record.segment_size_in_bytes,
         custom_metadata(record.custom_metadata.as_ref()),
-        state(&SEGMENT_STATES, record.remote_log_segment_state)?,
+        state_name(&SEGMENT_STATES, record.remote_log_segment_state)?,
         record.txn_index_empty,
     ))
 }
@@ -126,7 +126,7 @@ fn partition(topic_id: Uuid, topic: &str, partition: i32) -> String {
 
 /// Formats a remote segment's leader epochs and their start offsets as Java prints a map: `{0=0,
 /// 1=42}`. Fails if there are none.
-fn leader_epochs(entries: impl Iterator<Item = (i32, i64)>) -> Result<String, String> {
+fn format_leader_epochs(entries: impl Iterator<Item = (i32, i64)>) -> Result<String, String> {
     let entries: BTreeMap<i32, i64> = entries.into_map();
     let shown: Vec<String> = entries.iter().map(|(epoch, offset)| format!("{epoch}={offset}")).collect();
     if shown.is_empty() {
@@ -145,7 +145,7 @@ fn custom_metadata(metadata: Option<&Bytes>) -> String {
 
 /// Looks up the name of the tiered storage state `id` in the table `states`. Fails if the id is
 /// unknown.
-fn state(states: &[&'static str], id: i8) -> Result<&'static str, String> {
+fn state_name(states: &[&'static str], id: i8) -> Result<&'static str, String> {
     let state = usize::try_from(id).ok().and_then(|id| states.get(id)).copied();
     state.ok_or_else(|| format!("state {id} is unknown"))
 }

@@ -183,7 +183,7 @@ fn partition_members((topic, partition): &(Str, i32)) -> String {
 
 /// Formats a JSON array of objects. Each item is one object's text without its braces, such as
 /// `"partition":0`.
-fn list(items: impl Iterator<Item = String>) -> String {
+fn json_object_array(items: impl Iterator<Item = String>) -> String {
     let items: Vec<String> = items.map(|item| format!("{{{item}}}")).collect();
     format!("[{}]", items.join(","))
 }
@@ -217,7 +217,8 @@ impl VerifiableConsumer {
                     let kept: Vec<_> = self.assigned.extract_if(.., stays).collect();
                     self.revoke(cx);
                     let added = partitions.iter().filter(|partition| !kept.contains(partition));
-                    let named = format!(",\"partitions\":{}", list(added.map(partition_members)));
+                    let named =
+                        format!(",\"partitions\":{}", json_object_array(added.map(partition_members)));
                     if self.commit == Commit::Due
                         && !partitions.iter().any(|partition| self.read.contains(partition))
                     {
@@ -245,7 +246,8 @@ impl VerifiableConsumer {
     fn revoke(&mut self, cx: &mut ToolCx<'_>) {
         let partitions = std::mem::take(&mut self.assigned);
         if !partitions.is_empty() {
-            let named = format!(",\"partitions\":{}", list(partitions.iter().map(partition_members)));
+            let named =
+                format!(",\"partitions\":{}", json_object_array(partitions.iter().map(partition_members)));
             cx.output.stdout.push_str(&event(cx.now, "partitions_revoked", &named));
         }
     }
@@ -265,7 +267,7 @@ impl VerifiableConsumer {
             format!("{},\"offset\":{offset}", partition_members(partition))
         };
         let why = error.map(|error| format!(",\"error\":{}", quoted(error.message()))).unwrap_or_default();
-        let (offsets, success) = (list(offsets.iter().map(offset)), error.is_none());
+        let (offsets, success) = (json_object_array(offsets.iter().map(offset)), error.is_none());
         let members = format!(",\"offsets\":{offsets}{why},\"success\":{success}");
         cx.output.stdout.push_str(&event(cx.now, "offsets_committed", &members));
     }
@@ -330,7 +332,7 @@ impl VerifiableConsumer {
                 self.consumer.seek(&partition, last + 1);
             }
         }
-        let partitions = list(summaries.into_iter());
+        let partitions = json_object_array(summaries.into_iter());
         let members = format!(",\"count\":{},\"partitions\":{partitions}", records.len());
         cx.output.stdout.push_str(&event(cx.now, "records_consumed", &members));
     }

@@ -125,7 +125,7 @@ impl ReassignPartitions {
     /// Returns the replicas whose log directories the tool must look up. For `--verify` and
     /// `--cancel`, these are the replicas that the plan gives a directory. Otherwise they are all
     /// replicas of the current assignment.
-    fn replicas(&self) -> BTreeSet<Replica> {
+    fn replicas_to_describe(&self) -> BTreeSet<Replica> {
         match &self.action {
             Action::Verify { plan, .. } | Action::Cancel { plan, .. } => {
                 plan.directories.keys().cloned().collect()

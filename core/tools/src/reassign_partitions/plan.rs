@@ -32,7 +32,7 @@ impl Plan {
         let plan = decode_json::plan(path, json)?;
         check_version(&plan)?;
         let mut read = Self::default();
-        for item in list(&plan, "partitions")? {
+        for item in array_field(&plan, "partitions")? {
             let place = (text(field(item, "topic")?)?, number(field(item, "partition")?, "Integer")?);
             let replicas = array(field(item, "replicas")?)?;
             let replicas =
@@ -110,7 +110,7 @@ fn command_failed_error(sentence: String) -> Refusal {
 /// Returns the array field `name` of a reassignment's JSON; empty if the field is missing. Fails if
 /// the field is miscapitalised, such as `Partitions`. Kafka's tool silently ignores such a field,
 /// and so verifies nothing.
-fn list<'j>(plan: &'j Json, name: &str) -> Result<&'j [Json], Refusal> {
+fn array_field<'j>(plan: &'j Json, name: &str) -> Result<&'j [Json], Refusal> {
     if let (None, Json::Object(members)) = (plan.get(name), plan)
         && let Some((key, _)) = members.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))
     {
@@ -134,7 +134,7 @@ fn duplicates<T: Clone + PartialEq>(items: &[T]) -> Vec<T> {
 pub fn topics_to_move((path, json): (&str, &str)) -> Result<Vec<Str>, Refusal> {
     let plan = decode_json::plan(path, json)?;
     check_version(&plan)?;
-    let topics = list(&plan, "topics")?.iter();
+    let topics = array_field(&plan, "topics")?.iter();
     let topics = topics.map(|item| text(field(item, "topic")?)).collect::<Result<Vec<Str>, _>>()?;
     let twice: Vec<String> = duplicates(&topics).iter().map(ToString::to_string).collect();
     match twice.is_empty() {

@@ -56,14 +56,14 @@ impl ReassignPartitions {
         if admin.zookeeper().is_some() {
             return Vec::new();
         }
-        let holders: BTreeSet<i32> = self.replicas().iter().map(|(broker, ..)| *broker).collect();
+        let holders: BTreeSet<i32> = self.replicas_to_describe().iter().map(|(broker, ..)| *broker).collect();
         admin.brokers().into_iter().filter(|broker| holders.contains(broker)).collect()
     }
 
     /// Sends `DescribeLogDirs` to find the current log directories of the replicas that the
     /// reassignment command deals with.
     pub(super) fn request_directories(&self, now: Instant, admin: &mut Admin) {
-        let replicas = self.replicas();
+        let replicas = self.replicas_to_describe();
         for broker in self.brokers_to_query(admin) {
             let of_broker = replicas.iter().filter(|replica| replica.0 == broker);
             let topics = by_topic(of_broker.map(|(_, topic, partition)| (topic, *partition)));

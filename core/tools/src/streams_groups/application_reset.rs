@@ -155,7 +155,7 @@ impl Steps for ApplicationReset {
             },
             (Step::Describe(coordinator), [classic, streams, metadata]) => {
                 let (coordinator, out) = (coordinator.clone(), &mut cx.output.stdout);
-                let Some([classic, streams]) = members(classic, streams)? else {
+                let Some([classic, streams]) = member_ids(classic, streams)? else {
                     self.step = Step::Coordinator;
                     return Ok(Next::Again);
                 };
@@ -179,7 +179,7 @@ impl Steps for ApplicationReset {
                         out.push_str(&format!("Topic: {topic} Partition: {partition} Offset: {offset}\n"));
                     }
                     out.push_str("Done.\n");
-                    self.deletion(out)
+                    self.begin_deletion(out)
                 }
             },
             (Step::Delete(_), _) => {
@@ -241,7 +241,7 @@ impl ApplicationReset {
             self.code = 1;
         }
         if whole.is_empty() {
-            return Ok(self.deletion(out));
+            return Ok(self.begin_deletion(out));
         }
         let id = &self.id;
         out.push_str(&format!("Following input topics offsets will be reset to (for consumer group {id})\n"));
@@ -251,7 +251,7 @@ impl ApplicationReset {
 
     /// Prints which of the Streams application's internal topics will be deleted, and returns the
     /// step that deletes them.
-    fn deletion(&self, out: &mut String) -> Step {
+    fn begin_deletion(&self, out: &mut String) -> Step {
         let (which, names) = if self.specified.is_empty() {
             ("inferred", &self.inferred)
         } else {
@@ -265,7 +265,7 @@ impl ApplicationReset {
 /// Extracts the member ids of a Streams application's group, which may use either group protocol.
 /// The first list is from the DescribeGroups reply `classic`, and the second from the
 /// StreamsGroupDescribe reply. Returns `None` if the coordinator has to be looked up again.
-fn members(classic: &Reply, streams: &Reply) -> Result<Option<[Vec<Str>; 2]>, Refusal> {
+fn member_ids(classic: &Reply, streams: &Reply) -> Result<Option<[Vec<Str>; 2]>, Refusal> {
     let classic = classic.decode::<DescribeGroupsResponse>()?.groups.pop().unwrap_or_default();
     // An older broker has no streams groups.
     let mut streams = streams.decode::<StreamsGroupDescribeResponse>().unwrap_or_default();

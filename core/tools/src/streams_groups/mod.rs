@@ -174,7 +174,7 @@ impl StreamsGroups {
             (Step::Reset(reset, command), _) => match reset.answered(cx, command, replies)? {
                 NextAction::Group => {
                     self.summary.planned.insert(self.id.clone(), std::mem::take(&mut reset.planned));
-                    self.delete_topics(&mut cx.output.stdout)
+                    self.start_deleting_topics(&mut cx.output.stdout)
                 }
                 other => other,
             },
@@ -256,7 +256,7 @@ impl StreamsGroups {
             named => named.clone(),
         };
         match (self.command.action, self.command.view) {
-            (Action::Delete, _) => return self.delete(coordinator),
+            (Action::Delete, _) => return self.delete_if_empty(coordinator),
             (Action::DeleteOffsets, _) => {
                 return self.enter_step(Step::DeleteOffsets(Deletion::new(id, coordinator, &scope)));
             }
@@ -309,7 +309,7 @@ impl StreamsGroups {
 
     /// Starts deleting the current group if it is a streams group without members, and otherwise
     /// records an error. The tool must check, because DeleteGroups would delete any kind of group.
-    fn delete(&mut self, coordinator: Target) -> NextAction {
+    fn delete_if_empty(&mut self, coordinator: Target) -> NextAction {
         let id = self.id.clone();
         let refusal = match &*self.group.described.group_state {
             "Empty" => return self.enter_step(Step::Delete(coordinator)),
@@ -335,13 +335,13 @@ impl StreamsGroups {
             return self.restart_from_coordinator();
         }
         self.summary.groups.insert(self.id.clone(), error.map(|error| refusal(error, None)));
-        if error.is_some() { NextAction::Group } else { self.delete_topics(out) }
+        if error.is_some() { NextAction::Group } else { self.start_deleting_topics(out) }
     }
 
     /// Starts deleting the current group's internal topics, as selected on the command line. Moves
     /// on to the next group if there are none. Topics skipped as unsafe to delete are reported to
     /// `out`.
-    fn delete_topics(&mut self, out: &mut String) -> NextAction {
+    fn start_deleting_topics(&mut self, out: &mut String) -> NextAction {
         let topics = self.internal_topics.clone().unwrap_or_else(|| self.group.internal_topics(out));
         if topics.is_empty() { NextAction::Group } else { self.enter_step(Step::DeleteTopics(topics)) }
     }

@@ -54,7 +54,7 @@ impl Summary {
                 .map(|(group, why)| format!("* {subject} '{group}' could not be deleted due to: {why}\n"))
                 .collect()
         };
-        let groups = match (&*reasons("Group", &self.groups), &*succeeded(&self.groups)) {
+        let groups = match (&*reasons("Group", &self.groups), &*deleted_group_list(&self.groups)) {
             ("", names) => format!("Deletion of requested streams groups ('{names}') was successful.\n"),
             (reasons, "") => format!("\nError: Deletion of some streams groups failed:\n{reasons}"),
             (reasons, names) => format!(
@@ -64,7 +64,7 @@ impl Summary {
         };
         match (
             &*reasons("Internal topics of the streams group", &self.internal_topics),
-            &*succeeded(&self.internal_topics),
+            &*deleted_group_list(&self.internal_topics),
         ) {
             ("", "") => groups,
             ("", names) => format!(
@@ -83,7 +83,7 @@ fn failed(deletions: &Deletions) -> impl Iterator<Item = (&Str, &Refusal)> {
 
 /// Lists the successfully deleted groups for a message, as in `a', 'b`. The message supplies the
 /// outer quotes.
-fn succeeded(deletions: &Deletions) -> String {
+fn deleted_group_list(deletions: &Deletions) -> String {
     let groups = deletions.iter().filter(|(_, refusal)| refusal.is_none());
     groups.map(|(group, _)| group.as_str()).collect::<Vec<_>>().join("', '")
 }

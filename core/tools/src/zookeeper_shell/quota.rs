@@ -158,7 +158,7 @@ impl Quota {
                 self.found.extend(children(&mut reader)?.iter().map(|name| below(&parent, name)));
                 match next < self.found.len() {
                     true => Next::Ask(self.begin_read(root, Step::Children(next))),
-                    false => self.plan(root, output),
+                    false => self.plan_writes(root, output),
                 }
             }
             (Step::Limits, 0) => {
@@ -168,9 +168,9 @@ impl Quota {
                     Action::Lift(limit) => self.set_limit(root, limit, NO_LIMIT),
                     Action::List | Action::Delete => {}
                 }
-                self.next_write(root)
+                self.next_request(root)
             }
-            (Step::Write(_), 0) => self.next_write(root),
+            (Step::Write(_), 0) => self.next_request(root),
             (Step::Stats, 0) => {
                 output.stdout.push_str(&self.report(&QuotaValues::read(&mut reader)?));
                 Next::Done
@@ -182,11 +182,11 @@ impl Quota {
     /// Plans the znode changes for a ZooKeeper shell quota command, and returns the command's next
     /// step. Call it once the existing quota znodes have been listed. `setquota` fails if an
     /// ancestor or descendant of the path has a quota.
-    fn plan(&mut self, root: &Root, output: &mut Output) -> Next {
+    fn plan_writes(&mut self, root: &Root, output: &mut Output) -> Next {
         let holder = self.quota_path();
         let is_there = self.found.contains(&below(&holder, LIMITS));
         match self.action {
-            Action::Set(..) if let Some(reason) = self.overlap() => return Next::Failed(reason),
+            Action::Set(..) if let Some(reason) = self.nested_quota_error() => return Next::Failed(reason),
             Action::Set(limit, value) if !is_there => {
                 self.limits = QuotaValues(OPTIONS.map(|(_, limit)| (limit.to_owned(), NO_LIMIT)).into());
                 self.limits.0.insert(limit.to_owned(), value);
@@ -214,7 +214,7 @@ impl Quota {
             }
             _ => return Next::Ask(self.begin_read(root, Step::Limits)),
         }
-        self.next_write(root)
+        self.next_request(root)
     }
 
     /// Returns whether `path` is among the znodes listed so far at or below `/zookeeper/quota`.
@@ -224,7 +224,7 @@ impl Quota {
 
     /// Returns an error message if an ancestor or a descendant of the znode already has a quota,
     /// since ZooKeeper's quotas cannot be nested.
-    fn overlap(&self) -> Option<String> {
+    fn nested_quota_error(&self) -> Option<String> {
         let (path, holder) = (&self.path, self.quota_path());
         let mut others = self.found.iter().filter_map(|other| other.strip_suffix(LIMITS)?.strip_suffix('/'));
         others.find_map(|other| {
@@ -247,7 +247,7 @@ impl Quota {
 
     /// Returns the next step of a ZooKeeper shell quota command. Any queued znode writes go first.
     /// Then `delquota` is done, while `listquota` and `setquota` read the quota's current usage.
-    fn next_write(&mut self, root: &Root) -> Next {
+    fn next_request(&mut self, root: &Root) -> Next {
         match (self.writes.pop_front(), self.action) {
             (Some((path, frame)), _) => {
                 self.step = Step::Write(path);

@@ -222,7 +222,7 @@ fn number(text: &str) -> Option<Value> {
 /// that schema is never optional.
 fn unify_schemas(items: Vec<SchemaAndValue>) -> Option<(Option<Schema>, Vec<Value>)> {
     let mut schemas = items.iter().filter_map(|item| item.schema.as_ref());
-    let common = schemas.next().and_then(|first| schemas.try_fold(first, wider)).cloned();
+    let common = schemas.next().and_then(|first| schemas.try_fold(first, common_schema)).cloned();
     let values = items.into_iter().map(|item| match common.as_ref().map(Schema::kind) {
         Some(_) if item.value.is_null() => None,
         Some(Type::Float32) => {
@@ -241,7 +241,7 @@ fn unify_schemas(items: Vec<SchemaAndValue>) -> Option<(Option<Schema>, Vec<Valu
 
 /// Returns a schema for values of both `a` and `b`, or `None` if they are incompatible. Two numeric
 /// types give the wider type. Any other types must be equal, and give `b`.
-fn wider<'a>(a: &'a Schema, b: &'a Schema) -> Option<&'a Schema> {
+fn common_schema<'a>(a: &'a Schema, b: &'a Schema) -> Option<&'a Schema> {
     let is_number = |schema: &Schema| schema.kind() <= Type::Float64 && schema.logical().is_none();
     match is_number(a) && is_number(b) {
         true => Some(if a.kind() > b.kind() { a } else { b }),

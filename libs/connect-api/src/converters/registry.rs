@@ -44,7 +44,7 @@ impl RegistryConverter {
     /// values. If `config` has no registry URL, the registry settings of the `worker` apply. Fails
     /// if neither has a URL.
     fn new(format: Format, config: &Config, worker: &Properties, is_key: bool) -> Result<Self> {
-        refuse_other_files(format, config)?;
+        reject_path_key_aliases(format, config)?;
         let mut keys = Keys::default();
         config.originals().iter().for_each(|(key, value)| keys.set(key, value, "the converter"));
         // Send the worker's registry credentials only to the worker's registry.
@@ -121,7 +121,7 @@ impl Converter for RegistryConverter {
 /// Fails if a file path setting is given under an alias, such as its key without the
 /// `schema.registry.` prefix. The registry client would accept the alias, but the path would not be
 /// checked against `ottla.connect.file.roots`.
-fn refuse_other_files(format: Format, config: &Config) -> Result<()> {
+fn reject_path_key_aliases(format: Format, config: &Config) -> Result<()> {
     let definition = definition(format);
     let paths = definition.keys().iter().filter(|key| key.is_path).map(|key| key.name.as_str());
     for path in paths {

@@ -4,7 +4,7 @@ use std::io;
 
 use encoding_rs::Encoding;
 
-use super::lines::{Lines, Mark};
+use super::lines::{FilePosition, Lines};
 use crate::Context;
 
 /// Tails a file across rotations, or reads standard input.
@@ -13,7 +13,7 @@ pub(super) struct FileTailer {
     pub(super) path: Option<String>,
     pub(super) file: Option<OpenFile>,
     /// Where to resume when a file is next opened.
-    pub(super) mark: Mark,
+    pub(super) mark: FilePosition,
     pub(super) encoding: &'static Encoding,
     pub(super) context: Context,
 }
@@ -35,23 +35,23 @@ impl FileTailer {
     pub(super) fn fill(&mut self) -> io::Result<bool> {
         let Some(path) = self.path.clone() else { return self.fill_from_input() };
         let Some(mut file) = self.file.take() else {
-            self.file = self.find_mark(&path)?;
+            self.file = self.open_at_saved_position(&path)?;
             return Ok(self.file.is_some());
         };
         self.mark = Some(file.lines.mark()).filter(|mark| mark.position > 0).unwrap_or_default();
         if file.is_complete {
-            self.mark = Mark::default();
+            self.mark = FilePosition::default();
             self.file = self
                 .later_files(&path, &file)
                 .iter()
                 .flatten()
-                .find_map(|path| self.open(path, Mark::default()).transpose())
+                .find_map(|path| self.open(path, FilePosition::default()).transpose())
                 .transpose()?;
             return Ok(true);
         }
         let has = |mark| self.open(&path, mark).is_ok_and(|file| file.is_some());
         let has_name = self.context.files().identity(&path) == file.identity;
-        let is_replaced = !has_name && has(Mark::default());
+        let is_replaced = !has_name && has(FilePosition::default());
         let (end, has_more) = (file.lines.end(), file.lines.fill()?);
         file.is_complete = is_replaced && !has_more;
         // The check follows the read, so bytes of a rewritten file never join those of the old one.
@@ -79,7 +79,7 @@ impl FileTailer {
     /// Reopens the file that was last being read, at the saved position. It is either still at
     /// `path` or has been renamed by log rotation. If it is gone, warns and opens `path` from the
     /// start.
-    fn find_mark(&mut self, path: &str) -> io::Result<Option<OpenFile>> {
+    fn open_at_saved_position(&mut self, path: &str) -> io::Result<Option<OpenFile>> {
         let named = self.open(path, self.mark);
         if matches!(named, Ok(Some(_))) || self.mark.position == 0 {
             return named;
@@ -117,7 +117,7 @@ impl FileTailer {
     /// Opens a file to resume reading lines at the saved position `mark`. Returns `None` if the
     /// file was replaced or truncated since: its content's fingerprint differs from the saved one,
     /// or it is too short.
-    fn open(&self, path: &str, mark: Mark) -> io::Result<Option<OpenFile>> {
+    fn open(&self, path: &str, mark: FilePosition) -> io::Result<Option<OpenFile>> {
         let (files, identity) = (self.context.files(), self.context.files().identity(path));
         Ok(Lines::open(files, path, mark, self.encoding)?.map(|lines| OpenFile {
             lines,

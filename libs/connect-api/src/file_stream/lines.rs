@@ -15,7 +15,7 @@ const CR: u16 = 0x0d;
 /// A byte position at which to resume reading a file. It includes a hash of the preceding bytes, to
 /// detect that the file was replaced.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct FilePosition {
     pub(super) position: u64,
     /// A hash of the bytes before `position`, to detect that the file was replaced.
     pub(super) fingerprint: Option<u64>,
@@ -46,7 +46,7 @@ impl Lines {
     pub(super) fn open(
         files: &dyn Files,
         path: &str,
-        mark: Mark,
+        mark: FilePosition,
         encoding: &'static Encoding,
     ) -> io::Result<Option<Self>> {
         let mut first = Vec::new();
@@ -70,22 +70,22 @@ impl Lines {
 
     /// Returns the point from which to resume reading: the byte position after the last consumed
     /// line. It comes with a hash of the preceding bytes, to detect a replaced file.
-    pub(super) fn mark(&self) -> Mark {
-        self.mark_at(self.start)
+    pub(super) fn mark(&self) -> FilePosition {
+        self.file_position_at(self.start)
     }
 
     /// Returns the file position after the last buffered byte. It includes a hash of the preceding
     /// bytes, by which the file can be recognised later.
-    pub(super) fn end(&self) -> Mark {
-        self.mark_at(self.buffer.len())
+    pub(super) fn end(&self) -> FilePosition {
+        self.file_position_at(self.buffer.len())
     }
 
     /// Converts `index` in the read buffer to a file position at which reading can resume. The
     /// result includes a hash of the preceding bytes, to detect later that the file was replaced.
-    fn mark_at(&self, index: usize) -> Mark {
+    fn file_position_at(&self, index: usize) -> FilePosition {
         let hash =
             twox_hash::XxHash64::oneshot(0, &self.buffer[index.saturating_sub(FINGERPRINT_BYTES)..index]);
-        Mark { position: self.position + (index - self.start) as u64, fingerprint: Some(hash) }
+        FilePosition { position: self.position + (index - self.start) as u64, fingerprint: Some(hash) }
     }
 
     /// Returns the number of bytes that are buffered but not yet consumed.

@@ -8,7 +8,7 @@ use encoding_rs::{Encoding, UTF_8};
 
 use super::file_error;
 use super::follower::{FileTailer, OpenFile};
-use super::lines::Mark;
+use super::lines::FilePosition;
 use crate::{
     Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, KAFKA_VERSION, Record, Result,
     Schema, SchemaAndValue, SourceOffset, SourceRecord, SourceTask, Task, json,
@@ -62,7 +62,7 @@ impl Connector for FileStreamSource {
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
         let path = config.optional("file").map(str::to_owned);
         let offset = path.as_ref().and_then(|path| context.offset(&json!({ "filename": path })));
-        let mark = Mark {
+        let mark = FilePosition {
             position: offset.as_ref().map_or(Ok(0), position)?,
             fingerprint: offset
                 .and_then(|offset| u64::from_str_radix(offset.get(FINGERPRINT)?.as_str()?, 16).ok()),
@@ -226,7 +226,7 @@ impl SourceTask for FileSourceTask {
 /// Builds the source offset from which reading a file resumes. It holds the byte position, and a
 /// hash of the preceding bytes to detect a replaced file. For standard input, `path` is `None` and
 /// the position is null, as in Java.
-fn offset(path: Option<&str>, Mark { position, fingerprint }: Mark) -> SourceOffset {
+fn offset(path: Option<&str>, FilePosition { position, fingerprint }: FilePosition) -> SourceOffset {
     let offset = match path.and(fingerprint) {
         Some(hash) => json!({ "position": position, FINGERPRINT: format!("{hash:x}") }),
         None => json!({ "position": null }),

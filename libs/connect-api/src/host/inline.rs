@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use super::instance::Instance;
+use super::instance::HostedJob;
 use super::{Command, Event, InstanceId};
 use crate::{Catalogue, Environment, Files, Properties};
 
@@ -15,7 +15,7 @@ pub struct InlineHost {
     catalogue: Arc<Catalogue>,
     clock: Arc<AtomicI64>,
     environment: Environment,
-    instances: BTreeMap<InstanceId, Instance>,
+    instances: BTreeMap<InstanceId, HostedJob>,
     events: VecDeque<(InstanceId, Event)>,
 }
 
@@ -35,7 +35,8 @@ impl InlineHost {
         let mut events = Vec::new();
         if let Command::Start(start) = command {
             let context = start.context(&self.environment);
-            self.instances.insert(id, Instance::start(&self.catalogue, start, &context, now_ms, &mut events));
+            self.instances
+                .insert(id, HostedJob::start(&self.catalogue, start, &context, now_ms, &mut events));
         } else if let Some(instance) = self.instances.get_mut(&id) {
             instance.handle(command, now_ms, &mut events);
         }
@@ -49,7 +50,7 @@ impl InlineHost {
             self.clock.store(now_ms, Ordering::Relaxed);
             self.instances.retain(|&id, instance| {
                 let mut events = Vec::new();
-                instance.maybe_work(now_ms, &mut events);
+                instance.work_if_due(now_ms, &mut events);
                 self.events.extend(events.into_iter().map(|event| (id, event)));
                 !instance.has_ended()
             });
@@ -62,7 +63,7 @@ impl InlineHost {
     pub fn deadline_ms(&self) -> Option<i64> {
         let last_ms = self.clock.load(Ordering::Relaxed);
         let waiting = self.events.front().map(|_| last_ms);
-        let due_ms = self.instances.values().filter_map(Instance::deadline_ms).chain(waiting).min();
+        let due_ms = self.instances.values().filter_map(HostedJob::deadline_ms).chain(waiting).min();
         due_ms.map(|due_ms| due_ms.max(last_ms))
     }
 }

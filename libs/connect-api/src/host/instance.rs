@@ -34,7 +34,7 @@ pub(crate) struct PipelineInputs<'a> {
 
 /// A connector, a task or a one-off plugin call that the plugin host has started. It may be running
 /// or have ended.
-pub(crate) struct Instance {
+pub(crate) struct HostedJob {
     running: Option<Box<dyn RunningJob>>,
     context: Context,
 }
@@ -49,7 +49,7 @@ impl Start {
     }
 }
 
-impl Instance {
+impl HostedJob {
     /// Starts the plugin job that `start` describes: a connector, a task or a one-off call. The
     /// outcome is appended to `events`. If it is `Event::Failed`, the returned instance has already
     /// ended.
@@ -89,7 +89,7 @@ impl Instance {
 
     /// Runs the scheduled work of this connector or task if it is due at `now_ms`, and appends the
     /// resulting events to `events`.
-    pub(crate) fn maybe_work(&mut self, now_ms: i64, events: &mut Vec<Event>) {
+    pub(crate) fn work_if_due(&mut self, now_ms: i64, events: &mut Vec<Event>) {
         if self.deadline_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             self.run(events, |running, events| running.work(now_ms, events));
         }

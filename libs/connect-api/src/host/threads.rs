@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ottla_link::panics::{contain, failpoint};
 
-use super::instance::Instance;
+use super::instance::HostedJob;
 use super::{Command, Event, InstanceId, Start};
 use crate::{Catalogue, Context, Environment, Error, ErrorKind, Properties, locked};
 
@@ -86,7 +86,7 @@ impl Shared {
         let began = Instant::now();
         let now_ms = || i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX);
         let mut events = Vec::new();
-        let mut instance = Instance::start(&self.catalogue, start, context, 0, &mut events);
+        let mut instance = HostedJob::start(&self.catalogue, start, context, 0, &mut events);
         loop {
             for event in events.drain(..) {
                 match event {
@@ -102,7 +102,7 @@ impl Shared {
             let wait_ms = instance.deadline_ms().unwrap_or(i64::MAX).saturating_sub(now_ms());
             match commands.recv_timeout(Duration::from_millis(wait_ms.try_into().unwrap_or(0))) {
                 Ok(command) => instance.handle(command, now_ms(), &mut events),
-                Err(RecvTimeoutError::Timeout) => instance.maybe_work(now_ms(), &mut events),
+                Err(RecvTimeoutError::Timeout) => instance.work_if_due(now_ms(), &mut events),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }

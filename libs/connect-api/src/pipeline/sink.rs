@@ -137,7 +137,7 @@ impl SinkPipeline {
                         events.push(Event::Retrying(failure.error));
                         return Ok(());
                     }
-                    self.skip(&failure, &consumed, events)?;
+                    self.handle_failure(&failure, &consumed, events)?;
                     None
                 }
             };
@@ -172,7 +172,12 @@ impl SinkPipeline {
 
     /// Applies the error policy to a bad record, which either skips it or fails the task. In both
     /// cases the record goes to the dead letter queue, if there is one.
-    fn skip(&self, failure: &Failure, consumed: &ConsumedRecord, events: &mut Vec<Event>) -> Result<()> {
+    fn handle_failure(
+        &self,
+        failure: &Failure,
+        consumed: &ConsumedRecord,
+        events: &mut Vec<Event>,
+    ) -> Result<()> {
         let ConsumedRecord { partition, offset, timestamp, key, value, headers } = consumed.clone();
         let TopicPartition { topic, partition } = partition;
         let place = RecordLocation {
@@ -214,7 +219,7 @@ impl SinkPipeline {
         let allowed =
             if current.is_empty() { Ok(SinkOffsets::new()) } else { self.task.pre_commit(&current) };
         // Emit the dead letters reported during the flush before their offsets.
-        self.take_requests(events)?;
+        self.apply_task_requests(events)?;
         let mut allowed = allowed?;
         allowed.retain(|partition, offset| {
             current.contains_key(partition)
@@ -239,7 +244,7 @@ impl SinkPipeline {
             self.current.remove(partition);
             self.context.topics().remove(partition);
         }
-        self.take_requests(events)?;
+        self.apply_task_requests(events)?;
         events.push(Event::Closed(partitions));
         Ok(())
     }
@@ -260,7 +265,7 @@ impl SinkPipeline {
 
     /// Handles a record that the sink task has reported as bad, by skipping it or failing, as the
     /// error policy says. Repeated reports of the same record are ignored.
-    fn report(
+    fn handle_errant_record(
         &mut self,
         consumed: &ConsumedRecord,
         failure: &Failure,
@@ -268,7 +273,7 @@ impl SinkPipeline {
     ) -> Result<()> {
         let ConsumedRecord { partition, offset, key, value, .. } = consumed.clone();
         if self.delivery.reported.insert((partition, offset, [key, value])) {
-            self.skip(failure, consumed, events)?;
+            self.handle_failure(failure, consumed, events)?;
         }
         Ok(())
     }
@@ -292,12 +297,12 @@ impl SinkPipeline {
     /// Handles the requests that the sink task has made through its context, then flushes the task
     /// if one of them requires it.
     fn act_on_requests(&mut self, events: &mut Vec<Event>) -> Result<()> {
-        if self.take_requests(events)? { self.flush(None, events) } else { Ok(()) }
+        if self.apply_task_requests(events)? { self.flush(None, events) } else { Ok(()) }
     }
 
     /// Carries out the sink task's requests, such as seeks and pauses. Returns whether the task
     /// asked for an offset commit, which the caller must perform.
-    fn take_requests(&mut self, events: &mut Vec<Event>) -> Result<bool> {
+    fn apply_task_requests(&mut self, events: &mut Vec<Event>) -> Result<bool> {
         let mut wants_commit = false;
         for request in self.context.take_requests() {
             match request {
@@ -316,13 +321,15 @@ impl SinkPipeline {
                 }
                 Request::Commit => wants_commit = true,
                 Request::Backoff(pause_ms) => self.backoff_ms = Some(pause_ms),
-                Request::Report(consumed, failure) => self.report(&consumed, &failure, events)?,
+                Request::Report(consumed, failure) => {
+                    self.handle_errant_record(&consumed, &failure, events)?
+                }
                 Request::ReportCopy(copy, failure) => {
                     let SinkRecord { record, original_partition: partition, original_offset: offset, .. } =
                         *copy;
                     let ProducedRecord { timestamp, key, value, headers, .. } =
                         self.chain.serialize(record).map_err(|failure| failure.error)?;
-                    self.report(
+                    self.handle_errant_record(
                         &ConsumedRecord { partition, offset, timestamp, key, value, headers },
                         &failure,
                         events,

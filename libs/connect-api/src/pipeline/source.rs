@@ -145,7 +145,7 @@ impl SourcePipeline {
             self.tries = RetryState::default();
             self.add(produced, fate, source_offset);
             if boundary.is_some() && self.has_boundaries {
-                self.send(boundary, events);
+                self.flush_batch(boundary, events);
             }
         }
         Ok(true)
@@ -166,7 +166,7 @@ impl SourcePipeline {
             Err(error) => {
                 // A record without an offset would be written again by the next task.
                 if !self.receipt.lacks_offsets && !self.has_boundaries {
-                    self.send(None, events);
+                    self.flush_batch(None, events);
                 }
                 return Err(error);
             }
@@ -210,7 +210,7 @@ impl SourcePipeline {
 
     /// Hands the source task's accumulated records to the worker, as one batch appended to
     /// `events`. An empty batch is skipped, unless `boundary` commits or aborts a transaction.
-    fn send(&mut self, boundary: Option<Boundary>, events: &mut Vec<Event>) {
+    fn flush_batch(&mut self, boundary: Option<Boundary>, events: &mut Vec<Event>) {
         if self.receipt.fates.is_empty() && self.batch.offsets.is_empty() && boundary.is_none() {
             return;
         }
@@ -307,7 +307,7 @@ impl RunningJob for SourcePipeline {
                     _ => {}
                 }
             }
-            self.send(boundary, events);
+            self.flush_batch(boundary, events);
         }
         Ok(())
     }

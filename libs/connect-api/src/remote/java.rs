@@ -35,7 +35,7 @@ const SOURCES: [&str; 11] = [
 /// Builds the command line of the JVM that hosts Java plugins. Fails if a JDK or Kafka's JARs are
 /// missing. `jar` and `list` serve the error message: they name a plugin file that needs Java, and
 /// the search path that holds it.
-pub(super) fn program(jar: &Path, list: &str, worker: &Properties) -> Result<Program> {
+pub(super) fn jvm_command(jar: &Path, list: &str, worker: &Properties) -> Result<Program> {
     let needs =
         |what: String| Error::setting("plugin.path", format!("{} in {list} needs {what}.", jar.display()));
     let path =

@@ -24,7 +24,11 @@ pub(super) fn transform(process: Arc<Process>, class: Class, definition: ConfigD
 
 /// Wraps `class`, a Connect predicate hosted in the external plugin `process`, as a local plugin.
 /// Each record is tested by a call to that process.
-pub(super) fn predicate(process: Arc<Process>, class: Class, definition: ConfigDef) -> PredicatePlugin {
+pub(super) fn predicate_plugin(
+    process: Arc<Process>,
+    class: Class,
+    definition: ConfigDef,
+) -> PredicatePlugin {
     let Class { name, version } = class.clone();
     let plugin = PredicatePlugin::new(name, definition, move |config, context| {
         Ok(RemoteStep::start(&process, &class, PluginKind::Predicate, None, config, context)?)

@@ -31,7 +31,7 @@ pub(super) fn definition() -> ConfigDef {
         "FIELD:TYPE for each field to cast, or one TYPE for the whole value. The types are int8, \
          int16, int32, int64, float32, float64, boolean and string.",
     );
-    ConfigDef::new().define(spec).define(NullReplacement::key())
+    ConfigDef::new().define(spec).define(NullReplacement::config_key())
 }
 
 /// Parses one entry of the `Cast` transform's `spec` setting, `field:type` or just `type`. Returns

@@ -13,7 +13,7 @@ pub(super) fn definition() -> ConfigDef {
             "With V2, field is a path such as a.b, in which a name that has dots stands between backticks.",
         );
     let field = ConfigKey::string("field").doc("The field to extract.");
-    ConfigDef::new().define(field).define(NullReplacement::key()).define(syntax)
+    ConfigDef::new().define(field).define(NullReplacement::config_key()).define(syntax)
 }
 
 /// The transform that replaces a record's key or value with one of its fields.

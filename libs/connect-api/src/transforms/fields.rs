@@ -49,7 +49,7 @@ impl NullReplacement {
 
     /// Defines the transform's setting that decides whether a null field is replaced with its
     /// schema's default value.
-    pub(super) fn key() -> ConfigKey {
+    pub(super) fn config_key() -> ConfigKey {
         ConfigKey::boolean(Self::KEY).default(true).doc("Whether a field that is null counts as its default.")
     }
 

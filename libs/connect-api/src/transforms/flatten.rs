@@ -15,7 +15,7 @@ pub(super) fn definition() -> ConfigDef {
     let delimiter = ConfigKey::string("delimiter").default(".");
     ConfigDef::new()
         .define(delimiter.doc("What stands between the names of a field and of the field around it."))
-        .define(NullReplacement::key())
+        .define(NullReplacement::config_key())
 }
 
 /// The `Flatten` transform, which turns nested fields into top-level ones by joining their names

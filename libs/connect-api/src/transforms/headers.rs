@@ -75,7 +75,7 @@ impl HeaderFrom {
                 ConfigKey::list("headers").non_empty().high().doc("The name of the header for each field."),
             )
             .define(operation.doc("With move the fields are removed; with copy they stay."))
-            .define(NullReplacement::key())
+            .define(NullReplacement::config_key())
     }
 
     pub(super) fn new(config: &Config) -> Result<Self> {

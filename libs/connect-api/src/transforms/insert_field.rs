@@ -36,7 +36,7 @@ pub(super) fn definition() -> ConfigDef {
     });
     keys.fold(ConfigDef::new(), ConfigDef::define)
         .define(ConfigKey::string("static.value").optional().doc("The text of static.field."))
-        .define(NullReplacement::key())
+        .define(NullReplacement::config_key())
 }
 
 /// Kafka's `InsertField` transform, which adds a record's metadata or a constant as fields of its

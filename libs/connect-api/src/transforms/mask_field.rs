@@ -15,7 +15,7 @@ pub(super) fn definition() -> ConfigDef {
     ConfigDef::new()
         .define(name_list_key("fields").non_empty().high().doc("The fields to mask."))
         .define(replacement.doc("What numbers and strings become, instead of 0 and the empty string."))
-        .define(NullReplacement::key())
+        .define(NullReplacement::config_key())
 }
 
 /// Connect's `MaskField` transform, which replaces the values of chosen fields with a zero, an

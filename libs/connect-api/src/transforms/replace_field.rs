@@ -20,7 +20,7 @@ pub(super) fn definition() -> ConfigDef {
         .define(name_list_key("exclude").default("").doc("The fields to drop, even if include has them."))
         .define(name_list_key("include").default("").doc("If there are any, the only fields to keep."))
         .define(renames.doc("OLD:NEW for each field that gets another name."))
-        .define(NullReplacement::key())
+        .define(NullReplacement::config_key())
 }
 
 /// Parses an `OLD:NEW` mapping.

@@ -34,7 +34,7 @@ pub(super) fn definition() -> ConfigDef {
         .define(
             precision.doc("The unit of numbers that are read or written. Less than a millisecond is lost."),
         )
-        .define(NullReplacement::key())
+        .define(NullReplacement::config_key())
 }
 
 /// Defines a setting whose value must be a `SimpleDateFormat` pattern.

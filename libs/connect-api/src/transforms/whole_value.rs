@@ -60,7 +60,7 @@ impl SetSchemaMetadata {
         ConfigDef::new()
             .define(ConfigKey::string("schema.name").optional().high().doc("The name that the schema gets."))
             .define(ConfigKey::int("schema.version").optional().high().doc("The version that it gets."))
-            .define(NullReplacement::key())
+            .define(NullReplacement::config_key())
     }
 
     pub(super) fn new(config: &Config) -> Result<Self> {
@@ -115,7 +115,7 @@ impl ValueToKey {
             .non_empty()
             .high()
             .doc("The fields of the value that the key is made of.");
-        ConfigDef::new().define(fields).define(NullReplacement::key())
+        ConfigDef::new().define(fields).define(NullReplacement::config_key())
     }
 
     pub(super) fn new(config: &Config) -> Result<Self> {

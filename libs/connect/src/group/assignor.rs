@@ -57,12 +57,12 @@ impl Assignor {
         for share in &mut *shares {
             share.revoked = share.jobs.extract_if(.., |job| duplicated.contains(job)).collect();
         }
-        let waiting = self.keep_for_departed(now, delay_max_ms, &mut free, shares);
+        let waiting = self.reserve_for_previous_owners(now, delay_max_ms, &mut free, shares);
         for is_task in [false, true] {
             let is_meant = |job: &Job| job.task.is_some() == is_task;
             let total = configured.iter().filter(|job| is_meant(job)).count();
             // The others keep their jobs while a worker is expected back.
-            let quotas = quotas(shares, total, &is_meant);
+            let quotas = target_job_counts(shares, total, &is_meant);
             if waiting.is_empty() {
                 shares
                     .iter_mut()
@@ -81,7 +81,7 @@ impl Assignor {
     /// case those workers return. Such jobs are taken out of `free`, the unassigned set. A worker
     /// that is back in `shares` regains its jobs. Returns the jobs that still wait, each with its
     /// worker's URL.
-    fn keep_for_departed(
+    fn reserve_for_previous_owners(
         &mut self,
         now: Instant,
         delay_max_ms: i64,
@@ -140,7 +140,7 @@ impl WorkerLoad {
 /// Divides `total` connectors or tasks evenly, and returns the count for each worker in `shares`.
 /// The remainder goes to the workers that already run the most, so that few jobs move. `is_meant`
 /// tells whether a job is of the kind being divided.
-fn quotas(shares: &[WorkerLoad], total: usize, is_meant: &impl Fn(&Job) -> bool) -> Vec<usize> {
+fn target_job_counts(shares: &[WorkerLoad], total: usize, is_meant: &impl Fn(&Job) -> bool) -> Vec<usize> {
     let count = shares.len().max(1);
     let mut quotas = vec![total / count; shares.len()];
     let mut order: Vec<usize> = (0..shares.len()).collect();

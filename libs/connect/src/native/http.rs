@@ -66,7 +66,7 @@ impl RestServer {
                         let mut response = handle.ask(request).await;
                         if caller.is_administrator().await != Ok(true)
                             && let Ok(mut body) = serde_json::from_slice(response.body.as_ref())
-                            && shorten_traces(&mut body)
+                            && redact_traces(&mut body)
                         {
                             response.body = body.to_string().into();
                         }
@@ -121,7 +121,7 @@ async fn authorize_request(
 /// Redacts each error `trace` in a connector status response, keeping only where the failure
 /// occurred. Errors may quote record contents, which not every caller may see. Returns whether
 /// there was any trace.
-fn shorten_traces(json: &mut Json) -> bool {
+fn redact_traces(json: &mut Json) -> bool {
     if let (true, Some(trace)) = (json["worker_id"].is_string(), json["trace"].as_str()) {
         let place = place_of_failure(trace).unwrap_or("It has failed");
         json["trace"] =
@@ -129,10 +129,8 @@ fn shorten_traces(json: &mut Json) -> bool {
         return true;
     }
     match json {
-        Json::Array(elements) => {
-            elements.iter_mut().fold(false, |has, element| has | shorten_traces(element))
-        }
-        Json::Object(members) => members.values_mut().fold(false, |has, member| has | shorten_traces(member)),
+        Json::Array(elements) => elements.iter_mut().fold(false, |has, element| has | redact_traces(element)),
+        Json::Object(members) => members.values_mut().fold(false, |has, member| has | redact_traces(member)),
         _ => false,
     }
 }

@@ -83,7 +83,7 @@ impl Surroundings for HostEnvironment {
 
 /// Reads the offset file, and checks that its directory is writable. A missing file is empty.
 pub(super) fn read_offset_file(path: &str) -> io::Result<Bytes> {
-    let (path, draft) = with_temp_path(path);
+    let (path, draft) = target_and_temp_paths(path);
     File::create(&draft).and_then(|_| fs::remove_file(&draft))?;
     match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
@@ -94,7 +94,7 @@ pub(super) fn read_offset_file(path: &str) -> io::Result<Bytes> {
 
 /// Replaces the offset file atomically: a crash leaves the old file or the new one.
 pub(super) fn write_offset_file(path: &str, bytes: &[u8]) -> io::Result<()> {
-    let (path, draft) = with_temp_path(path);
+    let (path, draft) = target_and_temp_paths(path);
     let mut file = File::create(&draft)?;
     file.write_all(bytes)?;
     file.sync_data()?;
@@ -104,7 +104,7 @@ pub(super) fn write_offset_file(path: &str, bytes: &[u8]) -> io::Result<()> {
 
 /// Returns the two paths for replacing a file atomically: `path` with symlinks resolved, and a
 /// temporary file beside it.
-fn with_temp_path(path: &str) -> (PathBuf, PathBuf) {
+fn target_and_temp_paths(path: &str) -> (PathBuf, PathBuf) {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.into());
     let draft = path.with_added_extension(format!("{}.tmp", std::process::id()));
     (path, draft)

@@ -5,7 +5,7 @@ use ottla_connect_api::{Fields, Properties, SourceOffset};
 use ottla_schema::java::quoted;
 use ottla_schema::json::Json;
 
-use super::{Operation, Patch, PutKind, RestError};
+use super::{ConfigWriteKind, Operation, Patch, RestError};
 use crate::stores::config::TargetState;
 
 const LEVELS: [&str; 8] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE", "ALL"];
@@ -65,13 +65,17 @@ pub(crate) fn parse_create_request(json: &Json) -> Result<Operation, RestError> 
     put_operation(
         name,
         parse_patch(json.get("config").ok_or_else(|| bad_request(FORM))?)?,
-        PutKind::Create(state),
+        ConfigWriteKind::Create(state),
     )
 }
 
 /// Builds the operation that creates, replaces or patches a connector's configuration, adding
 /// `name` to that configuration. Fails if it already has a different name.
-pub(crate) fn put_operation(name: String, mut given: Patch, kind: PutKind) -> Result<Operation, RestError> {
+pub(crate) fn put_operation(
+    name: String,
+    mut given: Patch,
+    kind: ConfigWriteKind,
+) -> Result<Operation, RestError> {
     if let Some(other) =
         given.insert("name".to_owned(), Some(name.clone())).flatten().filter(|other| *other != name)
     {

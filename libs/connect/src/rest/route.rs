@@ -3,7 +3,7 @@
 use ottla_schema::json::Json;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-use super::{OffsetsChange, Operation, PutKind, Request, RestError, body};
+use super::{ConfigWriteKind, OffsetsChange, Operation, Request, RestError, body};
 use crate::job::Job;
 use crate::stores::config::{RestartOptions, TargetState};
 
@@ -154,10 +154,10 @@ fn match_connector_route(
         }
         ("DELETE", []) => Operation::Delete(name),
         ("PUT", ["config"]) => {
-            body::put_operation(name, body::parse_patch(&request.json()?)?, PutKind::Replace)?
+            body::put_operation(name, body::parse_patch(&request.json()?)?, ConfigWriteKind::Replace)?
         }
         ("PATCH", ["config"]) => {
-            body::put_operation(name, body::parse_patch(&request.json()?)?, PutKind::Patch)?
+            body::put_operation(name, body::parse_patch(&request.json()?)?, ConfigWriteKind::Patch)?
         }
         ("PUT", ["pause"]) => Operation::SetTargetState(name, TargetState::Paused),
         ("PUT", ["resume"]) => Operation::SetTargetState(name, TargetState::Started),

@@ -112,7 +112,7 @@ impl ExactlyOnceSource {
     /// Advances an exactly-once source task. It handles the producer's delivery results, writes the
     /// waiting batches in a transaction, and ends the transaction when that is due.
     fn advance(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) -> Result<()> {
-        self.outbox.take_deliveries(scope.io.monotonic_now(), |delivery| {
+        self.outbox.process_deliveries(scope.io.monotonic_now(), |delivery| {
             let error = delivery.outcome.as_ref().err().map(|error| delivery_error(&delivery.topic, error));
             self.failure = self.failure.take().or(error);
             true

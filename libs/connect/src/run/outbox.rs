@@ -180,7 +180,7 @@ impl Outbox {
     /// Processes the producer's delivery reports, noting the partition and offset of each written
     /// record. `skips` decides whether a failed batch may be skipped. If not, its records stay
     /// outstanding.
-    pub(super) fn take_deliveries(&mut self, now: Instant, mut skips: impl FnMut(&BatchDelivery) -> bool) {
+    pub(super) fn process_deliveries(&mut self, now: Instant, mut skips: impl FnMut(&BatchDelivery) -> bool) {
         for delivery in self.producer.take_batch_deliveries() {
             self.last_progress = now;
             if delivery.outcome.is_err() && !skips(&delivery) {

@@ -102,7 +102,7 @@ impl Preparation {
                 exists.then(|| self.step_after_topic_creation(scope)).transpose()?
             }
             Step::Fencing { is_asking, attempts, not_before } => {
-                let is_fenced = await_fencing(scope, is_asking, attempts, not_before)?;
+                let is_fenced = poll_fencing(scope, is_asking, attempts, not_before)?;
                 is_fenced.then(|| self.make_producer(scope)).transpose()?
             }
             Step::GettingEpoch => {
@@ -202,7 +202,7 @@ pub(super) fn transactional_id(scope: &RunContext<'_>) -> String {
 /// Asks the Connect leader to fence the transactional producers of the connector's earlier tasks.
 /// Returns `true` once that is done or unnecessary, and `false` if the caller must poll again. The
 /// last three arguments keep the retry state between calls.
-fn await_fencing(
+fn poll_fencing(
     scope: &mut RunContext<'_>,
     is_asking: &mut bool,
     attempts: &mut u32,

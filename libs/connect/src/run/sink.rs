@@ -20,7 +20,7 @@ use super::outbox::produce;
 use super::{Lifecycle, RunContext};
 use crate::clients::{ClientRole, broker_error, delivery_error, setting_error};
 use crate::io::Client;
-use crate::stores::logs::check;
+use crate::stores::logs::check_consumer_event;
 use crate::topics::{NewTopic, list};
 
 /// The default of `max.poll.records`.
@@ -70,7 +70,7 @@ impl Sink {
         let keys = scope
             .settings
             .client_settings(ClientRole::Consumer, config)
-            .with_group(&group_id(&scope.job.connector));
+            .with_default_group_id(&group_id(&scope.job.connector));
         scope.set_warning("interceptors", keys.interceptor_warning().as_deref());
         let client = (scope.id, &*format!("connector-consumer-{}", scope.job));
         let topics = list(config, "topics").map(Str::from).collect();
@@ -161,7 +161,7 @@ impl Sink {
         let outcome = self.write_dead_letters(scope).and(self.advance(scope, flow));
         self.consumer.transmit(scope.io);
         outcome.and(self.handle_commit_results(scope))?;
-        self.consumer.take_events().into_iter().try_for_each(check)?;
+        self.consumer.take_events().into_iter().try_for_each(check_consumer_event)?;
         Ok(self.consumer.is_closed()
             && self.dead_letters.as_ref().is_none_or(|dead_letters| dead_letters.is_idle()))
     }

@@ -55,7 +55,7 @@ impl Source {
         self.outbox.send(scope);
         let delivered = self.acknowledge(scope);
         self.is_broken |= produced.is_err() || delivered.is_err();
-        self.save(scope, flow)?;
+        self.poll_offset_commit(scope, flow)?;
         produced.and(delivered)?;
         let is_written = if self.is_broken { self.outbox.producer.is_idle() } else { self.outbox.is_empty() };
         Ok(is_written && self.unsaved.is_empty() && self.saving.is_none())
@@ -74,7 +74,7 @@ impl Source {
     /// Fails if a record's delivery failed and the record may not be skipped.
     fn acknowledge(&mut self, scope: &mut RunContext<'_>) -> Result<()> {
         let mut failure: Option<Error> = None;
-        self.outbox.take_deliveries(scope.io.monotonic_now(), |delivery| {
+        self.outbox.process_deliveries(scope.io.monotonic_now(), |delivery| {
             let Err(error) = &delivery.outcome else { return false };
             let error = delivery_error(&delivery.topic, error);
             let skips = self.skips_records && error.kind == ErrorKind::Record;
@@ -97,7 +97,7 @@ impl Source {
     /// Drives the saving of a source task's offsets, and notifies the plugin of each finished save.
     /// New offsets are saved once the flush interval has passed, or when the task is paused or
     /// ending.
-    fn save(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) -> Result<()> {
+    fn poll_offset_commit(&mut self, scope: &mut RunContext<'_>, flow: Lifecycle) -> Result<()> {
         if !self.offsets.poll_save(scope.io, scope.stores).inspect_err(|_| self.saving = None)? {
             return Ok(());
         }

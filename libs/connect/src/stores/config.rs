@@ -158,7 +158,7 @@ impl ConfigStore {
         } else if let Some(task) = key.strip_prefix("task-") {
             self.uncommitted.insert(Job::parse_task(task)?, parse_properties(value)?);
         } else if let Some(name) = key.strip_prefix("commit-") {
-            self.commit(name, count("tasks")?);
+            self.commit_task_configs(name, count("tasks")?);
         } else if let Some(name) = key.strip_prefix("target-state-") {
             match value.is_null() {
                 true => self.target_states.remove(name),
@@ -196,7 +196,7 @@ impl ConfigStore {
     /// Activates the `count` task configurations of connector `name` when their commit record is
     /// read from the config topic. If compaction has removed any, the connector has no tasks until
     /// it generates new configurations. Configurations of an unknown connector are dropped.
-    fn commit(&mut self, name: &str, count: i32) {
+    fn commit_task_configs(&mut self, name: &str, count: i32) {
         let mut written: BTreeMap<Job, _> =
             self.uncommitted.extract_if(Job::connector_range(name), |_, _| true).collect();
         let Some(connector) = self.connectors.get_mut(name) else { return };

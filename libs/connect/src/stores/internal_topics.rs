@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 use super::logs::Logs;
 use super::writer::{LeaderWriter, WriteHandle, Writer};
 use super::{Entry, State, Store};
-use crate::clients::ClientKeys;
+use crate::clients::ClientSettings;
 use crate::io::{Id, Io};
 use crate::settings::{ClusterSettings, ExactlyOnce};
 
@@ -27,7 +27,7 @@ pub(super) struct InternalTopics {
     pub(super) unsent_status: BTreeMap<Bytes, Option<Bytes>>,
     sent_status: Option<WriteHandle>,
     names: [Str; 3],
-    keys: ClientKeys,
+    keys: ClientSettings,
     /// The group's id, if its leader writes in transactions.
     fenced_group: Option<String>,
     is_leading: bool,
@@ -55,7 +55,12 @@ enum ConfigStep {
 impl InternalTopics {
     /// Creates the clients for Connect's internal topics, and starts reading the config and status
     /// topics to their ends.
-    pub(super) fn new(io: &mut Io, owner: Id, keys: ClientKeys, cluster: &ClusterSettings) -> Result<Self> {
+    pub(super) fn new(
+        io: &mut Io,
+        owner: Id,
+        keys: ClientSettings,
+        cluster: &ClusterSettings,
+    ) -> Result<Self> {
         let client = (owner, &*format!("{}-stores", cluster.group_id));
         let mut logs = Logs::new(io, client, [&keys; 2], &cluster.topics)?;
         // Open transactions can block reading the offsets topic, so only tasks wait for it.
@@ -142,8 +147,9 @@ impl InternalTopics {
         if !self.is_loaded {
             // Ignore restarts and log level changes from before this worker started.
             state.orders.clear();
-            self.is_loaded =
-                [Store::Config, Store::Status].iter().all(|store| self.logs.has_read(*store as usize, 1));
+            self.is_loaded = [Store::Config, Store::Status]
+                .iter()
+                .all(|store| self.logs.is_read_finished(*store as usize, 1));
         }
         self.writer.tick(io);
         self.send_status(io);
@@ -189,7 +195,9 @@ impl InternalTopics {
             ConfigStep::Writing(written) if self.writer.outcome(written).transpose()?.is_some() => {
                 self.read_back(io)
             }
-            ConfigStep::ReadingBack(number) if self.logs.has_read(Store::Config as usize, *number) => {
+            ConfigStep::ReadingBack(number)
+                if self.logs.is_read_finished(Store::Config as usize, *number) =>
+            {
                 ConfigStep::Settled
             }
             _ => return Ok(()),

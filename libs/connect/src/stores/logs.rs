@@ -10,7 +10,7 @@ use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::clients::{ClientKeys, broker_error, setting_error};
+use crate::clients::{ClientSettings, broker_error, setting_error};
 use crate::io::{Client, Id, Io};
 use crate::topics::{NewTopic, TopicCreation};
 
@@ -54,7 +54,7 @@ impl Logs {
     pub(crate) fn new(
         io: &mut Io,
         (owner, client_id): (Id, &str),
-        [admin, consumer]: [&ClientKeys; 2],
+        [admin, consumer]: [&ClientSettings; 2],
         topics: &[NewTopic],
     ) -> Result<Self> {
         let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
@@ -78,7 +78,7 @@ impl Logs {
     }
 
     /// Requests that the internal topic at `index` be read up to its current end. Returns the
-    /// request's sequence number, which `Logs::has_read` takes to check for completion.
+    /// request's sequence number, which `Logs::is_read_finished` takes to check for completion.
     pub(crate) fn read_to_end(&mut self, io: &mut Io, index: usize) -> u64 {
         let log = &mut self.logs[index];
         log.wanted = log.finished + 1 + u64::from(log.read.is_some());
@@ -88,7 +88,7 @@ impl Logs {
 
     /// Tells whether the `read_to_end` call that returned `number` has finished. `index` selects
     /// one of Connect's internal topics.
-    pub(crate) fn has_read(&self, index: usize, number: u64) -> bool {
+    pub(crate) fn is_read_finished(&self, index: usize, number: u64) -> bool {
         self.logs[index].finished >= number
     }
 
@@ -128,13 +128,13 @@ impl Logs {
         for log in &mut self.logs {
             log.advance(io, &mut self.admin, &self.consumer)?;
         }
-        self.consumer.take_events().into_iter().try_for_each(check)
+        self.consumer.take_events().into_iter().try_for_each(check_consumer_event)
     }
 }
 
 /// Converts a consumer's failure event, such as a corrupt batch or a missing offset, into a Connect
 /// error. Other events give `Ok`.
-pub(crate) fn check(event: ConsumerEvent) -> Result<()> {
+pub(crate) fn check_consumer_event(event: ConsumerEvent) -> Result<()> {
     match event {
         ConsumerEvent::Fatal(error) => {
             Err(broker_error("join the connector's consumer group", "Read", error))

@@ -6,7 +6,7 @@ use ottla_connect_api::{Error, Result};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::Entry;
-use crate::clients::{ClientKeys, delivery_error, setting_error, transaction_error};
+use crate::clients::{ClientSettings, delivery_error, setting_error, transaction_error};
 use crate::io::{Client, Id, Io};
 
 /// A producer for internal topics, which writes entries in call order.
@@ -37,7 +37,7 @@ pub(crate) struct LeaderWriter {
 
 impl Writer {
     /// Creates a writer for Connect's internal topics, with a producer configured from `keys`.
-    pub(crate) fn new(io: &mut Io, client: (Id, &str), keys: &ClientKeys) -> Result<Self> {
+    pub(crate) fn new(io: &mut Io, client: (Id, &str), keys: &ClientSettings) -> Result<Self> {
         Ok(Self { producer: keys.producer(io, client, None).map_err(setting_error)?, failures: Vec::new() })
     }
 
@@ -87,7 +87,7 @@ impl Writer {
 impl LeaderWriter {
     /// Creates the transactional producer with which the leader of the Connect group `group_id`
     /// writes the config topic.
-    pub(crate) fn new(io: &mut Io, keys: &ClientKeys, group_id: &str) -> Result<Self> {
+    pub(crate) fn new(io: &mut Io, keys: &ClientSettings, group_id: &str) -> Result<Self> {
         let (owner, transactional_id) = (io.new_owner(), format!("connect-cluster-{group_id}"));
         let producer = keys.producer(io, (owner, &format!("{group_id}-configs")), Some(&transactional_id));
         Ok(Self { owner, producer: producer.map_err(setting_error)?, transactional_id })

@@ -7,7 +7,7 @@ use ottla_client::producer::TransactionStatus;
 use super::Worker;
 use super::checks::expand;
 use super::requests::{ResponseCondition, Step, StepOutcome};
-use crate::clients::{ClientKeys, ClientRole, setting_error, transaction_error};
+use crate::clients::{ClientRole, ClientSettings, setting_error, transaction_error};
 use crate::io::{Client, Id};
 use crate::rest::{Response, RestError};
 use crate::stores::config;
@@ -19,7 +19,7 @@ const FENCED_AT_ONCE: usize = 8;
 #[derive(Clone)]
 pub(super) struct Fencing {
     connector: String,
-    keys: ClientKeys,
+    keys: ClientSettings,
     /// The version of the task configurations that wait for this fencing.
     tasks_version: i64,
     /// The numbers of the tasks that are still to be fenced.

@@ -33,9 +33,9 @@ const TRACE_BYTES_MAX: usize = 32 << 10;
 pub(super) struct Jobs {
     pub(super) slots: BTreeMap<Job, JobSlot>,
     /// The config offset, rebalance count, `is_member` and `is_stopping` at the last
-    /// `assign_slots`.
+    /// `update_desired_jobs`.
     seen: Option<(i64, u64, bool, bool)>,
-    /// The config offset, status change count and slot count at the last `sweep_statuses`.
+    /// The config offset, status change count and slot count at the last `delete_stale_statuses`.
     swept: Option<(i64, u64, usize)>,
 }
 
@@ -80,7 +80,7 @@ impl Jobs {
 
     /// Tells whether this worker still runs a connector or task that is not in its assignment from
     /// the Connect `group`.
-    pub(super) fn runs_any_but(&self, group: &Group) -> bool {
+    pub(super) fn runs_unassigned(&self, group: &Group) -> bool {
         self.slots.iter().any(|(job, slot)| slot.run.is_some() && !group.has(job))
     }
 
@@ -103,7 +103,7 @@ impl Worker {
     /// Starts, advances, pauses or stops this worker's connectors and tasks to match the
     /// configuration and the assignment, and reports their status.
     pub(super) fn tick_jobs(&mut self) {
-        self.assign_slots();
+        self.update_desired_jobs();
         let config = &self.stores.state.config;
         let may_start = self.group.as_ref().is_none_or(|group| group.has_caught_up(config));
         // Once this worker is out of the group, its jobs may be reassigned at any moment.
@@ -127,7 +127,7 @@ impl Worker {
                     slot.end_run(&mut self.io, job);
                 }
             }
-            if may_start && slot.is_due(&mut self.io, job) {
+            if may_start && slot.poll_start(&mut self.io, job) {
                 slot.start(
                     &mut self.io,
                     job,
@@ -138,13 +138,13 @@ impl Worker {
             slot.report(&mut self.io, &mut self.stores, job, (&self.settings.worker_id, generation));
             slot.wanted.is_some() || slot.run.is_some()
         });
-        self.sweep_statuses();
+        self.delete_stale_statuses();
     }
 
     /// Recomputes which connectors and tasks this worker should run, with each one's configuration
     /// version and target state. It does not start or stop them. Does nothing unless the
     /// configuration, the assignment or the worker's state has changed.
-    fn assign_slots(&mut self) {
+    fn update_desired_jobs(&mut self) {
         let (config, group, is_stopping) =
             (&self.stores.state.config, self.group.as_ref(), self.is_stopping());
         let seen = (
@@ -173,16 +173,16 @@ impl Worker {
 
     /// Tells whether this worker may clean up after removed connectors and tasks: it leads the
     /// group, and no other worker still runs any of them. Always true for a standalone worker.
-    pub(super) fn leads_at_rest(&self) -> bool {
-        self.group.as_ref().is_none_or(|group| group.leads_at_rest(&self.stores.state.config))
+    pub(super) fn is_settled_leader(&self) -> bool {
+        self.group.as_ref().is_none_or(|group| group.leads_stable_group(&self.stores.state.config))
     }
 
     /// Cleans the status store of connectors and tasks that no longer exist, including the records
     /// of which topics those connectors used. Does nothing unless this worker is the leader.
-    fn sweep_statuses(&mut self) {
+    fn delete_stale_statuses(&mut self) {
         let (config, statuses) = (&self.stores.state.config, &self.stores.state.status);
         let state = (config.offset, statuses.changes, self.jobs.slots.len());
-        if !self.leads_at_rest()
+        if !self.is_settled_leader()
             || !self.stores.takes_config()
             || self.jobs.swept.replace(state) == Some(state)
         {
@@ -256,7 +256,7 @@ impl JobSlot {
     /// Decides whether to start this connector or task now. Also clears a failure that will not
     /// lead to a restart. That happens at once for a stopped connector, and for a paused connector
     /// or task when its automatic restart falls due.
-    fn is_due(&mut self, io: &mut Io, job: &Job) -> bool {
+    fn poll_start(&mut self, io: &mut Io, job: &Job) -> bool {
         let Some((_, state)) =
             self.wanted.filter(|(version, _)| self.run.is_none() && *version == self.version)
         else {
@@ -364,7 +364,7 @@ impl JobSlot {
 
     /// Works out which state of the connector or task to report. `None` means that the last report
     /// stays. A successful restart clears the recorded failure.
-    fn state(&mut self) -> Option<State> {
+    fn refresh_state(&mut self) -> Option<State> {
         let last = self.reported.as_ref().map(|status| status.state);
         match (&self.run, self.wanted) {
             (Some(run), _) if run.has_started() && !run.is_ending() && !self.is_dismissed => {
@@ -385,7 +385,7 @@ impl JobSlot {
     /// corrects a stored status that differs, unless another worker has taken over in a later
     /// `generation`.
     fn report(&mut self, io: &mut Io, stores: &mut Stores, job: &Job, (worker_id, generation): (&str, i32)) {
-        let Some(state) = self.state() else { return };
+        let Some(state) = self.refresh_state() else { return };
         let trace = self.failure.as_ref().map(|failure| &failure.trace).filter(|_| state == State::Failed);
         let is_news =
             self.reported.as_ref().is_none_or(|last| last.state != state || last.trace.as_ref() != trace);

@@ -49,7 +49,7 @@ enum OffsetsStep {
 impl Worker {
     /// Starts handling a REST request to read, alter or reset the offsets of the connector `name`.
     /// Altering and resetting require the connector to be stopped.
-    pub(super) fn begin_offsets(
+    pub(super) fn begin_offsets_request(
         &mut self,
         id: Id,
         name: &str,
@@ -60,7 +60,7 @@ impl Worker {
         if is_change {
             self.check_stopped(name)?;
             // The tasks save their last offsets when they stop.
-            if !self.leads_at_rest() || self.runs_removed_jobs(name) {
+            if !self.is_settled_leader() || self.runs_removed_jobs(name) {
                 return Ok(StepOutcome::Wait);
             }
         }

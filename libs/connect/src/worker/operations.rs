@@ -7,7 +7,7 @@ use super::requests::{PendingRequest, ResponseCondition, Step, StepOutcome};
 use crate::group::Leader;
 use crate::io::Id;
 use crate::job::Job;
-use crate::rest::{OffsetsChange, Operation, PutKind, Response, RestError, connector_path};
+use crate::rest::{ConfigWriteKind, OffsetsChange, Operation, Response, RestError, connector_path};
 use crate::stores::config::{self, RestartOptions, TargetState};
 use crate::stores::status::State;
 
@@ -24,7 +24,7 @@ impl Worker {
         match &pending.operation {
             Operation::Validate(given) => return self.begin_validation(id, pending, (given, false)),
             Operation::Offsets(name, OffsetsChange::None) => {
-                return self.begin_offsets(id, name, &OffsetsChange::None);
+                return self.begin_offsets_request(id, name, &OffsetsChange::None);
             }
             Operation::RestartJob(job) if self.jobs.slots.contains_key(job) => {
                 self.jobs.slots.get_mut(job).into_iter().for_each(|slot| slot.restart());
@@ -41,7 +41,7 @@ impl Worker {
                 self.put(pending, (name, *kind), candidate)
             }
             (Operation::Put { given, kind, .. }, _) => {
-                self.begin_validation(id, pending, (given, *kind == PutKind::Patch))
+                self.begin_validation(id, pending, (given, *kind == ConfigWriteKind::Patch))
             }
             (Operation::Validate(given), _) => self.begin_validation(id, pending, (given, false)),
             (Operation::Delete(name), _) => {
@@ -55,9 +55,9 @@ impl Worker {
             (Operation::Restart(name, restart), _) => self.restart(name, *restart),
             (Operation::RestartJob(job), _) => {
                 let job = job.clone();
-                self.pass_restart_on(id, pending, &job)
+                self.forward_restart(id, pending, &job)
             }
-            (Operation::Offsets(name, change), _) => self.begin_offsets(id, name, change),
+            (Operation::Offsets(name, change), _) => self.begin_offsets_request(id, name, change),
             (Operation::SetClusterLevel { logger, level }, _) => {
                 self.write_config(vec![config::logger_level_entry(logger, level)], done(204))
             }
@@ -97,7 +97,7 @@ impl Worker {
 
     /// Forwards a restart request to the worker that runs the connector or task. Only the group's
     /// leader knows which worker that is, so on any other worker the request keeps waiting.
-    fn pass_restart_on(
+    fn forward_restart(
         &mut self,
         id: Id,
         pending: &mut PendingRequest,

@@ -10,7 +10,7 @@ use super::checks::expand;
 use super::requests::{PendingRequest, ResponseCondition, Step, StepOutcome};
 use crate::io::Id;
 use crate::passwords::{HIDDEN, PasswordKeys, Secrets};
-use crate::rest::{Operation, Patch, PutKind, Response, RestError};
+use crate::rest::{ConfigWriteKind, Operation, Patch, Response, RestError};
 use crate::stores::config::{self, RestartOptions, TargetState};
 
 /// A connector's submitted configuration, held while it is being validated and before it is stored.
@@ -158,12 +158,12 @@ impl Worker {
     pub(super) fn put(
         &mut self,
         pending: &PendingRequest,
-        (name, kind): (&str, PutKind),
+        (name, kind): (&str, ConfigWriteKind),
         candidate: &CandidateConfig,
     ) -> Result<StepOutcome, RestError> {
         let stored = self.stores.state.config.connectors.get(name).map(|stored| &stored.config);
         let entries = match (kind, stored) {
-            (PutKind::Create(_), Some(_)) => {
+            (ConfigWriteKind::Create(_), Some(_)) => {
                 return Err(RestError::new(409, format!("Connector {name} already exists")));
             }
             _ if stored != candidate.base.as_ref() => return Ok(StepOutcome::Step(Step::Begin)),
@@ -173,7 +173,7 @@ impl Worker {
             (_, Some(stored)) if **stored == candidate.config => {
                 vec![config::restart_entry(name, RestartOptions { include_tasks: false, only_failed: false })]
             }
-            (PutKind::Create(Some(state)), None) => {
+            (ConfigWriteKind::Create(Some(state)), None) => {
                 vec![
                     config::target_state_entry(name, state),
                     config::connector_entry(name, &candidate.config),

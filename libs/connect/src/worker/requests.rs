@@ -141,9 +141,9 @@ impl Worker {
                 ))
             }
             Route::Operation(Operation::PutTasks(name, tasks)) => {
-                self.admit_from_worker(request, name, tasks)
+                self.authorize_worker_request(request, name, tasks)
             }
-            Route::Operation(Operation::Fence(name)) => self.admit_from_worker(request, name, &[]),
+            Route::Operation(Operation::Fence(name)) => self.authorize_worker_request(request, name, &[]),
             _ => Ok(()),
         }
     }
@@ -151,7 +151,7 @@ impl Worker {
     /// Authorises a REST request from another Connect worker about the connector `name`, by
     /// verifying its signature. If the cluster does not sign requests, the caller's permissions are
     /// checked instead, including access to the files that `tasks` refer to.
-    fn admit_from_worker(
+    fn authorize_worker_request(
         &self,
         request: &Request,
         name: &str,

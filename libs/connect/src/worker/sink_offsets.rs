@@ -92,7 +92,8 @@ impl SinkOffsets {
         settings: &Settings,
         (name, config): (&str, &Properties),
     ) -> Result<Self> {
-        let consumer = settings.client_settings(ClientRole::Consumer, config).with_group(&group_id(name));
+        let consumer =
+            settings.client_settings(ClientRole::Consumer, config).with_default_group_id(&group_id(name));
         let group_id = Str::from(consumer.0.get("group.id").unwrap_or_default());
         let admin = settings.client_settings(ClientRole::Admin, config).admin(
             io,

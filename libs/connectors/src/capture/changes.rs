@@ -9,7 +9,7 @@ use super::events::Events;
 use super::exact::{CopyContext, ExactCopies};
 use super::history::History;
 use super::incremental::IncrementalSnapshots;
-use super::migrations::Migrations;
+use super::migrations::DdlWatcher;
 use super::offset::Position;
 use super::pgoutput::{Datum, Relation};
 use super::settings::Settings;
@@ -27,7 +27,7 @@ pub(super) struct StreamContext<'a> {
     pub(super) events: &'a mut Events,
     pub(super) position: &'a mut Position,
     pub(super) incremental: &'a mut IncrementalSnapshots,
-    pub(super) migrations: &'a mut Migrations,
+    pub(super) migrations: &'a mut DdlWatcher,
     pub(super) history: &'a mut History,
     /// Set only with `ottla.exact.copies`.
     pub(super) copies: Option<&'a mut ExactCopies>,
@@ -46,7 +46,7 @@ impl StreamContext<'_> {
     /// downstream copy of the table may lack them.
     pub(super) fn build_table(&mut self, oid: u32, relation: Relation, row: &[Datum<'_>]) -> Result<Table> {
         let name = relation.full_name();
-        let is_later = |column: &str| self.migrations.is_later_column(&name, column);
+        let is_later = |column: &str| self.migrations.is_added_column(&name, column);
         Table::with_later_columns(oid, relation, row, &is_later, self.catalogue, self.settings)
     }
 

@@ -40,23 +40,23 @@ pub(super) struct Events {
     skipped: String,
     skips_unchanged: bool,
     writes_tombstones: bool,
-    messages: Topic,
+    messages: AuxiliaryTopic,
     /// The form of their content.
     binary: BinaryEncoding,
-    transactions: Topic,
-    heartbeats: Topic,
+    transactions: AuxiliaryTopic,
+    heartbeats: AuxiliaryTopic,
 }
 
 /// The name, key schema and value schema of a change capture topic that belongs to no table. It
 /// carries heartbeats, transaction metadata or PostgreSQL's logical decoding messages. Its keys
 /// have one field.
-struct Topic {
+struct AuxiliaryTopic {
     name: Arc<str>,
     key: Schema,
     value: Schema,
 }
 
-impl Topic {
+impl AuxiliaryTopic {
     /// Builds a heartbeat, transaction metadata or logical message record for this topic. `key` is
     /// the only field of the record's key, and `value` lists the fields of its value.
     fn record(&self, key: Value, value: Vec<Value>) -> Record {
@@ -110,7 +110,13 @@ impl Events {
 
     /// Emits Debezium's read event (`op` is `r`) for a row of a snapshot. `place` is the value of
     /// the event's `source.snapshot` field, such as `first` or `last`.
-    pub(super) fn read(&mut self, table: &Table, key: SchemaAndValue, value: Value, place: &str) {
+    pub(super) fn emit_snapshot_row(
+        &mut self,
+        table: &Table,
+        key: SchemaAndValue,
+        value: Value,
+        place: &str,
+    ) {
         let source = self.source_block(&table.names, place.into());
         self.push(table, key, [Value::Null, value, source, Value::Null], "r", None);
     }
@@ -118,7 +124,7 @@ impl Events {
     /// Emits the change event, with the operation `c`, for the row `new` that was inserted into
     /// `table`.
     pub(super) fn insert(&mut self, table: &Table, new: &[Datum<'_>]) -> Result<()> {
-        self.change(table, table.key(new)?, [Value::Null, table.value(new)?], "c", None);
+        self.emit_change(table, table.key(new)?, [Value::Null, table.value(new)?], "c", None);
         Ok(())
     }
 
@@ -139,12 +145,12 @@ impl Events {
             Some(old_key) => {
                 let (to_new, to_old) =
                     (header("__debezium.newkey", &key), header("__debezium.oldkey", &old_key));
-                self.change(table, old_key, [before, Value::Null], "d", to_new);
+                self.emit_change(table, old_key, [before, Value::Null], "d", to_new);
 
-                self.change(table, key, [Value::Null, after], "c", to_old);
+                self.emit_change(table, key, [Value::Null, after], "c", to_old);
             }
             None if self.skips_unchanged && before == after => {}
-            None => self.change(table, key, [before, after], "u", None),
+            None => self.emit_change(table, key, [before, after], "u", None),
         }
         Ok(())
     }
@@ -163,7 +169,7 @@ impl Events {
                 ),
             ));
         }
-        self.change(table, table.key(old)?, [table.value(old)?, Value::Null], "d", None);
+        self.emit_change(table, table.key(old)?, [table.value(old)?, Value::Null], "d", None);
         Ok(())
     }
 
@@ -174,13 +180,13 @@ impl Events {
 
     /// Emits the change event for a `TRUNCATE` of the table.
     pub(super) fn truncate(&mut self, table: &Table) {
-        self.change(table, SchemaAndValue::NULL, [Value::Null, Value::Null], "t", None);
+        self.emit_change(table, SchemaAndValue::NULL, [Value::Null, Value::Null], "t", None);
     }
 
     /// Emits a row's change event, unless the connector is configured to skip `operation`. That is
     /// a Debezium code, such as `d` for a delete. A delete is followed by a tombstone if so
     /// configured.
-    fn change(
+    fn emit_change(
         &mut self,
         table: &Table,
         key: SchemaAndValue,
@@ -402,7 +408,7 @@ fn transaction_schema() -> Schema {
 }
 
 /// Describes the topic for logical decoding messages, whose payloads have the schema `content`.
-fn message_topic(name: String, content: Schema) -> Topic {
+fn message_topic(name: String, content: Schema) -> AuxiliaryTopic {
     let prefix = || ("prefix", Schema::string().optional());
     let fields = [
         ("op", Schema::string()),
@@ -417,7 +423,7 @@ fn message_topic(name: String, content: Schema) -> Topic {
             ),
         ),
     ];
-    Topic {
+    AuxiliaryTopic {
         name: name.into(),
         key: named_struct("io.debezium.connector.postgresql.MessageKey", [prefix()]),
         value: named_struct("io.debezium.connector.postgresql.MessageValue", fields),
@@ -425,7 +431,7 @@ fn message_topic(name: String, content: Schema) -> Topic {
 }
 
 /// Describes Debezium's transaction metadata topic: its name, and its key and value schemas.
-fn transaction_topic(name: String) -> Topic {
+fn transaction_topic(name: String) -> AuxiliaryTopic {
     let table = named_struct(
         "event.collection",
         [("data_collection", Schema::string()), ("event_count", Schema::int64())],
@@ -437,7 +443,7 @@ fn transaction_topic(name: String) -> Topic {
         ("data_collections", Schema::array(table.optional()).optional()),
         ("ts_ms", Schema::int64()),
     ];
-    Topic {
+    AuxiliaryTopic {
         name: name.into(),
         key: named_struct("io.debezium.connector.common.TransactionMetadataKey", [("id", Schema::string())]),
         value: named_struct("io.debezium.connector.common.TransactionMetadataValue", fields),
@@ -445,8 +451,8 @@ fn transaction_topic(name: String) -> Topic {
 }
 
 /// Describes the heartbeat topic `name`, with Debezium's key and value schemas.
-fn heartbeat_topic(name: String) -> Topic {
-    Topic {
+fn heartbeat_topic(name: String) -> AuxiliaryTopic {
+    AuxiliaryTopic {
         name: name.into(),
         key: named_struct("io.debezium.connector.common.ServerNameKey", [("serverName", Schema::string())]),
         value: named_struct("io.debezium.connector.common.Heartbeat", [("ts_ms", Schema::int64())]),

@@ -167,7 +167,7 @@ impl ExactCopies {
             saved_revision: stored.revision,
             stored,
             text: None,
-            schedule: Schedule::now(),
+            schedule: Schedule::due_now(),
             needs_new_slot: false,
             structures: BTreeMap::new(),
             streamed: HashMap::new(),
@@ -273,7 +273,7 @@ impl ExactCopies {
         for record in records {
             if let Some(entry) = self.stored.tables.get_mut(&*record.topic) {
                 entry.last_number += 1;
-                EventDetails::set_number(&mut record.value.value, entry.last_number);
+                EventDetails::set_sequence_number(&mut record.value.value, entry.last_number);
                 self.text = None;
             }
         }
@@ -296,7 +296,7 @@ impl ExactCopies {
     pub(super) fn check(&mut self, sql: &mut Connection, settings: &Settings) -> Result<()> {
         let started = Instant::now();
         let mut all = structure::read(sql, settings, &[])?;
-        let published = publishing::publish(&all, sql, settings)?;
+        let published = publishing::update_publication(&all, sql, settings)?;
         if published.has_changed {
             all = structure::read(sql, settings, &[])?;
         }
@@ -374,7 +374,7 @@ impl ExactCopies {
             if resumed.references.digest() != entry.references {
                 return Ok(false);
             }
-            resumed.references.use_all();
+            resumed.references.assume_all_referenced();
             self.start_streaming(Rc::new(resumed));
         }
         let Some(streamed) = self.streamed.get(topic) else { return Ok(true) };
@@ -389,7 +389,7 @@ impl ExactCopies {
         let (topic, outcome) = match &mut self.copy {
             Some(copy) => match copy.next(parts.events) {
                 Ok(Some(size)) => return Some(size),
-                ended => (copy.table.topic.to_string(), ended.map(|_| self.finish(parts))),
+                ended => (copy.table.topic.to_string(), ended.map(|_| self.finish_copy(parts))),
             },
             None => {
                 for (topic, is_told) in self.stale.iter_mut().filter(|(_, is_told)| !**is_told) {
@@ -401,13 +401,13 @@ impl ExactCopies {
                     *is_told = true;
                 }
                 let topic = self.next_due()?;
-                let begun = self.begin(&topic, recent, parts);
+                let begun = self.begin_copy(&topic, recent, parts);
                 (topic, begun)
             }
         };
         if let Err(error) = outcome {
             self.copy = None;
-            self.fail(&topic, &error, parts);
+            self.handle_copy_failure(&topic, &error, parts);
         }
         Some(0)
     }
@@ -415,7 +415,7 @@ impl ExactCopies {
     /// Warns that copying a table's rows to `topic` has failed, and schedules a retry. For bad
     /// data, or a repeated error that is not transient, also writes a `Failed` event to tell the
     /// topic's consumers.
-    fn fail(&mut self, topic: &str, error: &DatabaseError, parts: &mut CopyContext<'_>) {
+    fn handle_copy_failure(&mut self, topic: &str, error: &DatabaseError, parts: &mut CopyContext<'_>) {
         let retry = self.retries.entry(topic.to_owned()).or_default();
         retry.not_before = Some(Instant::now() + RETRY.count_failure(&mut retry.failures));
         if error.cause == Cause::Data || error.cause != Cause::Transient && retry.failures >= LASTING_FAILURES
@@ -431,8 +431,9 @@ impl ExactCopies {
     /// Picks the next captured table that needs all its rows copied to Kafka, and whose copy can
     /// start now. Returns that table's topic.
     fn next_due(&self) -> Option<String> {
-        let is_ready =
-            |table: &Option<Structure>| table.as_ref().is_some_and(|table| self.writers.allow_copy(table));
+        let is_ready = |table: &Option<Structure>| {
+            table.as_ref().is_some_and(|table| self.writers.is_ready_to_copy(table))
+        };
         let is_next = |(topic, entry): &(&String, &Entry)| {
             entry.due.is_some_and(|revision| revision <= self.saved_revision)
                 && self.structures.get(*topic).is_none_or(is_ready)
@@ -446,7 +447,7 @@ impl ExactCopies {
     /// Starts copying a PostgreSQL table's rows to its `topic`, or schedules a retry if that is not
     /// possible yet. If the table is gone, writes an event that says so instead. The copy must
     /// include the `recent` transactions, which were already read from the replication stream.
-    fn begin(
+    fn begin_copy(
         &mut self,
         topic: &str,
         recent: &VecDeque<u32>,
@@ -486,7 +487,7 @@ impl ExactCopies {
     /// Completes the copy of a table's existing rows by emitting an `End` event. The table's
     /// changes are then streamed, unless the copy became outdated and must be redone. A dry run,
     /// which only tests whether a failed copy would now succeed, emits nothing.
-    fn finish(&mut self, parts: &mut CopyContext<'_>) {
+    fn finish_copy(&mut self, parts: &mut CopyContext<'_>) {
         let Some(Copy { table, snapshot, is_outdated, is_dry_run: false, .. }) = self.copy.take() else {
             return;
         };
@@ -518,7 +519,7 @@ impl ExactCopies {
     /// Finds the captured table to which a streamed row change applies. `leaf` is the OID of the
     /// PostgreSQL table or partition that changed. `None` means that the change should be skipped:
     /// the table awaits a snapshot, or its last snapshot already includes this transaction.
-    fn table_of(&self, leaf: u32) -> Option<Rc<ExactTable>> {
+    fn table_for_change(&self, leaf: u32) -> Option<Rc<ExactTable>> {
         let (table, Transaction { xid, commit_lsn, .. }) = (self.by_leaf.get(&leaf)?, self.transaction);
         let snapshot = self.stored.tables.get(&*table.topic)?.snapshot.as_ref();
         snapshot
@@ -529,7 +530,7 @@ impl ExactCopies {
     /// Emits the change events for a row of the PostgreSQL table or partition whose OID is `leaf`.
     /// An insert has no `old` row, and a delete no `new` row. If the row no longer fits the columns
     /// of the table's last snapshot, schedules a new snapshot instead.
-    pub(super) fn change(
+    pub(super) fn emit_row_change(
         &mut self,
         leaf: u32,
         operation: &'static str,
@@ -537,7 +538,7 @@ impl ExactCopies {
         parts: &mut CopyContext<'_>,
     ) -> Result<()> {
         self.transaction.changes += 1;
-        let Some(table) = self.table_of(leaf) else { return Ok(()) };
+        let Some(table) = self.table_for_change(leaf) else { return Ok(()) };
         let places = self.relations.get_mut(&leaf).and_then(|(relation, places)| {
             if places.is_none() {
                 *places = table.column_indexes(leaf, relation);
@@ -551,7 +552,7 @@ impl ExactCopies {
             Ok(false) => self.schedule_copy(&table.topic),
             Err(error) if error.cause == Cause::Data => {
                 self.schedule_copy(&table.topic);
-                self.fail(&table.topic, &error, parts);
+                self.handle_copy_failure(&table.topic, &error, parts);
             }
             Err(error) => return Err(error.into()),
         }
@@ -564,7 +565,7 @@ impl ExactCopies {
     /// to be copied again.
     pub(super) fn truncate(&mut self, leaves: &[u32], events: &mut Events) {
         self.transaction.changes += 1;
-        let tables = leaves.iter().filter_map(|leaf| self.table_of(*leaf));
+        let tables = leaves.iter().filter_map(|leaf| self.table_for_change(*leaf));
         for (topic, table) in BTreeMap::from_iter(tables.map(|table| (table.topic.clone(), table))) {
             match table.leaves.keys().all(|leaf| leaves.contains(leaf)) {
                 true => table.truncate(self.transaction, events),

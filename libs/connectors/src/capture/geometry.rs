@@ -103,21 +103,22 @@ impl Shape {
             .split(',')
             .map(|number| number.trim_matches(|letter| "()[]<>{}".contains(letter)).parse().ok());
         let numbers: Vec<f64> = numbers.collect::<Option<_>>()?;
-        let point =
-            |x: f64, y: f64| Value::Struct(vec![x.into(), y.into(), wkb(&[POINT], &[x, y]), Value::Null]);
+        let point = |x: f64, y: f64| {
+            Value::Struct(vec![x.into(), y.into(), encode_wkb(&[POINT], &[x, y]), Value::Null])
+        };
         let (wkb, name) = match (self, &numbers[..]) {
             (Self::Point, &[x, y]) => return Some(point(x, y)),
             (Self::Circle, &[x, y, radius]) => return Some(Value::Struct(vec![point(x, y), radius.into()])),
             (Self::Line, &[a, b, c]) => return Some(Value::Struct(vec![a.into(), b.into(), c.into()])),
             (Self::Box, &[x1, y1, x2, y2]) => {
-                (wkb(&[POLYGON, 1, 5], &[x1, y1, x1, y2, x2, y2, x2, y1, x1, y1]), "box")
+                (encode_wkb(&[POLYGON, 1, 5], &[x1, y1, x1, y2, x2, y2, x2, y1, x1, y1]), "box")
             }
-            (Self::Segment, _) => (wkb(&[LINE_STRING, 2], &numbers), "lseg"),
-            (Self::Path, _) => (wkb(&[LINE_STRING, (numbers.len() / 2) as u32], &numbers), "path"),
+            (Self::Segment, _) => (encode_wkb(&[LINE_STRING, 2], &numbers), "lseg"),
+            (Self::Path, _) => (encode_wkb(&[LINE_STRING, (numbers.len() / 2) as u32], &numbers), "path"),
             (Self::Polygon, &[x, y, ..]) => {
                 let ring =
                     if numbers.ends_with(&[x, y]) { numbers } else { [&numbers[..], &[x, y]].concat() };
-                (wkb(&[POLYGON, 1, (ring.len() / 2) as u32], &ring), "polygon")
+                (encode_wkb(&[POLYGON, 1, (ring.len() / 2) as u32], &ring), "polygon")
             }
             _ => return None,
         };
@@ -133,7 +134,7 @@ impl Shape {
 
 /// Encodes a geometry as little-endian well-known binary (WKB). `head` holds the integers that
 /// precede the coordinates: the geometry's type code, then any ring and point counts.
-fn wkb(head: &[u32], coordinates: &[f64]) -> Value {
+fn encode_wkb(head: &[u32], coordinates: &[f64]) -> Value {
     let head = [LITTLE_ENDIAN].into_iter().chain(head.iter().flat_map(|word| word.to_le_bytes()));
     head.chain(coordinates.iter().flat_map(|number| number.to_le_bytes())).collect::<Vec<u8>>().into()
 }

@@ -40,7 +40,7 @@ pub(super) struct History {
 impl History {
     /// Clears PostgreSQL's remembered start time and last commit, which serve to detect a restore
     /// from backup. Call it before starting afresh with a new snapshot or replication slot.
-    pub(super) fn forget_log(&mut self) {
+    pub(super) fn reset_restore_detection(&mut self) {
         *self = Self { lacks_deletes: self.lacks_deletes, ..Self::default() };
     }
 

@@ -227,7 +227,7 @@ impl IncrementalSnapshots {
             events.source = SourceInfo { time: now_nanos() / 1000, lsn: received, ..SourceInfo::default() };
             for row in rows.iter().flatten() {
                 let tuple = tuple(row)?;
-                events.read(&table, table.key(&tuple)?, table.value(&tuple)?, "incremental");
+                events.emit_snapshot_row(&table, table.key(&tuple)?, table.value(&tuple)?, "incremental");
             }
             match last {
                 Some(last) => scan.after = key.into_iter().zip(last).collect(),
@@ -343,7 +343,7 @@ impl Scan {
         connection: &mut Connection,
     ) -> Result<()> {
         let extended = connection.rows::<3>(EXTENSION_COLUMNS, &[&self.oid.to_string()])?;
-        let hidden = connection.hide_open_schemas(&table.schema, &table.name)?;
+        let hidden = connection.hide_untrusted_schemas(&table.schema, &table.name)?;
         let filter = self.filter.to_lowercase();
         let words = Vec::from_iter(filter.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
         for [column, schema, _] in extended {

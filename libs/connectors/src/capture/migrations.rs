@@ -22,7 +22,7 @@ const NAME_DIGITS: usize = 4;
 
 /// A watcher for schema changes in the captured tables. It warns of DDL that changes existing rows
 /// without producing change events, which leaves downstream copies out of date.
-pub(super) struct Migrations {
+pub(super) struct DdlWatcher {
     tables: BTreeMap<String, Known>,
     /// The changes that the status has.
     shown: BTreeMap<String, Change>,
@@ -78,7 +78,7 @@ enum Change {
     Possible,
 }
 
-impl Migrations {
+impl DdlWatcher {
     /// Creates the tracker of the captured tables' schema changes, restoring its state from the
     /// saved JSON in `stored`, if any.
     pub(super) fn new(stored: Option<&str>) -> serde_json::Result<Self> {
@@ -89,7 +89,7 @@ impl Migrations {
             summary,
             shown: BTreeMap::new(),
             text: stored.map(str::to_owned),
-            schedule: Schedule::now(),
+            schedule: Schedule::due_now(),
         })
     }
 
@@ -110,7 +110,7 @@ impl Migrations {
 
     /// Tells whether `column` was added to the source table after the connector first saw that
     /// table. A sink's copy of the table may then lack the column.
-    pub(super) fn is_later_column(&self, table: &str, column: &str) -> bool {
+    pub(super) fn is_added_column(&self, table: &str, column: &str) -> bool {
         self.tables.get(table).is_some_and(|known| {
             let own = name_digest(column);
             known.first_columns.as_bytes().chunks(NAME_DIGITS).all(|first| first != own.as_bytes())
@@ -141,7 +141,7 @@ impl Migrations {
         self.tables
             .extend(dropped.map(|(name, known)| (name, Known { change: Some(Change::Dropped), ..known })));
 
-        self.check_summary(settings);
+        self.check_changes_before_start(settings);
         let changes = self.tables.iter().filter_map(|(name, known)| Some((name.clone(), known.change?)));
         let shown = std::mem::replace(&mut self.shown, changes.collect());
         for name in
@@ -161,7 +161,7 @@ impl Migrations {
     /// Warns if captured tables may have been altered before the task started. With many tables,
     /// only one digest of all their definitions is saved, so a mismatch marks every table as
     /// possibly altered. The warning stays while any table is so marked.
-    fn check_summary(&mut self, settings: &Settings) {
+    fn check_changes_before_start(&mut self, settings: &Settings) {
         if let Some(before) = self.summary.take() {
             let now = self.summarize();
             if before.has_changes
@@ -184,7 +184,7 @@ impl Migrations {
         let structures = self.tables.iter().map(|(name, known)| (name, known.oid, &known.digest));
         Summary {
             digest: digest(&Vec::from_iter(structures)),
-            rewrites: Rewrites::of_all(self.tables.values().map(|known| &known.rewrites)),
+            rewrites: Rewrites::combine(self.tables.values().map(|known| &known.rewrites)),
             has_changes: self.tables.values().any(|known| known.change.is_some()),
         }
     }

@@ -98,7 +98,7 @@ impl Position {
     /// Tells whether `event` of the transaction `xid` was already read, so that PostgreSQL is
     /// resending it. That is so if this position lies within that transaction, at or past the
     /// event.
-    pub(super) fn covers(&self, xid: u32, event: Event) -> bool {
+    pub(super) fn has_read(&self, xid: u32, event: Event) -> bool {
         matches!(self.stage, Stage::InTransaction(last, _) if self.xid == Some(xid.into()) && event <= last)
     }
 }
@@ -127,7 +127,7 @@ mod tests {
             "lsn_commit": 80, "lsn": 90, "txId": 7,
         }));
         let covers = [(7, 85, 9), (7, 90, 2), (7, 90, 3), (8, 85, 1)]
-            .map(|(xid, lsn, number)| copy.covers(xid, Event { lsn, number }));
+            .map(|(xid, lsn, number)| copy.has_read(xid, Event { lsn, number }));
         assert_eq!((copy.resume_lsn(), covers), (Some(80), [true, true, false, false]));
         assert_eq!(
             read(json!({"lsn": 9, "snapshot": true, "last_snapshot_record": false})).resume_lsn(),

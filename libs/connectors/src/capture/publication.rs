@@ -180,13 +180,13 @@ pub(super) fn prepare(connection: &mut Connection, settings: &Settings) -> Resul
         |error| Error::failed(format!("Cannot set up the publication {name}: {error}")).with_key(AUTOCREATE);
     connection.command(&statements).map_err(failed)?;
     let lacks_generated =
-        lacks_generated(found.as_ref(), connection)? && connection.version()? >= GENERATED_VERSION;
+        omits_generated_columns(found.as_ref(), connection)? && connection.version()? >= GENERATED_VERSION;
     tables.iter().try_for_each(|table| set_identity(connection, table, lacks_generated, settings))
 }
 
 /// Tells whether PostgreSQL's replication stream will lack generated columns. It will if the server
 /// is too old to publish them, or if the existing publication `found` leaves them out.
-fn lacks_generated(found: Option<&Publication>, connection: &mut Connection) -> Result<bool> {
+fn omits_generated_columns(found: Option<&Publication>, connection: &mut Connection) -> Result<bool> {
     Ok(connection.version()? < GENERATED_VERSION
         || found.is_some_and(|publication| !publication.has_generated_columns()))
 }
@@ -258,14 +258,15 @@ fn set_identity(
 /// Fails if the write-ahead log would lack a column of a captured table's primary key, because it
 /// is generated or outside the replica identity.
 pub(super) fn check_keys(connection: &mut Connection, settings: &Settings) -> Result<()> {
-    let lacks_generated = lacks_generated(Publication::find(connection, settings)?.as_ref(), connection)?;
+    let lacks_generated =
+        omits_generated_columns(Publication::find(connection, settings)?.as_ref(), connection)?;
     let sql = "SELECT nspname, relname, attname, to_jsonb(a) ->> 'attgenerated', attnum <> ALL (other.indkey::int2[]) \
                FROM pg_constraint JOIN pg_class c ON c.oid = conrelid JOIN pg_namespace n ON n.oid = relnamespace \
                JOIN pg_attribute a ON attrelid = c.oid AND attnum = ANY (conkey) \
                LEFT JOIN pg_index other ON indrelid = c.oid AND indisreplident WHERE contype = 'p'";
     for [schema, table, column, generated, is_outside] in connection.rows(sql, &[])? {
         let name = format!("{schema}.{table}");
-        if !settings.captures(&schema, &table) || settings.has_own_key(&name) {
+        if !settings.captures(&schema, &table) || settings.has_custom_key(&name) {
             continue;
         }
         if lacks_generated && !generated.is_empty() {

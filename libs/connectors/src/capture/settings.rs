@@ -127,7 +127,7 @@ impl Settings {
     }
 
     /// Tells whether the user has chosen the table's record key columns with `message.key.columns`.
-    pub(super) fn has_own_key(&self, table: &str) -> bool {
+    pub(super) fn has_custom_key(&self, table: &str) -> bool {
         self.keys.iter().any(|(tables, _)| tables.matches(table))
     }
 

@@ -40,7 +40,7 @@ fn open(settings: &Settings, parameters: &[(&str, &str)]) -> Result<Connection> 
     let server = &settings.server;
     let connection =
         server.connect(|host, port| Connection::open(server, (host, port), parameters, &settings.context));
-    connection.map_err(|error| error.into_login_error("database.hostname", "database.password"))
+    connection.map_err(|error| error.into_connection_error("database.hostname", "database.password"))
 }
 
 /// Fails unless the server lets this user stream its changes.

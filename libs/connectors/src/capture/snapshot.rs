@@ -154,7 +154,7 @@ impl Snapshot {
         };
         let Position { time, xid, lsn, .. } = self.position;
         events.source = SourceInfo { time, xid, lsn, ..SourceInfo::default() };
-        events.read(&row.table, row.key, row.value, place);
+        events.emit_snapshot_row(&row.table, row.key, row.value, place);
         self.has_written = true;
     }
 }

@@ -197,7 +197,7 @@ impl Stream {
             Message::Type => Ok(()),
             Message::Relation(oid, relation) => self.handle_relation(oid, relation, reading),
             Message::Insert { relation, new } => {
-                self.refresh(relation, &new, reading)?;
+                self.refresh_table_schema(relation, &new, reading)?;
                 self.handle_change(lsn, "INSERT", relation, reading, |table, reading| {
                     reading.remove_buffered_row("c", table, &new);
                     reading.events.insert(table, &new)
@@ -214,7 +214,7 @@ impl Stream {
                 Ok(())
             }
             Message::Update { relation, old, new } => {
-                self.refresh(relation, &new, reading)?;
+                self.refresh_table_schema(relation, &new, reading)?;
                 self.handle_change(lsn, "UPDATE", relation, reading, |table, reading| {
                     reading.update(table, old.as_deref(), new)
                 })
@@ -259,13 +259,13 @@ impl Stream {
         let Some((copies, mut parts)) = reading.exact_copies() else { return Ok(()) };
         let (kind, written) = match message {
             Message::Insert { relation, new } => {
-                ("INSERT", copies.change(relation, "c", [None, Some(&new)], &mut parts))
+                ("INSERT", copies.emit_row_change(relation, "c", [None, Some(&new)], &mut parts))
             }
             Message::Update { relation, old, new } => {
-                ("UPDATE", copies.change(relation, "u", [old.as_deref(), Some(&new)], &mut parts))
+                ("UPDATE", copies.emit_row_change(relation, "u", [old.as_deref(), Some(&new)], &mut parts))
             }
             Message::Delete { relation, old } => {
-                ("DELETE", copies.change(relation, "d", [Some(&old), None], &mut parts))
+                ("DELETE", copies.emit_row_change(relation, "d", [Some(&old), None], &mut parts))
             }
             Message::Truncate { relations } => {
                 copies.truncate(&relations, parts.events);
@@ -327,7 +327,12 @@ impl Stream {
 
     /// Rebuilds the cached schema of the table `oid` if the replicated row `tuple` does not fit it.
     /// For example, the row may use a new enum label, which PostgreSQL does not announce.
-    fn refresh(&mut self, oid: u32, tuple: &[Datum<'_>], reading: &mut StreamContext<'_>) -> Result<()> {
+    fn refresh_table_schema(
+        &mut self,
+        oid: u32,
+        tuple: &[Datum<'_>],
+        reading: &mut StreamContext<'_>,
+    ) -> Result<()> {
         if let Some(Some(table)) = self.tables.get_mut(&oid)
             && table.is_outdated_by(tuple)
         {
@@ -398,7 +403,7 @@ impl Stream {
     /// right.
     fn finish_event(&self, kind: &'static str, length: usize, reading: &mut StreamContext<'_>) -> Result<()> {
         let (xid, event) = self.transaction.ok_or_else(unexpected_response)?;
-        if reading.position.covers(xid, event) {
+        if reading.position.has_read(xid, event) {
             reading.events.records.truncate(length);
         } else if self.until.is_none() && reading.events.records.len() > length {
             let (stage, time) = (Stage::InTransaction(event, kind), reading.events.source.time);

@@ -274,7 +274,7 @@ impl Attribute {
 impl Rewrites {
     /// Combines several tables' storage fingerprints into one. The result changes if PostgreSQL
     /// rewrites any of the tables, as when a column's type is altered.
-    pub(super) fn of_all<'a>(tables: impl Iterator<Item = &'a Self>) -> Self {
+    pub(super) fn combine<'a>(tables: impl Iterator<Item = &'a Self>) -> Self {
         let (files, versions): (Vec<_>, Vec<_>) = tables.map(|table| (&table.0, &table.1)).unzip();
         Self(digest(&files), digest(&versions))
     }
@@ -294,7 +294,7 @@ pub(super) fn digest(value: &impl Serialize) -> String {
 impl Schedule {
     /// Creates the schedule of checks for schema changes in the captured tables, with the first
     /// check due at once.
-    pub(super) fn now() -> Self {
+    pub(super) fn due_now() -> Self {
         Self::after_pause(Duration::ZERO, Duration::ZERO)
     }
 

@@ -84,7 +84,7 @@ impl Table {
             .filter(|column| column.is_generated && relation.place(&column.column.name).is_none())
         {
             let name = format!("{full_name}.{}", column.name);
-            if declared.contains(&column.name) && !settings.has_own_key(&full_name) {
+            if declared.contains(&column.name) && !settings.has_custom_key(&full_name) {
                 return Err(generated_key_error(&name));
             }
             if settings.columns.accepts(&name) {
@@ -303,7 +303,7 @@ impl Table {
                 Datum::Unchanged => column.unchanged.clone(),
                 Datum::Text(text) => {
                     if matches!(column.form, Conversion::Bits { is_varying: true }) && text.starts_with('0') {
-                        self.warn_of_zeros(column);
+                        self.warn_of_lost_zeros(column);
                     }
                     column.form.value(text)
                 }
@@ -316,7 +316,7 @@ impl Table {
 
     /// Warns that the leading zeros of a `bit varying` column's values are not preserved in change
     /// events.
-    fn warn_of_zeros(&self, column: &Column) {
+    fn warn_of_lost_zeros(&self, column: &Column) {
         let name = format!("{}.{}", self.relation.full_name(), self.relation.columns[column.index].name);
         self.context
             .warn(&name, format!("Values of {name} begin with zeros, which its field does not keep."));

@@ -10,7 +10,7 @@ use super::events::{Events, now_nanos};
 use super::exact::{self, ExactCopies};
 use super::history::{self, History};
 use super::incremental::{IncrementalSnapshots, OFFSET_FIELD, Progress};
-use super::migrations::{self, Migrations};
+use super::migrations::{self, DdlWatcher};
 use super::offset::{Position, Stage};
 use super::signals::SignalTopic;
 
@@ -43,7 +43,7 @@ pub(super) struct CaptureTask {
     /// The state of the tables in that offset.
     offered_tables: Option<String>,
     incremental: IncrementalSnapshots,
-    migrations: Migrations,
+    migrations: DdlWatcher,
     history: History,
     /// Set only with `ottla.exact.copies`. It replaces the two above, and the initial snapshot.
     copies: Option<ExactCopies>,
@@ -81,7 +81,7 @@ impl CaptureTask {
         let progress = field(OFFSET_FIELD).map(serde_json::from_str).transpose();
         let progress: Progress = progress.map_err(damaged(OFFSET_FIELD))?.unwrap_or_default();
         let migrations =
-            Migrations::new(field(migrations::OFFSET_FIELD)).map_err(damaged(migrations::OFFSET_FIELD))?;
+            DdlWatcher::new(field(migrations::OFFSET_FIELD)).map_err(damaged(migrations::OFFSET_FIELD))?;
         let history = field(history::OFFSET_FIELD).map(serde_json::from_str).transpose();
         let history: History = history.map_err(damaged(history::OFFSET_FIELD))?.unwrap_or_default();
         let copies =
@@ -141,7 +141,7 @@ impl CaptureTask {
         if self.owes_snapshot || confirmed.is_none() {
             // The old offset may be that of another server, and lie in this one's future.
             self.saved = 0;
-            self.history.forget_log();
+            self.history.reset_restore_detection();
         }
         if self.history.lacks_deletes && self.copies.is_none() {
             let text = "A snapshot has replaced lost changes, so copies may keep rows that the source lacks. \
@@ -280,7 +280,9 @@ impl CaptureTask {
     fn run_periodic_checks(&mut self, sql: &mut Connection) -> Result<()> {
         for (offset, signal) in self.signals.iter_mut().flat_map(|topic| topic.poll(&self.settings)) {
             // A new task reads the signal again.
-            self.incremental.handle_signal(signal, sql, &self.settings).map_err(database::without_retry)?;
+            self.incremental
+                .handle_signal(signal, sql, &self.settings)
+                .map_err(database::escalate_to_restart)?;
             self.incremental.progress.next_signal = Some(offset + 1);
         }
         self.incremental.completed.drain(..).for_each(|table| self.migrations.clear_warning(&table));
@@ -390,7 +392,7 @@ impl SourceTask for CaptureTask {
         });
         self.session = Some(read.map_err(|error| {
             self.reconnects += 1;
-            if self.reconnects > RECONNECTS_MAX { database::without_retry(error) } else { error }
+            if self.reconnects > RECONNECTS_MAX { database::escalate_to_restart(error) } else { error }
         })?);
         if let Some(copies) = &mut self.copies {
             copies.assign_sequence_numbers(&mut self.events.records);

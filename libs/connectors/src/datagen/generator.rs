@@ -51,7 +51,7 @@ impl Generator {
                 out: Vec::new(),
             };
             if let Some(option) =
-                rule.options.iter().find(|option| drawing.write_option(id, option).is_none())
+                rule.options.iter().find(|option| drawing.write_json_value(id, option).is_none())
             {
                 return Err(wrong(format!("the option {option} is not of its type")));
             }
@@ -107,7 +107,7 @@ impl RandomWriter<'_> {
         if let Some(index) =
             self.random_index(rule.options.len()).filter(|_| !matches!(node.kind, Kind::String))
         {
-            return self.write_option(id, &rule.options[index]);
+            return self.write_json_value(id, &rule.options[index]);
         }
         if let Some(Logical::Decimal { precision, .. }) = node.logical {
             let number = match rule.range {
@@ -127,7 +127,7 @@ impl RandomWriter<'_> {
             Kind::Boolean => self.out.push((random_fraction(self.random) < rule.odds.unwrap_or(0.5)).into()),
             Kind::Int | Kind::Long => {
                 let is_free = rule.iteration.is_none() && rule.range == [None, None];
-                let number = rule.integer(self.random, self.iteration, bounds(node, is_free));
+                let number = rule.integer(self.random, self.iteration, default_bounds(node, is_free));
                 self.long(number);
             }
             Kind::Float => self.out.extend((rule.real(self.random, self.iteration) as f32).to_le_bytes()),
@@ -196,7 +196,7 @@ impl RandomWriter<'_> {
     /// Encodes `value` as the Avro type `id`. The value is one of the fixed choices that a Datagen
     /// schema lists under `options` in `arg.properties`, written like an Avro default. Returns
     /// `None` if it does not fit the type or the size budget.
-    fn write_option(&mut self, id: NodeId, value: &Json) -> Option<()> {
+    fn write_json_value(&mut self, id: NodeId, value: &Json) -> Option<()> {
         self.consume_budget(1)?;
         let node = &self.schema[id];
         match (&node.kind, value) {
@@ -217,16 +217,16 @@ impl RandomWriter<'_> {
                 self.long(symbols.iter().position(|symbol| symbol == text)? as i64);
             }
             (Kind::Array(items), Json::Array(all)) => {
-                self.block(all.iter(), |drawing, item| drawing.write_option(*items, item))?;
+                self.block(all.iter(), |drawing, item| drawing.write_json_value(*items, item))?;
             }
             (Kind::Map(values), Json::Object(all)) => {
                 self.block(all.iter(), |drawing, (key, value)| {
-                    drawing.bytes(key.as_bytes()).and_then(|()| drawing.write_option(*values, value))
+                    drawing.bytes(key.as_bytes()).and_then(|()| drawing.write_json_value(*values, value))
                 })?;
             }
             (Kind::Record { fields, .. }, Json::Object(all)) => {
                 fields.iter().try_for_each(|field| {
-                    self.write_option(field.schema, all.get(&field.name).or(field.default.as_ref())?)
+                    self.write_json_value(field.schema, all.get(&field.name).or(field.default.as_ref())?)
                 })?;
             }
             (Kind::Union(branches), _) => {
@@ -234,7 +234,7 @@ impl RandomWriter<'_> {
                 (0..).zip(branches).find_map(|(index, branch)| {
                     self.out.truncate(start);
                     self.long(index);
-                    self.write_option(*branch, value)
+                    self.write_json_value(*branch, value)
                 })?;
             }
             _ => return None,
@@ -318,7 +318,7 @@ fn scale(node: &Node) -> i32 {
 /// Returns the default bounds for random values of an Avro `int` or `long`. `is_free` means that
 /// the schema has no generation rule for the value; dates and times are then kept to a plausible
 /// range.
-fn bounds(node: &Node, is_free: bool) -> [i64; 2] {
+fn default_bounds(node: &Node, is_free: bool) -> [i64; 2] {
     match (node.logical.filter(|_| is_free), &node.kind) {
         (Some(Logical::Date), _) => [0, DAYS],
         (Some(Logical::TimeMillis), _) => [0, MILLIS_OF_DAY],

@@ -48,8 +48,8 @@ impl Rule {
         if let Some(unknown) = keys.into_iter().find(|key| !KEYS.contains(&key.as_str())) {
             return Err(format!("'{unknown}' is none of {}", KEYS.join(", ")));
         }
-        let text = |key| field(given, key, "a string", Json::as_str);
-        let options = field(given, "options", "an array of values; files are not read", |json| {
+        let text = |key| optional_member(given, key, "a string", Json::as_str);
+        let options = optional_member(given, "options", "an array of values; files are not read", |json| {
             json.as_array().filter(|values| !values.is_empty())
         })?;
         let regex = text("regex")?.map(|regex| match regex.len() {
@@ -58,20 +58,25 @@ impl Rule {
         });
         Ok(Self {
             options: options.unwrap_or_default().to_vec(),
-            iteration: field(
+            iteration: optional_member(
                 given,
                 "iteration",
                 "numbers: a start, and a step towards the restart",
                 Iteration::new,
             )?,
-            range: field(given, "range", "numbers: a min below a max, or one of them", parse_range)?
-                .unwrap_or_default(),
-            length: field(given, "length", "a number, or a min below a max", parse_length)?,
+            range: optional_member(
+                given,
+                "range",
+                "numbers: a min below a max, or one of them",
+                parse_range,
+            )?
+            .unwrap_or_default(),
+            length: optional_member(given, "length", "a number, or a min below a max", parse_length)?,
             regex: regex.transpose()?,
             prefix: text("prefix")?.unwrap_or_default().to_owned(),
             suffix: text("suffix")?.unwrap_or_default().to_owned(),
             keys: given.get("keys").map(Self::new).transpose()?.map(Box::new),
-            odds: field(given, "odds", "a number from 0 to 1", |json| {
+            odds: optional_member(given, "odds", "a number from 0 to 1", |json| {
                 json.as_f64().filter(|odds| (0.0..=1.0).contains(odds))
             })?,
         })
@@ -167,7 +172,7 @@ pub(super) fn random_fraction(random: &mut Rng) -> f64 {
 
 /// Converts the member `key` of the JSON object `given` with `read`, or returns `None` if the
 /// member is absent. `expected` describes a valid value, for the error when `read` fails.
-fn field<'a, T>(
+fn optional_member<'a, T>(
     given: &'a Json,
     key: &str,
     expected: &str,

@@ -61,7 +61,7 @@ impl Driver for Postgres {
     }
 
     fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()> {
-        self.connection.start(sql, parameters, write_cell)?;
+        self.connection.start_query(sql, parameters, write_cell)?;
         let mut columns = Vec::new();
         while let Some(row) = self.connection.next_row()? {
             if columns.is_empty() {

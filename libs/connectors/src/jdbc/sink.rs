@@ -202,7 +202,7 @@ struct BatchProblems<'a> {
 impl BatchProblems<'_> {
     /// Tells whether the sink task must fail, because a record of the batch was refused and errors
     /// are not tolerated.
-    fn end_the_task(&self) -> bool {
+    fn is_fatal(&self) -> bool {
         !self.are_tolerated && !self.records.is_empty()
     }
 }
@@ -229,7 +229,7 @@ impl SinkTask for Writer {
                     .into_iter()
                     .try_for_each(|(record, error)| self.context.report(record, error))
             }
-            Err(error) if self.retries >= self.retries_max => Err(database::without_retry(error)),
+            Err(error) if self.retries >= self.retries_max => Err(database::escalate_to_restart(error)),
             Err(error) => {
                 self.retries += 1;
                 self.tables.clear_layouts();
@@ -250,7 +250,7 @@ impl Writer {
         let (mut rows, mut refusals) = self.convert_records(&mut *driver, records)?;
         // A refusal may be that of a column which was widened since.
         if !refusals.records.is_empty()
-            || self.tables.has_changed(&mut *driver, rows.iter().map(|row| &row.layout))?
+            || self.tables.invalidate_if_altered(&mut *driver, rows.iter().map(|row| &row.layout))?
         {
             self.tables.clear_layouts();
             (rows, refusals) = self.convert_records(&mut *driver, records)?;
@@ -258,14 +258,14 @@ impl Writer {
         if !refusals.records.is_empty() && self.tables.widen(&mut *driver, records)? {
             (rows, refusals) = self.convert_records(&mut *driver, records)?;
         }
-        if refusals.end_the_task() {
+        if refusals.is_fatal() {
             return Ok(refusals);
         }
         let has_instants = self.tables.database().dialect == Dialect::MySql
             && rows
                 .iter()
                 .flat_map(|row| &row.layout.columns)
-                .any(|column| cells::is_instant(&column.schema, column.target.kind));
+                .any(|column| cells::targets_mysql_timestamp(&column.schema, column.target.kind));
         if has_instants {
             driver.run(FIX_ZONE)?;
         }
@@ -290,7 +290,7 @@ impl Writer {
     /// were altered meanwhile, since the rows may have been written with outdated types.
     fn commit(&mut self, driver: &mut dyn Driver, rows: &[Row<'_>]) -> database::Result<()> {
         if self.tables.database().dialect == Dialect::Postgres
-            && self.tables.has_changed(driver, rows.iter().map(|row| &row.layout))?
+            && self.tables.invalidate_if_altered(driver, rows.iter().map(|row| &row.layout))?
         {
             return Err(DatabaseError::new(Cause::Other, "a table was altered"));
         }
@@ -329,7 +329,7 @@ impl Writer {
         for rows in rows.chunk_by(|first, second| Rc::ptr_eq(&first.layout, &second.layout)) {
             self.bisect(driver, rows, &mut refusals)?;
         }
-        driver.run(if refusals.end_the_task() { "ROLLBACK" } else { "COMMIT" })?;
+        driver.run(if refusals.is_fatal() { "ROLLBACK" } else { "COMMIT" })?;
         Ok(refusals)
     }
 
@@ -341,7 +341,7 @@ impl Writer {
         rows: &[Row<'a>],
         refusals: &mut BatchProblems<'a>,
     ) -> database::Result<()> {
-        let Some(first) = rows.first().filter(|_| !refusals.end_the_task()) else { return Ok(()) };
+        let Some(first) = rows.first().filter(|_| !refusals.is_fatal()) else { return Ok(()) };
         driver.run("SAVEPOINT part")?;
         driver.take_missed_updates();
         let Err(error) = self.send(driver, rows).and_then(|()| driver.run("RELEASE SAVEPOINT part")) else {
@@ -416,7 +416,7 @@ impl Writer {
                 Err(error) if error.kind == ErrorKind::Record => refusals.records.push((record, error)),
                 Err(error) => return Err(error),
             }
-            if refusals.end_the_task() {
+            if refusals.is_fatal() {
                 break;
             }
         }

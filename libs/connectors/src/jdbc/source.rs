@@ -46,7 +46,7 @@ impl Connector for JdbcSource {
         super::definition()
             .group("Tables", table_keys())
             .group("Mode", mode_keys())
-            .group("Records", record_keys())
+            .group("Records", output_config_keys())
             .not_built(&["query.masked"])
     }
 
@@ -204,7 +204,7 @@ fn mode_keys() -> [ConfigKey; 10] {
 
 /// Defines the JDBC source's settings for its output: the topic prefix, the batch size, and the
 /// mapping of numeric and timestamp types.
-fn record_keys() -> [ConfigKey; 5] {
+fn output_config_keys() -> [ConfigKey; 5] {
     let mappings = ["none", "precision_only", "best_fit", "best_fit_eager_double"];
     [
         ConfigKey::string("topic.prefix")
@@ -248,7 +248,7 @@ fn connect(settings: &Settings, context: &Context) -> Result<Box<dyn Driver>> {
 struct Poller {
     /// The idle readers, in the order in which they are due.
     waiting: VecDeque<(Instant, Reader)>,
-    running: Option<Query>,
+    running: Option<RunningQuery>,
     /// `None` while a query uses the connection, and after a failure.
     driver: Option<Box<dyn Driver>>,
     interval: Duration,
@@ -258,7 +258,7 @@ struct Poller {
 
 /// A handle to a JDBC source's SQL query, which runs on its own thread and delivers batches of
 /// records. Dropping the handle makes the thread exit.
-struct Query {
+struct RunningQuery {
     polls: Receiver<Vec<SourceRecord>>,
     thread: JoinHandle<(Reader, Result<Box<dyn Driver>>)>,
 }
@@ -302,7 +302,7 @@ impl SourceTask for Poller {
 impl Poller {
     /// Starts the next SQL query that is due to be polled, on its own thread. Returns `None` if
     /// none is due.
-    fn start(&mut self) -> Result<Option<Query>> {
+    fn start(&mut self) -> Result<Option<RunningQuery>> {
         let Some((_, mut reader)) = self.waiting.pop_front_if(|(due, _)| *due <= Instant::now()) else {
             return Ok(None);
         };
@@ -317,6 +317,6 @@ impl Poller {
             let failed = |panic| Error::new(ErrorKind::Setting, format!("A query has panicked: {panic}"));
             (reader, read.map_err(failed).flatten())
         })?;
-        Ok(Some(Query { polls, thread }))
+        Ok(Some(RunningQuery { polls, thread }))
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn is_excluded(acl: &Acl) -> bool {
 /// Builds the record key under which MirrorMaker remembers that it copied `acl` from the cluster
 /// `source_alias`. The record goes to an internal topic of the target cluster. The ACL's enums
 /// appear as their Kafka protocol codes.
-pub(super) fn key(source_alias: &str, acl: &Acl) -> String {
+pub(super) fn copied_acl_key(source_alias: &str, acl: &Acl) -> String {
     let codes = [acl.resource_type as i8, acl.pattern_type as i8, acl.operation as i8, acl.permission as i8];
     format!(
         "v1 acl {source_alias} {}",

@@ -65,7 +65,7 @@ impl Connector for MirrorCheckpointConnector {
                     .high()
                     .doc("Patterns of groups that are left out in any case."),
             )
-            .define(keys::replication_factor(FACTOR, 3, "the topic of checkpoints"))
+            .define(keys::replication_factor_key(FACTOR, 3, "the topic of checkpoints"))
     }
 
     fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {

@@ -209,7 +209,7 @@ impl Cluster {
     /// Creates a topic unless it exists. The inner `Result` holds a refusal by the cluster, for the
     /// caller to handle. Having too few brokers fails the outer `Result` instead, and blames the
     /// replication factor setting `factor_key`.
-    pub(super) fn create(
+    pub(super) fn ensure_topic(
         &self,
         topic: &NewTopic,
         factor_key: &str,
@@ -232,7 +232,7 @@ impl Cluster {
         let topic = NewTopic::new(name)
             .partitions(1)
             .replication_factor(self.replication_factor(config, factor_key)?);
-        let created = self.create(&topic.set("cleanup.policy", "compact"), factor_key)?;
+        let created = self.ensure_topic(&topic.set("cleanup.policy", "compact"), factor_key)?;
         created.map_err(|error| {
             Error::failed(format!("The topic {name} cannot be created. {}", self.error_message(&error)))
         })

@@ -31,7 +31,7 @@ impl Connector for MirrorHeartbeatConnector {
 
     fn definition(&self) -> ConfigDef {
         keys::with_periodic_job(keys::common(), EMIT, (true, 1), "a heartbeat is written")
-            .define(keys::replication_factor(FACTOR, 3, "the topic of heartbeats"))
+            .define(keys::replication_factor_key(FACTOR, 3, "the topic of heartbeats"))
     }
 
     fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {

@@ -112,7 +112,7 @@ pub(super) fn with_periodic_job(
 
 /// Defines a configuration key for a replication factor. `topics` is the phrase in the key's help
 /// text that says which topics it applies to.
-pub(super) fn replication_factor(key: &str, default: i16, topics: &str) -> ConfigKey {
+pub(super) fn replication_factor_key(key: &str, default: i16, topics: &str) -> ConfigKey {
     let doc = format!("The replicas of {topics}. Unless it is set, there are no more than brokers.");
     ConfigKey::short(key).default(default).low().doc(doc)
 }

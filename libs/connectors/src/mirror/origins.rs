@@ -40,7 +40,7 @@ struct TopicCopy<'a> {
 impl TopicCopy<'_> {
     /// Tells whether this mirrors the schema registry's topic to a topic of the same name in the
     /// target cluster.
-    fn is_of_schemas(&self) -> bool {
+    fn is_schemas_topic(&self) -> bool {
         self.route.topic == SCHEMAS && *self.route.destination == *SCHEMAS
     }
 
@@ -121,8 +121,8 @@ impl Origins<'_> {
         let (upstream, declared) = (self.read(self.source)?, self.read(self.target)?);
         let new =
             Vec::from_iter(copies.iter().filter(|copy| !declared.contains(&key(&copy.id, copy.original_id))));
-        if copies.iter().any(TopicCopy::is_of_schemas) {
-            self.refuse_other_schemas(new.iter().any(|copy| copy.is_of_schemas()))?;
+        if copies.iter().any(TopicCopy::is_schemas_topic) {
+            self.check_schema_id_conflicts(new.iter().any(|copy| copy.is_schemas_topic()))?;
         }
         let refuse_circle = |upstream: &BTreeSet<_>| {
             let is_circle =
@@ -130,7 +130,7 @@ impl Origins<'_> {
             self.refuse_cycle(copies.iter().find(is_circle))
         };
         refuse_circle(&upstream)?;
-        self.refuse_cycle(self.find_unrecorded_copy(&new, originals.keys())?)?;
+        self.refuse_cycle(self.find_reverse_copy(&new, originals.keys())?)?;
         let mut keys = BTreeSet::new();
         for copy in &copies {
             keys.extend(
@@ -181,7 +181,7 @@ impl Origins<'_> {
     /// catches source topics copied from the target by tools that record no origin: Java's
     /// MirrorMaker, earlier releases and `ottla migrate`. `of_source` lists the source cluster's
     /// topics.
-    fn find_unrecorded_copy<'a, 'b>(
+    fn find_reverse_copy<'a, 'b>(
         &self,
         copies: &[&'a TopicCopy<'a>],
         mut of_source: impl Iterator<Item = &'b String>,
@@ -214,7 +214,7 @@ impl Origins<'_> {
     /// topic. Before the first replication (`is_first`), an id found only in the target fails too,
     /// since the source could assign it later. Afterwards such an id is allowed, since the source
     /// may have deleted that schema.
-    fn refuse_other_schemas(&self, is_first: bool) -> Result<()> {
+    fn check_schema_id_conflicts(&self, is_first: bool) -> Result<()> {
         let schemas = |cluster: &Cluster| {
             let values =
                 cluster.read_table(SCHEMAS, self.config)?.into_values().map(|value| parse_or_null(&value));

@@ -35,7 +35,7 @@ impl Policy {
 
     /// Returns the name of a source topic's remote topic in the target.
     pub(super) fn remote_topic(&self, topic: &str) -> String {
-        if self.has_aliases(topic) || self.separator.is_empty() && !self.is_identity {
+        if self.may_have_cluster_prefix(topic) || self.separator.is_empty() && !self.is_identity {
             format!("{}{}{topic}", self.source, self.separator)
         } else {
             topic.to_owned()
@@ -47,7 +47,9 @@ impl Policy {
     /// maps back to `orders`.
     pub(super) fn target_topic(&self, topic: &str) -> String {
         match topic.split_once(&self.separator) {
-            Some((alias, original)) if alias == self.target && self.has_aliases(topic) => original.to_owned(),
+            Some((alias, original)) if alias == self.target && self.may_have_cluster_prefix(topic) => {
+                original.to_owned()
+            }
             _ => self.remote_topic(topic),
         }
     }
@@ -62,7 +64,7 @@ impl Policy {
             || topic.starts_with(origins::MIGRATION_PREFIX)
             || (topic.starts_with("mm2") && topic.ends_with(&format!("{separator}internal")))
             || topic.ends_with(&format!("{separator}checkpoints{separator}internal"));
-        let aliases = topic.rsplit_once(&self.separator).filter(|_| self.has_aliases(topic));
+        let aliases = topic.rsplit_once(&self.separator).filter(|_| self.may_have_cluster_prefix(topic));
         !is_internal
             && aliases
                 .is_none_or(|(aliases, _)| aliases.split(&self.separator).all(|alias| alias != self.target))
@@ -78,7 +80,7 @@ impl Policy {
     /// topic, because its name ends with `heartbeats`. Such a topic is renamed when it is
     /// replicated, as in Java's MirrorMaker.
     pub(super) fn is_mistaken_for_heartbeats(&self, topic: &str) -> bool {
-        self.is_identity && self.has_aliases(topic) && !self.is_heartbeats(topic)
+        self.is_identity && self.may_have_cluster_prefix(topic) && !self.is_heartbeats(topic)
     }
 
     /// Returns the name of the checkpoints topic.
@@ -96,7 +98,7 @@ impl Policy {
     /// Tells whether a prefix of this topic's name would denote a source cluster, like `east` in
     /// `east.orders`. Under `IdentityReplicationPolicy` that holds only for heartbeat topics, since
     /// other topics are not renamed.
-    fn has_aliases(&self, topic: &str) -> bool {
+    fn may_have_cluster_prefix(&self, topic: &str) -> bool {
         !self.separator.is_empty() && (!self.is_identity || topic.ends_with(HEARTBEATS))
     }
 }

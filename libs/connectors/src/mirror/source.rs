@@ -63,8 +63,8 @@ impl Connector for MirrorSourceConnector {
             .fold(keys::with_topics(keys::common()), |all, (name, work)| {
                 keys::with_periodic_job(all, name, (true, 600), work)
             })
-            .define(keys::replication_factor("replication.factor", 2, "new copies"))
-            .define(keys::replication_factor(
+            .define(keys::replication_factor_key("replication.factor", 2, "new copies"))
+            .define(keys::replication_factor_key(
                 "offset-syncs.topic.replication.factor",
                 3,
                 "the topic of offset syncs",

@@ -182,10 +182,10 @@ impl Flow {
         let values = settings.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
         match self
             .target
-            .create(&values.fold(bare.clone(), |new, (key, value)| new.set(key, value)), FACTOR)?
+            .ensure_topic(&values.fold(bare.clone(), |new, (key, value)| new.set(key, value)), FACTOR)?
         {
             Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {
-                let created = self.target.create(&bare, FACTOR)?;
+                let created = self.target.ensure_topic(&bare, FACTOR)?;
                 self.set(
                     &self.policy.remote_topic(topic),
                     settings.iter().filter(|(_, value)| value.is_some()),
@@ -224,7 +224,7 @@ impl Flow {
     /// Warns if a mirrored topic may lose records because the target cluster's defaults give it
     /// another retention or cleanup policy. `original` and `copy` are the two topics'
     /// configurations, and `wanted` is what MirrorMaker sets on the copy.
-    fn compare_defaults(&self, topic: &str, original: &Entries, copy: &Entries, wanted: &Settings) {
+    fn warn_of_different_defaults(&self, topic: &str, original: &Entries, copy: &Entries, wanted: &Settings) {
         let difference = |key: &&str| {
             let (old, new) = (original.get(*key)?.value.as_ref()?, copy.get(*key)?.value.as_ref()?);
             (old != new && wanted.get(*key) == Some(&None)).then(|| format!("{key}={new} instead of {old}"))
@@ -246,7 +246,7 @@ impl Flow {
         match (self.fetch_settings(topic)?, there) {
             (Ok(original), Ok(copy)) => {
                 let wanted = self.wanted_settings(&original, &copy);
-                self.compare_defaults(topic, &original, &copy, &wanted);
+                self.warn_of_different_defaults(topic, &original, &copy, &wanted);
                 self.set(
                     &remote,
                     wanted.iter().filter(|(key, value)| own_value(&copy, key) != value.as_ref()),
@@ -305,7 +305,7 @@ impl Flow {
             "{left} ACLs that allow writing, or are for prefixes or other resources, are not copied."
         );
         self.source.context.warn("ACLs that are not copied", (left > 0).then_some(text));
-        self.revoke(&originals, &acls)?;
+        self.sync_revocations(&originals, &acls)?;
         let (denials, grants): (Vec<_>, Vec<_>) =
             acls.into_iter().partition(|acl| acl.permission == Permission::Deny);
         // No Allow may take effect before the Deny that restricts it.
@@ -322,9 +322,9 @@ impl Flow {
     /// ACLs, `originals`. Deny ACLs stay, since they may restrict other Allow ACLs. The Allow ACLs
     /// in `wanted`, which the caller creates next, are recorded as mirrored so that they can be
     /// revoked later.
-    fn revoke(&self, originals: &[Acl], wanted: &BTreeSet<Acl>) -> Result<()> {
+    fn sync_revocations(&self, originals: &[Acl], wanted: &BTreeSet<Acl>) -> Result<()> {
         let Some(copies) = list_acls(&self.target)? else { return Ok(()) };
-        let (origins, key) = (self.origins(), |acl: &Acl| acls::key(&self.policy.source, acl));
+        let (origins, key) = (self.origins(), |acl: &Acl| acls::copied_acl_key(&self.policy.source, acl));
         // A topic that this flow no longer copies keeps its permissions.
         let topics = Vec::from_iter(BTreeSet::from_iter(copies.iter().map(|acl| &*acl.resource_name)));
         let granted = acls::translate(originals, &topics, |topic| Some(self.policy.remote_topic(topic)));

@@ -56,7 +56,7 @@ fn authenticate(socket: &mut Socket, server: &Server) -> Result<()> {
     let password = server.password.as_bytes();
     let mut scram = None;
     loop {
-        socket.send()?;
+        socket.flush_output()?;
         socket.check_deadline()?;
         match (socket.receive()?, &mut scram) {
             (Message::ErrorResponse(error), _) => return Err(server_error(&error)),
@@ -116,8 +116,8 @@ fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
     match (&tls.certificate, &tls.key) {
         (Some(certificate), Some(key)) => {
             let label = if tls.key_password.is_some() { "ENCRYPTED PRIVATE KEY" } else { "PRIVATE KEY" };
-            keys.set("ssl.keystore.key", &pem(key, label)?, "sslkey");
-            keys.set("ssl.keystore.certificate.chain", &pem(certificate, "CERTIFICATE")?, "sslcert");
+            keys.set("ssl.keystore.key", &read_as_pem(key, label)?, "sslkey");
+            keys.set("ssl.keystore.certificate.chain", &read_as_pem(certificate, "CERTIFICATE")?, "sslcert");
         }
         (None, Some(store)) => keys.set("ssl.keystore.location", store, "sslkey"),
         (Some(_), None) => return Err(io::Error::other("sslcert needs sslkey")),
@@ -134,7 +134,7 @@ fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
 
 /// Reads a key or certificate file as PEM text. A DER file is converted, with `label` in its
 /// `BEGIN` and `END` lines. DER is accepted because PostgreSQL's Java driver requires it for keys.
-fn pem(path: &str, label: &str) -> io::Result<String> {
+fn read_as_pem(path: &str, label: &str) -> io::Result<String> {
     let bytes = fs::read(path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
     Ok(String::from_utf8(bytes).unwrap_or_else(|der| {
         format!(

@@ -115,13 +115,13 @@ fn calls_nothing(tokens: &[&str]) -> bool {
 fn identifier(token: &str) -> Option<String> {
     match token.strip_prefix('"') {
         Some(quoted) => Some(quoted.strip_suffix('"')?.replace("\"\"", "\"")),
-        None => token.chars().all(is_letter).then(|| token.to_owned()),
+        None => token.chars().all(is_identifier_char).then(|| token.to_owned()),
     }
 }
 
 /// Tells whether the character is an ASCII letter, a digit, `_` or non-ASCII, all of which may
 /// occur in an unquoted SQL identifier.
-fn is_letter(letter: char) -> bool {
+fn is_identifier_char(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_' || !letter.is_ascii()
 }
 
@@ -153,7 +153,7 @@ fn token_length(sql: &str) -> Option<usize> {
             let (tag, body) = sql.split_at(sql[1..].find('$')? + 2);
             Some(body.find(tag)? + 2 * tag.len())
         }
-        _ => Some(sql.find(|letter: char| !is_letter(letter) && letter != '$')?.max(1)),
+        _ => Some(sql.find(|letter: char| !is_identifier_char(letter) && letter != '$')?.max(1)),
     }
 }
 

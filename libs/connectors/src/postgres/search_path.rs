@@ -21,7 +21,7 @@ impl Connection {
     /// function or operator in `sql` could resolve to a schema on the search path where an
     /// untrusted user has, or can create, an overload.
     pub(crate) fn refuse_overloads(&mut self, sql: &str) -> Result<()> {
-        self.refusal(&Outline::new(sql))?.map_or(Ok(()), Err)
+        self.search_path_error(&Outline::new(sql))?.map_or(Ok(()), Err)
     }
 
     /// Runs SQL from a connector setting. Refuses if another database user could hijack it by
@@ -29,7 +29,7 @@ impl Connection {
     /// without tables, tries it with only `pg_catalog` in the path.
     pub(crate) fn run_configured(&mut self, sql: &str) -> Result<()> {
         let outline = Outline::new(sql);
-        let Some(refusal) = self.refusal(&outline)? else { return self.command(sql).map(drop) };
+        let Some(refusal) = self.search_path_error(&outline)? else { return self.command(sql).map(drop) };
         if !outline.tables.is_empty() || !outline.is_single {
             return Err(refusal);
         }
@@ -43,7 +43,7 @@ impl Connection {
     /// function used in a query of `table`. Returns their quoted names. Call it in a transaction,
     /// immediately before the query, because any call to [`Self::rows`] restores the session's
     /// search path.
-    pub(crate) fn hide_open_schemas(&mut self, schema: &str, table: &str) -> Result<Vec<String>> {
+    pub(crate) fn hide_untrusted_schemas(&mut self, schema: &str, table: &str) -> Result<Vec<String>> {
         if self.trusts_search_path {
             return Ok(Vec::new());
         }
@@ -60,7 +60,7 @@ impl Connection {
     /// function with the connector's permissions. That can happen if such a user has or can create
     /// overloads in a schema on `search_path`. Returns the error with which to refuse the
     /// statement, or `None` if it may run.
-    fn refusal(&mut self, outline: &Outline) -> Result<Option<DatabaseError>> {
+    fn search_path_error(&mut self, outline: &Outline) -> Result<Option<DatabaseError>> {
         if self.trusts_search_path || outline.calls_nothing && outline.tables.is_empty() {
             return Ok(None);
         }

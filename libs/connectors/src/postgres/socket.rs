@@ -62,7 +62,7 @@ impl Socket {
     /// Asks the PostgreSQL server to switch to TLS, and returns whether it agrees.
     pub(super) fn request_tls(&mut self) -> Result<bool> {
         frontend::ssl_request(&mut self.output);
-        self.send()?;
+        self.flush_output()?;
         while !self.fill(STOP_CHECK_INTERVAL)? {
             self.check_may_wait()?;
         }
@@ -87,7 +87,7 @@ impl Socket {
 
     /// Sends all buffered output to the PostgreSQL server. Whenever the write stalls, it reads the
     /// server's responses to avoid a deadlock.
-    pub(super) fn send(&mut self) -> Result<()> {
+    pub(super) fn flush_output(&mut self) -> Result<()> {
         while !self.output.is_empty() || self.tls.as_ref().is_some_and(|tls| tls.wants_write()) {
             let written = match &mut self.tls {
                 None => self.tcp.write(&self.output),
@@ -174,7 +174,7 @@ impl Drop for Socket {
     fn drop(&mut self) {
         if self.output.is_empty() && self.deadline.replace(Instant::now()).is_none() {
             frontend::terminate(&mut self.output);
-            let _ = self.send();
+            let _ = self.flush_output();
         }
     }
 }

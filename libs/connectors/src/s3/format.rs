@@ -103,7 +103,7 @@ impl Format {
     /// Reads from the configuration the file format and compression for one `part` of the records:
     /// keys, values or headers.
     pub(super) fn new(config: &Config, part: Part) -> Result<Self> {
-        let (key, infix) = part.key_and_suffix();
+        let (key, infix) = part.format_setting_and_suffix();
         let level = u32::try_from(config.int("s3.compression.level"))
             .map_or(Compression::default(), Compression::new);
         let gzip = (config.string("s3.compression.type") == "gzip").then_some(level);
@@ -155,7 +155,7 @@ impl Format {
 
     /// Tells whether all records in one S3 object must share a schema, so that a schema change
     /// starts a new object.
-    pub(super) fn has_one_schema(&self) -> bool {
+    pub(super) fn requires_single_schema(&self) -> bool {
         self.part == Part::Value || matches!(self.kind, Kind::Avro { .. } | Kind::Parquet(_))
     }
 
@@ -171,7 +171,7 @@ impl Format {
                 out.extend_from_slice(bytes);
                 out.extend_from_slice(separator.as_bytes());
             }
-            (Kind::Parquet(_), _) => parquet::check(data)?,
+            (Kind::Parquet(_), _) => parquet::check_storable(data)?,
             (Kind::Bytes { separator }, Value::Null) => out.extend_from_slice(separator.as_bytes()),
             (Kind::Bytes { .. }, value) => {
                 let message =

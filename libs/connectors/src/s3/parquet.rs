@@ -41,7 +41,7 @@ impl File {
         Ok(Self { writer, schema, rows: Vec::new(), rows_bytes: 0 })
     }
 
-    /// Appends a row, which must have passed [`check`].
+    /// Appends a row, which must have passed [`check_storable`].
     pub(super) fn append(&mut self, value: &Value) -> Result<()> {
         self.rows.push(value.clone());
         self.rows_bytes += value.weight();
@@ -79,7 +79,7 @@ impl File {
 
 /// Checks that Parquet can store a value exactly. Fails for a non-null value without a schema, a
 /// decimal with too many digits, or a map with a null key.
-pub(super) fn check(SchemaAndValue { schema, value }: &SchemaAndValue) -> Result<()> {
+pub(super) fn check_storable(SchemaAndValue { schema, value }: &SchemaAndValue) -> Result<()> {
     match schema {
         None if value.is_null() => Ok(()),
         None => Err(Error::setting("value.converter", "Parquet needs records with a schema.")),

@@ -45,7 +45,7 @@ impl Part {
     /// Returns the format setting and the S3 object name suffix for this part of a record (key,
     /// value or headers). For keys, they are `keys.format.class` and `.keys`. The suffix goes
     /// before the file extension.
-    pub(super) fn key_and_suffix(self) -> (&'static str, &'static str) {
+    pub(super) fn format_setting_and_suffix(self) -> (&'static str, &'static str) {
         match self {
             Self::Value => ("format.class", ""),
             Self::Key => ("keys.format.class", ".keys"),

@@ -156,7 +156,7 @@ impl Upload {
 
     /// Switches to the fallback object name, which includes the topic id so that another topic's
     /// object is not overwritten. Does nothing once a multipart upload has begun.
-    pub(super) fn take_own_name(&mut self) {
+    pub(super) fn use_fallback_name(&mut self) {
         if self.parts.is_none() {
             self.path = self.own_path.clone();
         }
@@ -229,7 +229,7 @@ impl Store {
     pub(super) fn add_part(&self, upload: &mut Upload, part: Vec<u8>) -> Result<()> {
         if upload.parts.is_none() {
             match self.check_existing(upload, &part)? {
-                ExistingObject::Foreign | ExistingObject::Unknown => upload.take_own_name(),
+                ExistingObject::Foreign | ExistingObject::Unknown => upload.use_fallback_name(),
                 ExistingObject::Own => upload.is_contested = false,
                 ExistingObject::None => {}
             }

@@ -127,7 +127,7 @@ impl Settings {
     /// Returns when the S3 sink next rotates its files by the clock, or `None` without
     /// `rotate.schedule.interval.ms`. Rotations fall on multiples of that interval after midnight,
     /// and on the next midnight.
-    fn next_scheduled(&self, now_ms: i64) -> Option<i64> {
+    fn next_rotation_ms(&self, now_ms: i64) -> Option<i64> {
         let since_midnight =
             (now_ms + self.partitioner.zone.offset_ms(now_ms).unwrap_or(0)).rem_euclid(DAY_MS);
         let interval = self.schedule_ms?;
@@ -244,7 +244,7 @@ impl Writer {
     fn fit_batch_schemas(&self, parts: &mut [Option<Cow<'_, SchemaAndValue>>; 3], batch: &Batch) -> bool {
         let differs = [0, 1, 2].map(|index| {
             parts[index].as_ref().zip(batch.schemas[index].as_ref()).is_some_and(|(data, schema)| {
-                data.schema != *schema && self.settings.formats[index].has_one_schema()
+                data.schema != *schema && self.settings.formats[index].requires_single_schema()
             })
         });
         if differs == [true, false, false]
@@ -300,7 +300,7 @@ impl Writer {
             first_offset: record.original_offset,
             last_offset: record.original_offset,
             first_time: time,
-            scheduled: self.settings.next_scheduled(now_ms),
+            scheduled: self.settings.next_rotation_ms(now_ms),
             topic_id: self.context.topic(partition).id,
             schemas: Default::default(),
             records: 0,
@@ -348,7 +348,7 @@ impl Writer {
             let mut has_own_name = false;
             for Object { content, mut upload, .. } in objects.into_iter().flatten() {
                 if has_own_name {
-                    upload.take_own_name();
+                    upload.use_fallback_name();
                 }
                 has_own_name = self.store.finish(upload, content.finish()?)?;
             }

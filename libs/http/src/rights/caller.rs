@@ -112,7 +112,7 @@ impl Caller {
             return Ok(true);
         }
         let acls = timeout(QUESTION_TIMEOUT, self.cluster.acls(None)).await;
-        Ok(!acls.map_err(|_| Refusal::Unreachable)??.restrict(self))
+        Ok(!acls.map_err(|_| Refusal::Unreachable)??.restrict_by_host(self))
     }
 
     /// Returns the HTTP caller's user name if it logged in with a password. Returns `None`

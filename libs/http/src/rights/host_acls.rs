@@ -76,7 +76,7 @@ impl Acls {
 
     /// Tells whether these host-specific ACLs deny any operation to `caller` because of the IP
     /// address that it connects from.
-    pub(super) fn restrict(&self, caller: &Caller) -> bool {
+    pub(super) fn restrict_by_host(&self, caller: &Caller) -> bool {
         self.0.iter().any(|resource| {
             let acls: Vec<_> = resource.acls.iter().collect();
             caller.addresses.iter().any(|address| denied_operations(&acls, caller.name(), *address, 0) != 0)

@@ -16,7 +16,7 @@ impl Column {
     /// Appends a value of a logical type, such as a date or timestamp. Returns whether it was
     /// stored without loss; timestamps are truncated to microseconds. Returns `None` if it does not
     /// fit the column.
-    pub(super) fn push_exact(&mut self, exact: Exact) -> Option<bool> {
+    pub(super) fn push_logical(&mut self, exact: Exact) -> Option<bool> {
         let ns = match exact {
             Exact::Date { days } => i128::from(days) * DAY_NS,
             Exact::Timestamp { ns, .. } => ns,
@@ -68,9 +68,9 @@ impl Column {
                 values.push(value.as_f64().or_else(|| Some(float(f64::MANTISSA_DIGITS)? as f64))?);
             }
             (Data::Date(_) | Data::Timestamp(_), Value::String(text)) => {
-                return self.push_exact(timestamp(instant(text)?));
+                return self.push_logical(timestamp(instant(text)?));
             }
-            (Data::Timestamp(_), _) => return self.push_exact(timestamp(i128::from(whole()?) * 1_000_000)),
+            (Data::Timestamp(_), _) => return self.push_logical(timestamp(i128::from(whole()?) * 1_000_000)),
             (Data::Decimal(values), _) => values.push(unscaled(value, &self.field.field_type)?),
             _ => return None,
         }

@@ -147,7 +147,7 @@ fn decoded(records: &[((Format, &str), &str)]) -> Vec<String> {
     let (registry, mut columns) = (Arc::new(MemoryRegistry::default()), empty());
     let records: Vec<_> = records.iter().map(|(schema, json)| registered(&registry, *schema, json)).collect();
     let mut decoder = decoder(None, registry);
-    decoder.choose_mode(&records).unwrap();
+    decoder.detect_format(&records).unwrap();
     assert_eq!(decoder.mode, Some(Mode::Registry));
     for record in &records {
         decoder.decode(record, &mut columns).unwrap();
@@ -228,7 +228,7 @@ fn nothing_is_dropped_that_a_schema_cannot_declare() {
 fn the_mode_is_the_one_that_half_of_the_first_values_fit() {
     let chosen = |values: &[&[u8]]| {
         let mut decoder = decoder(None, Arc::default());
-        decoder.choose_mode(&values.iter().map(|value| record(0, value)).collect::<Vec<_>>()).unwrap();
+        decoder.detect_format(&values.iter().map(|value| record(0, value)).collect::<Vec<_>>()).unwrap();
         decoder.mode
     };
     assert_eq!(chosen(&[b"oops", b"{}"]), Some(Mode::Json));

@@ -268,7 +268,7 @@ impl Column {
             (Data::Struct(_) | Data::List(..) | Data::Map(..), _, Some(Meaning::Json), _) => {
                 return Some(self.read_text(row, &to_json(Some(schema), value), depth, growth));
             }
-            (.., Some(meaning), _) => return self.push_exact(meaning.read(schema, value)).map(rest),
+            (.., Some(meaning), _) => return self.push_logical(meaning.read(schema, value)).map(rest),
             (Data::Struct(fields), Value::Struct(values), ..) => {
                 self.nulls.append_non_null();
                 return Some(fields.set(row, members(schema, values), depth + 1, growth));

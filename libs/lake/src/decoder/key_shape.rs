@@ -37,7 +37,7 @@ impl KeyShape {
     pub(super) fn observe(&mut self, type_name: &str, key: &Json, has_zeros: bool) {
         self.has_changed = self.has_changed
             || self.type_name.get_or_insert_with(|| type_name.to_owned()).as_str() != type_name
-            || !self.root.admit(key, has_zeros, &mut self.fields);
+            || !self.root.check_and_learn(key, has_zeros, &mut self.fields);
     }
 }
 
@@ -47,7 +47,7 @@ impl Part {
     /// null may be absent. With `has_zeros`, a Protobuf default such as `0` counts as null until
     /// the field's type is known. `count` is the whole key's number of tracked fields, which is
     /// capped.
-    fn admit(&mut self, value: &Json, has_zeros: bool, count: &mut usize) -> bool {
+    fn check_and_learn(&mut self, value: &Json, has_zeros: bool, count: &mut usize) -> bool {
         let is_first = self.kind.is_none();
         let kind = match value {
             _ if is_first && super::keys::is_absent(value, has_zeros) => return true,
@@ -69,7 +69,7 @@ impl Part {
             }
         }
         self.fields.iter_mut().all(|(name, field)| match values.get(name) {
-            Some(value) => field.admit(value, has_zeros, count),
+            Some(value) => field.check_and_learn(value, has_zeros, count),
             None => {
                 field.was_missing = true;
                 field.kind.is_none()

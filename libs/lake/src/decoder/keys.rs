@@ -48,7 +48,11 @@ impl KeyDecoder {
     /// Decodes a record's key with the field names of the schema that it was written with, without
     /// tracking renames across schema versions. Tables whose rows are all replaced when a key field
     /// is renamed need no such tracking.
-    pub(super) fn read_as_named<'a>(&self, bytes: &'a [u8], headers: &Headers) -> Result<Key<'a>, RowError> {
+    pub(super) fn read_with_writer_field_names<'a>(
+        &self,
+        bytes: &'a [u8],
+        headers: &Headers,
+    ) -> Result<Key<'a>, RowError> {
         Ok(match self.readers[0].read(bytes, headers).transpose()? {
             Some(Decoded { schema: Some(schema), value, origin, .. }) => Key::Typed(schema, value, origin),
             _ => Key::Bytes(bytes),
@@ -71,7 +75,7 @@ impl KeyDecoder {
         Ok(match self.readers[usize::from(doubtful.is_some())].read(bytes, headers) {
             Some(Ok(Decoded { schema: Some(schema), value, origin, has_unread: false, .. })) => {
                 let mut is_new = false;
-                let schema = self.versions.align(&schema, true, |_| is_new = true);
+                let schema = self.versions.with_original_names(&schema, true, |_| is_new = true);
                 self.has_changed |= is_new && !self.versions.names.are_in(&schema);
                 Key::Typed(schema, value, origin)
             }
@@ -147,7 +151,7 @@ impl Key<'_> {
         if let Some(shape) = shape {
             shape.observe(name.unwrap_or_default(), &parsed, has_zeros);
         }
-        let canonical = canonical(parsed, has_zeros);
+        let canonical = canonical_key(parsed, has_zeros);
         bounded_id(b'j', format!("{}{canonical}", name.unwrap_or_default()).as_bytes())
     }
 }
@@ -155,7 +159,7 @@ impl Key<'_> {
 /// Normalises a record key's JSON, so that the key compares equal across schema versions. It sorts
 /// the fields, drops null fields, and strips trailing zeros from fractions. Set `has_zeros` for
 /// Protobuf, to also drop fields that hold its defaults: `0`, `""`, `false` and `[]`.
-fn canonical(json: Json, has_zeros: bool) -> Json {
+fn canonical_key(json: Json, has_zeros: bool) -> Json {
     match json {
         Json::Object(mut fields) => {
             fields.sort_keys();
@@ -163,11 +167,11 @@ fn canonical(json: Json, has_zeros: bool) -> Json {
                 fields
                     .into_iter()
                     .filter(|(_, it)| !is_absent(it, has_zeros))
-                    .map(|(name, value)| (name, canonical(value, has_zeros))),
+                    .map(|(name, value)| (name, canonical_key(value, has_zeros))),
             )
         }
         Json::Array(elements) => {
-            Json::array(elements.into_iter().map(|element| canonical(element, has_zeros)))
+            Json::array(elements.into_iter().map(|element| canonical_key(element, has_zeros)))
         }
         Json::Number(number)
             if !number.is_integer()

@@ -91,7 +91,7 @@ impl DataFiles {
 
     /// Returns the final size in bytes of the data file at `url`, closing it first if it is still
     /// open. Returns `None` if it is not among the files written for the table's next commit.
-    pub(super) async fn size(&mut self, table: &Table, url: &str) -> Result<Option<u64>> {
+    pub(super) async fn close_and_measure(&mut self, table: &Table, url: &str) -> Result<Option<u64>> {
         let index = self.open.iter().position(|(_, file)| file.current_file_path() == url);
         if let Some(index) = index {
             let file = self.open.remove(index);

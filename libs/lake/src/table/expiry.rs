@@ -105,7 +105,7 @@ impl Table {
         let mut name = |url: &str| named.extend(FileName::parse(url, table));
         name(&self.version.location);
         table.metadata_log().iter().for_each(|earlier| name(&earlier.metadata_file));
-        KeyFile::list(self.own_properties()).iter().for_each(|file| name(&file.name));
+        KeyFile::list(self.state_properties()).iter().for_each(|file| name(&file.name));
         for snapshot in table.snapshots() {
             KeyFile::list(&snapshot.summary().additional_properties).iter().for_each(|file| name(&file.name));
             name(snapshot.manifest_list());

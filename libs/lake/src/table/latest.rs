@@ -162,7 +162,7 @@ impl LatestRows {
         for file in deletes {
             self.read_deletes(table, &file).await?;
         }
-        self.count_rows();
+        self.recount_live_rows();
         Ok(())
     }
 
@@ -186,7 +186,7 @@ impl LatestRows {
     /// Returns the number and tracking state of the data file at `url`, registering the file if it
     /// is new. The state is extended to cover at least `rows` rows, and added rows count as not
     /// deleted.
-    fn file(&mut self, url: &str, rows: usize) -> (u32, &mut File) {
+    fn track_file(&mut self, url: &str, rows: usize) -> (u32, &mut File) {
         let number = *self.numbers.entry(url.to_owned()).or_insert(self.last_number + 1);
         self.last_number = self.last_number.max(number);
         let file = self.files.entry(number).or_insert_with(|| File {
@@ -205,12 +205,12 @@ impl LatestRows {
 
     /// Records a data file's size, partition spec and partition.
     fn record_file_metadata(&mut self, spec: i32, data: &DataFile) {
-        let (_, file) = self.file(data.file_path(), data.record_count() as usize);
+        let (_, file) = self.track_file(data.file_path(), data.record_count() as usize);
         (file.bytes, file.spec, file.partition) = (data.file_size_in_bytes(), spec, data.partition().clone());
     }
 
     /// Updates the cached count of the rows in the table's data files that have not been deleted.
-    fn count_rows(&mut self) {
+    fn recount_live_rows(&mut self) {
         self.rows = self.files.values().map(|file| (file.is_live.len() - file.deleted) as u64).sum();
     }
 
@@ -222,7 +222,7 @@ impl LatestRows {
         };
         let (partitions, times) = partitions_and_timestamps(batch)?;
         for WrittenRows { url, start, rows } in written {
-            let (file, _) = self.file(url, start + rows.len());
+            let (file, _) = self.track_file(url, start + rows.len());
             let is_live = &self.files[&file].is_live;
             for (position, row) in (*start..).zip(rows).filter(|(position, _)| is_live.get_bit(*position)) {
                 let (row, place) = (*row as usize, RowLocation { file, position: position as u32 });

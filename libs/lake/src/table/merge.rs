@@ -44,7 +44,7 @@ impl Table {
     /// Tells whether a data file should be rewritten to drop expired rows, given its oldest row's
     /// timestamp. To limit how often a file is rewritten, that row must be overdue by `1 /
     /// REWRITES_MAX` of the retention period.
-    pub(super) fn has_expired(&self, oldest_us: i64) -> bool {
+    pub(super) fn needs_expiry_rewrite(&self, oldest_us: i64) -> bool {
         self.row_retention_ms.is_some_and(|ms| {
             oldest_us / 1_000 < now_ms().saturating_sub(ms).saturating_sub(ms / REWRITES_MAX)
         })
@@ -61,7 +61,7 @@ impl Table {
     /// Runs one bounded round of Iceberg compaction, which merges small files and drops deleted or
     /// expired rows. `latest` is the key index of a table that keeps each key's latest row. Returns
     /// whether there was anything to do.
-    pub(super) async fn merge(&mut self, mut latest: Option<&mut LatestRows>) -> Result<bool> {
+    pub(super) async fn compact_files(&mut self, mut latest: Option<&mut LatestRows>) -> Result<bool> {
         let cutoff_us =
             self.row_retention_ms.map_or(i64::MIN, |ms| now_ms().saturating_sub(ms).saturating_mul(1_000));
         let (mut change, mut merged) = (Change::default(), DataFiles::default());
@@ -117,8 +117,8 @@ impl Table {
                 let first_us =
                     self.time_bound(if may_copy { file.lower_bounds() } else { file.upper_bounds() });
                 oldest_us = oldest_us.min(first_us);
-                let is_due =
-                    self.has_expired(first_us) || latest.is_some_and(|latest| latest.is_mostly_deleted(&url));
+                let is_due = self.needs_expiry_rewrite(first_us)
+                    || latest.is_some_and(|latest| latest.is_mostly_deleted(&url));
                 let is_small = bytes < SMALL_BYTES
                     && manifest.partition_spec_id == self.metadata().default_partition_spec_id()
                     && FileName::parse(&url, self.metadata()).is_some();

@@ -101,14 +101,14 @@ pub(super) fn conform_batch(batch: RecordBatch, schema: &SchemaRef) -> Result<Re
 fn conform_members(old: &StructArray, fields: &Fields) -> Result<Vec<ArrayRef>, ArrowError> {
     let by_id: HashMap<_, _> = old.fields().iter().map(|field| id(field)).zip(old.columns()).collect();
     let member = |field: &Field| match by_id.get(&id(field)) {
-        Some(array) => conform(array, field.data_type()),
+        Some(array) => cast_nested(array, field.data_type()),
         None => Ok(new_null_array(field.data_type(), old.len())),
     };
     fields.iter().map(|field| member(field)).collect()
 }
 
 /// Casts an Arrow array to the type `kind`, including the values nested in structs, lists and maps.
-fn conform(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
+fn cast_nested(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
     let nulls = old.nulls().cloned();
     Ok(match (old.data_type(), kind) {
         (own, _) if own == kind => Arc::clone(old),
@@ -117,12 +117,12 @@ fn conform(old: &ArrayRef, kind: &DataType) -> Result<ArrayRef, ArrowError> {
         }
         (DataType::List(_), DataType::List(field)) => {
             let list = old.as_list::<i32>();
-            let elements = conform(list.values(), field.data_type())?;
+            let elements = cast_nested(list.values(), field.data_type())?;
             Arc::new(ListArray::try_new(Arc::clone(field), list.offsets().clone(), elements, nulls)?)
         }
         (DataType::Map(..), DataType::Map(field, _)) => {
             let map = old.as_map();
-            let entries = conform(&(Arc::new(map.entries().clone()) as ArrayRef), field.data_type())?;
+            let entries = cast_nested(&(Arc::new(map.entries().clone()) as ArrayRef), field.data_type())?;
             let entries = entries.as_struct().clone();
             Arc::new(MapArray::try_new(Arc::clone(field), map.offsets().clone(), entries, nulls, false)?)
         }

@@ -57,7 +57,7 @@ impl TopicTables {
             Kind::Copied | Kind::Upsert | Kind::Delete => {
                 let has_row = kind != Kind::Delete;
                 let id = if may_repeat {
-                    latest.id_among_equals(id, has_row).map_err(RowError::Failed)?
+                    latest.update_duplicate_count(id, has_row).map_err(RowError::Failed)?
                 } else {
                     Some(id)
                 };

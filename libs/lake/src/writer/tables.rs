@@ -82,7 +82,7 @@ impl TopicTables {
         let errors = Table::open(home, name_of_errors, first_schema(&of_errors)?, settings.adopts).await?;
         let records = Table::open(home, name, first_schema(&[])?, settings.adopts).await?;
         let furthest = Progress::read(records.metadata().properties(), topic)?;
-        let mut committed = Progress::read(records.own_properties(), topic)?;
+        let mut committed = Progress::read(records.state_properties(), topic)?;
         committed.keeps_latest |= committed.topic_id.is_empty() && settings.keeps_latest;
         settings.keeps_latest = committed.keeps_latest;
         let has_logical_types = *settings.has_logical_types.get_or_insert(!committed.is_first_version);
@@ -99,8 +99,8 @@ impl TopicTables {
             .map(|json| serde_json::from_str(json))
             .transpose()?
             .unwrap_or_default();
-        add_names(&mut names[0], &Type::Struct(table.current_schema().as_struct().clone()));
-        let caught_up_ms = records.table.own_properties().get(CAUGHT_UP).and_then(|ms| ms.parse().ok());
+        collect_field_names(&mut names[0], &Type::Struct(table.current_schema().as_struct().clone()));
+        let caught_up_ms = records.table.state_properties().get(CAUGHT_UP).and_then(|ms| ms.parse().ok());
         let caught_up_ms = caught_up_ms.or(table.current_snapshot().map(|snapshot| snapshot.timestamp_ms()));
         let caught_up_ms =
             caught_up_ms.filter(|_| records.latest.as_ref().is_some_and(|latest| latest.rows > 0));
@@ -176,7 +176,7 @@ impl TopicTables {
     /// deletions correctly. It must if compaction could remove tombstones before they are read. It
     /// also must if the table remembers deleted keys, which it keeps until the writer has caught
     /// up.
-    pub(crate) fn needs_tombstones(&self) -> bool {
+    pub(crate) fn must_track_catch_up(&self) -> bool {
         self.retention.tombstone_ms.is_some()
             || self.records.latest.as_ref().is_some_and(|latest| latest.has_partitions)
     }
@@ -225,7 +225,7 @@ impl TopicTables {
     /// Decodes records into rows for the topic's table, diverting bad records to its error table.
     /// Stops once either table's pending batch is full. Returns how many records were consumed.
     fn decode_records(&mut self, records: &[ConsumerRecord]) -> Result<usize> {
-        self.decoder.choose_mode(records)?;
+        self.decoder.detect_format(records)?;
         for (index, record) in records.iter().enumerate() {
             self.advance_to(record.partition as usize, record.offset);
             if !self.rejected.contains(record.partition, record.offset) {
@@ -485,13 +485,16 @@ impl PendingTable {
 
 /// Adds all field names nested in the Iceberg type `kind` to `names`. A record field's alias can
 /// then match an existing table column, even if no record read so far has used that column's name.
-fn add_names(names: &mut Names, kind: &Type) {
+fn collect_field_names(names: &mut Names, kind: &Type) {
     match kind {
         Type::Struct(members) => {
-            members.fields().iter().for_each(|field| add_names(names.add(&field.name), &field.field_type));
+            members
+                .fields()
+                .iter()
+                .for_each(|field| collect_field_names(names.add(&field.name), &field.field_type));
         }
-        Type::List(list) => add_names(names, &list.element_field.field_type),
-        Type::Map(map) => add_names(names, &map.value_field.field_type),
+        Type::List(list) => collect_field_names(names, &list.element_field.field_type),
+        Type::Map(map) => collect_field_names(names, &map.value_field.field_type),
         _ => {}
     }
 }

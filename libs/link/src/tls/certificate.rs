@@ -159,7 +159,8 @@ impl Certificate {
     /// Tells whether this is a CA certificate. An X.509 version 1 certificate has no CA flag, and
     /// counts as a CA if it is self-issued.
     pub fn is_authority(&self) -> bool {
-        let flag = self.sequence(BASIC_CONSTRAINTS).and_then(|mut constraints| constraints.take(BOOLEAN));
+        let flag =
+            self.extension_sequence(BASIC_CONSTRAINTS).and_then(|mut constraints| constraints.take(BOOLEAN));
         flag.is_some_and(|flag| matches!(flag.0, [1..=0xff])) || (self.is_version_1 && self.is_self_issued())
     }
 
@@ -181,7 +182,7 @@ impl Certificate {
 
     /// Returns how many intermediate CAs may follow this one (`pathlen`).
     pub fn path_length_max(&self) -> Option<u32> {
-        let mut constraints = self.sequence(BASIC_CONSTRAINTS)?;
+        let mut constraints = self.extension_sequence(BASIC_CONSTRAINTS)?;
         constraints.take(BOOLEAN);
         constraints.number()
     }
@@ -201,7 +202,7 @@ impl Certificate {
             ),
         };
         let has_usage = self.extension(EXTENDED_KEY_USAGE).is_none() || {
-            let given = self.sequence(EXTENDED_KEY_USAGE).and_then(|all| all.each(Der::oid));
+            let given = self.extension_sequence(EXTENDED_KEY_USAGE).and_then(|all| all.each(Der::oid));
             given.unwrap_or_default().iter().any(|oid| oid == ANY_USAGE || usages.contains(&oid.as_str()))
         };
         let lack = match () {
@@ -241,7 +242,7 @@ impl Certificate {
 
     /// Returns the contents of the X.509 extension with this OID. Returns `None` if the extension
     /// is missing or is not a DER `SEQUENCE`.
-    fn sequence(&self, oid: &str) -> Option<Der<'_>> {
+    fn extension_sequence(&self, oid: &str) -> Option<Der<'_>> {
         self.extension(oid)?.take(SEQUENCE)
     }
 

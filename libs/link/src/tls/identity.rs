@@ -81,7 +81,7 @@ impl Identity {
     /// Returns whether this client certificate comes from one of `issuers`, the authorities that a
     /// server accepts. The issuer of any certificate in the chain may match. So may its subject,
     /// since the server may trust that certificate directly.
-    fn is_by_one_of(&self, issuers: &[Name]) -> bool {
+    fn is_issued_by_any(&self, issuers: &[Name]) -> bool {
         let mut names = self.chain.iter().flat_map(|certificate| [&certificate.issuer, &certificate.subject]);
         names.any(|name| issuers.contains(name))
     }
@@ -117,7 +117,8 @@ impl Identities {
         host: Option<&ServerName<'_>>,
         issuers: &[Name],
     ) -> Option<Arc<CertifiedKey>> {
-        let wanted = self.0.iter().filter(|identity| issuers.is_empty() || identity.is_by_one_of(issuers));
+        let wanted =
+            self.0.iter().filter(|identity| issuers.is_empty() || identity.is_issued_by_any(issuers));
         let best = wanted.min_by_key(|identity| {
             let (own, position) = (&identity.chain[0], identity.scheme_position(schemes));
             let drawbacks = [

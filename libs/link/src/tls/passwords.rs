@@ -99,7 +99,7 @@ impl Password<'_> {
         let parameters = parameters.take(SEQUENCE).unwrap_or_default();
         let (cipher, secret) = match algorithm.as_str() {
             "1.3.6.1.4.1.42.2.17.1.1" => return self.decrypt_jks(&sealed),
-            "1.3.6.1.4.1.42.2.19.1" => (Cipher::TripleDes(24), self.jceks(parameters)?),
+            "1.3.6.1.4.1.42.2.19.1" => (Cipher::TripleDes(24), self.derive_jceks_key(parameters)?),
             PBES2 => self.pbes2(parameters)?,
             "1.2.840.113549.1.5.3" => (Cipher::Des, self.pbkdf1(Hash::Md5, parameters)?),
             "1.2.840.113549.1.5.6" => (Cipher::Rc2(8, 64), self.pbkdf1(Hash::Md5, parameters)?),
@@ -217,7 +217,7 @@ impl Password<'_> {
 
     /// Derives from this password the key and IV that decrypt a private key in a JCEKS key store,
     /// by Sun's `PBEWithMD5AndTripleDES`. `parameters` holds the salt and iteration count.
-    fn jceks(self, mut parameters: Der<'_>) -> Result<Vec<u8>, Failure> {
+    fn derive_jceks_key(self, mut parameters: Der<'_>) -> Result<Vec<u8>, Failure> {
         let (salt, rounds) = self.read_salt_and_rounds(&mut parameters)?;
         let mut salt: [u8; 8] = salt.try_into().map_err(|_| Failure::Malformed)?;
         if salt[..4] == salt[4..] {

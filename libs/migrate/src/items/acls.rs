@@ -55,7 +55,7 @@ async fn allows_everyone(cluster: &Cluster) -> Option<bool> {
 
 /// Reads the ACLs of a migration's source and target clusters. The result also warns of differences
 /// in their authorisation setup, such as only one cluster having an authoriser.
-pub(super) async fn read(migration: &Migration) -> Result<Inventory> {
+pub(super) async fn read_inventory(migration: &Migration) -> Result<Inventory> {
     let Migration { source, target, options, .. } = migration;
     let (originals, copies) = tokio::try_join!(list(source), list(target))?;
     let copied = copied_items(migration, Kind::Acls);

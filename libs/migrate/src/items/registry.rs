@@ -19,7 +19,7 @@ type Object = Map<String, Value>;
 pub(super) struct Registry(HttpRegistry);
 
 /// Runs `calls` against the cluster's schema registry, on a thread that may block.
-pub(super) async fn run<T: Send + 'static>(
+pub(super) async fn with_registry<T: Send + 'static>(
     cluster: &Cluster,
     calls: impl FnOnce(&Registry) -> registry::Result<T> + Send + 'static,
 ) -> Result<T> {

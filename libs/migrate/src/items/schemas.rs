@@ -129,7 +129,7 @@ async fn is_written_by_rest(target: &Cluster) -> bool {
 async fn load(cluster: &Cluster, by_rest: bool) -> Result<Option<Store>> {
     let (mut store, topic) = (Store::default(), cluster.schemas_topic());
     if by_rest {
-        for (key, value) in registry::run(cluster, registry::Registry::read).await? {
+        for (key, value) in registry::with_registry(cluster, registry::Registry::read).await? {
             apply(&mut store, -1, Some(key.to_string().into()), Some(value.to_string().into()));
         }
         return Ok(Some(store));
@@ -171,7 +171,7 @@ pub(super) async fn write(target: &Cluster, changes: &Changes) -> Result<()> {
         value.as_deref().and_then(Version::parse).map(|version| (version.id, version.version))
     });
     if is_written_by_rest(target).await {
-        return registry::run(target, move |registry| registry.write(&records)).await;
+        return registry::with_registry(target, move |registry| registry.write(&records)).await;
     }
     let (topic, cannot) = (target.schemas_topic(), |error| schemas_topic_error(target, "write to", error));
     if target.partition_count(topic) == 0 {

@@ -14,7 +14,7 @@ type SchemaUse<'a> = (&'a str, &'a Version);
 
 /// Lists the subject versions that use the schema that `request` looks up by id or GUID. The list
 /// is empty for any other kind of request.
-pub(super) fn uses<'a>(store: &'a Store, request: &Request) -> Vec<SchemaUse<'a>> {
+pub(super) fn schema_uses<'a>(store: &'a Store, request: &Request) -> Vec<SchemaUse<'a>> {
     match &request.route {
         Route::Id { id, subject, .. } => store.uses(context_of_id(store, *id, subject), *id).collect(),
         Route::Guid { guid, .. } => {
@@ -42,7 +42,7 @@ pub(super) fn is_cached_lookup(store: &Store, request: &Request) -> bool {
             };
             store.uses(subject::context_of(subject), *id).any(is_certain) && !request.flag("fetchMaxId")
         }
-        Route::Guid { lists_ids: false, .. } => !uses(store, request).is_empty(),
+        Route::Guid { lists_ids: false, .. } => !schema_uses(store, request).is_empty(),
         _ => false,
     }
 }
@@ -108,7 +108,7 @@ impl<'a> Call<'a> {
     /// Lists the subject versions that use the requested schema id or GUID and that the caller may
     /// read. Fails if there are none. `name` identifies the schema in the error message.
     fn readable_uses(self, name: &dyn std::fmt::Display) -> Result<Vec<SchemaUse<'a>>, Error> {
-        let mut uses = uses(self.store, self.request);
+        let mut uses = schema_uses(self.store, self.request);
         if uses.is_empty() {
             return Err(Error::new(Code::SchemaNotFound, format!("Schema {name} not found")));
         }

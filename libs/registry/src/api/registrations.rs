@@ -147,7 +147,7 @@ impl<'a> Call<'a> {
     /// Responds with the subject's version that matches the submitted schema.
     pub(super) fn look_up(self, subject: &str) -> Result<Answer, Error> {
         let (submitted, with_deleted) = (self.request.body::<Submitted>()?, self.request.flag("deleted"));
-        for name in self.in_all_contexts(subject) {
+        for name in self.subjects_in_all_contexts(subject) {
             let config = self.store.config_in_scope(name);
             let mut candidate = match self.parse_candidate(name, &config, submitted.content(None)?, false) {
                 Err(error) if name == subject => return Err(error),

@@ -16,8 +16,9 @@ impl Call<'_> {
     /// Handles a request to get, update or delete the configuration of a subject, a context or the
     /// whole registry.
     pub(super) fn handle_config(self, scope: &str, verb: Verb) -> Result<Answer, Error> {
-        let inherited = self.store.members_in_scope(scope);
-        let own = self.store.configs.get(scope).cloned().or_else(|| has_default(scope).then(Members::new));
+        let inherited = self.store.effective_config(scope);
+        let own =
+            self.store.configs.get(scope).cloned().or_else(|| is_global_scope(scope).then(Members::new));
         let own = own.map(|mut own| {
             own.extend(inherited.get(LEVEL).map(|level| (LEVEL.to_owned(), level.clone())));
             own
@@ -68,7 +69,7 @@ impl Call<'_> {
     /// registry.
     pub(super) fn handle_mode(self, scope: &str, verb: Verb) -> Result<Answer, Error> {
         let inherited = self.store.mode_in_scope(scope);
-        let own = self.store.modes.get(scope).copied().or(has_default(scope).then_some(inherited));
+        let own = self.store.modes.get(scope).copied().or(is_global_scope(scope).then_some(inherited));
         if verb != Verb::Get && !self.store.defaults.is_mode_mutable {
             return Err(Error::new(
                 Code::NotPermitted,
@@ -143,7 +144,7 @@ impl Call<'_> {
 
 /// Tells whether `scope` names the whole registry rather than a subject or an ordinary context.
 /// Registry-wide settings fall back to the defaults in the configuration file.
-fn has_default(scope: &str) -> bool {
+fn is_global_scope(scope: &str) -> bool {
     scope.is_empty() || scope == GLOBAL_SCOPE
 }
 

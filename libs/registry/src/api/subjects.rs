@@ -147,7 +147,7 @@ impl<'a> Call<'a> {
         version: VersionId,
         with_deleted: bool,
     ) -> Result<(&'a str, &'a Version), Error> {
-        self.in_all_contexts(subject)
+        self.subjects_in_all_contexts(subject)
             .find_map(|subject| Some((subject, self.version(subject, version, with_deleted)?)))
             .ok_or_else(|| self.version_not_found(subject, version, with_deleted))
     }

@@ -105,7 +105,7 @@ pub(super) fn require_element_schema(schema: Option<&Schema>) -> Result<&Schema,
 /// Tells whether the Connect schema `map` has string keys, so that it can be encoded as a map
 /// rather than a list of key-value entries. Nullable string keys count only if `may_be_optional` is
 /// set.
-pub(super) fn has_named_keys(map: &Schema, may_be_optional: bool) -> bool {
+pub(super) fn has_string_keys(map: &Schema, may_be_optional: bool) -> bool {
     map.key_schema().is_some_and(|key| key.kind() == Type::String && (may_be_optional || !key.is_optional()))
 }
 

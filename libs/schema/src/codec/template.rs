@@ -35,7 +35,7 @@ struct SampleBuilder {
 impl SampleBuilder {
     /// Counts one more value of a schema's generated sample record, and tells whether the sample
     /// must stop growing. It must stop once it has too many values or `depth` exceeds `DEPTH_MAX`.
-    fn is_spent(&mut self, depth: usize) -> bool {
+    fn count_and_check_limit(&mut self, depth: usize) -> bool {
         self.values_left = self.values_left.saturating_sub(1);
         self.values_left == 0 || depth > DEPTH_MAX
     }
@@ -44,7 +44,7 @@ impl SampleBuilder {
     fn avro(&mut self, avro: &AvroSchema, id: NodeId, depth: usize) -> Json {
         let node = &avro[id];
         match (&node.kind, temporal_type(node)) {
-            _ if self.is_spent(depth) => Json::Null,
+            _ if self.count_and_check_limit(depth) => Json::Null,
             (_, Some(Meaning::Date)) => DATE.into(),
             (_, Some(Meaning::Time { .. })) => "00:00:00".into(),
             (_, Some(Meaning::Timestamp { is_local, .. })) => {
@@ -82,7 +82,7 @@ impl SampleBuilder {
     fn message(&mut self, message: &MessageDescriptor, depth: usize) -> Json {
         match message.full_name().strip_prefix("google.protobuf.") {
             Some("Timestamp") => return INSTANT.into(),
-            None if depth <= FULL_DEPTH && !self.is_spent(depth) => {}
+            None if depth <= FULL_DEPTH && !self.count_and_check_limit(depth) => {}
             _ => return Json::Null,
         }
         let is_first = |field: &FieldDescriptor| {
@@ -110,7 +110,7 @@ impl SampleBuilder {
 
     /// Builds a sample value for `node` of a JSON Schema, preferring a stated constant or default.
     fn json(&mut self, schema: &JsonSchema, node: &Json, depth: usize) -> Json {
-        if self.is_spent(depth) {
+        if self.count_and_check_limit(depth) {
             return Json::Null;
         }
         let first = |key| {

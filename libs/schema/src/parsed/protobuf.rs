@@ -56,7 +56,7 @@ pub(super) fn parse(
             .map_err(|error| SchemaError { place: "the descriptor".to_owned(), ..error })?,
         None => parse_text(text)?,
     };
-    maps::fold_entries(&mut written.message_type);
+    maps::restore_map_fields(&mut written.message_type);
     // Printing checks the depth of options, which linking would follow without a limit.
     let canonical = print::print(&written, Form::Canonical)?;
     let (linked, has_undeclared_options) = link::link(&written, references, origin)?;
@@ -116,7 +116,7 @@ impl ProtobufSchema {
             false => FileDescriptorProto {
                 dependency: self.written.dependency.clone(),
                 public_dependency: self.written.public_dependency.clone(),
-                ..descriptor::with_written_options(self.descriptor()?).ok()?
+                ..descriptor::with_uninterpreted_options(self.descriptor()?).ok()?
             },
         };
         let file = normalize::normalize(file, self.linked.file_descriptor_proto());
@@ -140,7 +140,7 @@ impl ProtobufSchema {
         let of_files =
             self.linked.parent_pool().get_message_by_name(built_in.full_name()).unwrap_or(built_in);
         let mut file = DynamicMessage::decode(of_files, &*self.linked.encode_to_vec()).ok()?;
-        similar_names::restore(&mut file, &self.written);
+        similar_names::undo_make_linkable(&mut file, &self.written);
         Some(file)
     }
 }

@@ -40,7 +40,7 @@ impl Names {
     /// stable across schema versions. Renames are recognised by Avro alias or Protobuf field
     /// number. The fields are remembered for later calls.
     pub fn align(&mut self, schema: &Schema) -> Schema {
-        self.align_within(schema, &mut SPELLINGS_MAX.saturating_sub(self.size()))
+        self.restore_field_names(schema, &mut SPELLINGS_MAX.saturating_sub(self.size()))
     }
 
     /// Registers a top-level field in this tree of known field names, unless it is there already.
@@ -92,7 +92,7 @@ impl Names {
     /// Returns `schema` with each renamed field under its earlier name, so that names stay stable
     /// across schema versions. Fields are recognised by Avro alias or Protobuf field number. New
     /// names are remembered, and each uses up one unit of the budget `room`.
-    fn align_within(&mut self, schema: &Schema, room: &mut usize) -> Schema {
+    fn restore_field_names(&mut self, schema: &Schema, room: &mut usize) -> Schema {
         if schema.kind().is_primitive() || schema.fields().len() > SPELLINGS_MAX {
             return schema.clone();
         }
@@ -112,7 +112,7 @@ impl Names {
             self.match_fields(schema.fields(), &spellings).into_iter().zip(spellings).zip(schema.fields());
         schema.clone().with_inner(|name, inner| {
             let Some(((place, spelling), field)) = fields.next() else {
-                return (name.into(), self.align_within(inner, room));
+                return (name.into(), self.restore_field_names(inner, room));
             };
             let index = place.unwrap_or(self.0.len());
             match place {
@@ -129,7 +129,7 @@ impl Names {
                     *room -= 1;
                 }
             }
-            (known.name.as_str().into(), known.inside.align_within(inner, room))
+            (known.name.as_str().into(), known.inside.restore_field_names(inner, room))
         })
     }
 
@@ -140,7 +140,7 @@ impl Names {
     fn match_fields(&self, fields: &[Field], spellings: &[FieldIdentity]) -> Vec<Option<usize>> {
         // Connect and ksqlDB number fields by position, so the fields after a dropped one move up.
         let has_moved = |spelling: &FieldIdentity| {
-            let holder = self.0.iter().find(|known| known.has_number(spelling));
+            let holder = self.0.iter().find(|known| known.has_same_field_number(spelling));
             holder.is_some_and(|holder| !fields.iter().any(|field| holder.has_name(field.name())))
                 && self.0.iter().any(|known| known.has_name(&spelling.0))
         };
@@ -148,9 +148,9 @@ impl Names {
         let rules: [&dyn Fn(&Known, usize) -> bool; 5] = [
             &|known, at| known.spellings.last() == Some(&spellings[at]),
             &|known, at| known.spellings.contains(&spellings[at]),
-            &|known, at| has_numbers && known.has_number(&spellings[at]),
+            &|known, at| has_numbers && known.has_same_field_number(&spellings[at]),
             &|known, at| aliases(&fields[at]).chain([fields[at].name()]).any(|name| known.has_name(name)),
-            &|known, at| is_oneof(fields[at].schema()) && known.is_oneof_like(fields[at].name()),
+            &|known, at| is_oneof(fields[at].schema()) && known.is_same_oneof(fields[at].name()),
         ];
         let (mut places, mut is_taken) = (vec![None; fields.len()], vec![false; self.0.len()]);
         for rule in rules {
@@ -177,7 +177,7 @@ impl Known {
     /// Tells whether `name` refers to this Protobuf `oneof` in another schema version, as `kind_1`
     /// does to `kind_0`. The suffix is the `oneof`'s index, which may change between versions.
     /// Names are compared since a `oneof` has no field number.
-    fn is_oneof_like<'a>(&'a self, name: &'a str) -> bool {
+    fn is_same_oneof<'a>(&'a self, name: &'a str) -> bool {
         let stem =
             |name: &'a str| name.rsplit_once('_').filter(|(_, place)| place.parse::<u32>().is_ok()).unzip().0;
         self.spellings
@@ -187,7 +187,7 @@ impl Known {
 
     /// Tells whether the given Protobuf field is this known field, possibly renamed. It is if its
     /// message name and field number match this field's latest version.
-    fn has_number(&self, (_, number): &FieldIdentity) -> bool {
+    fn has_same_field_number(&self, (_, number): &FieldIdentity) -> bool {
         number.is_some() && self.spellings.last().is_some_and(|(_, own)| own == number)
     }
 }

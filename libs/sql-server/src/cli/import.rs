@@ -50,7 +50,7 @@ pub(crate) fn ksql_print_statements(arguments: &[String]) -> Result<(), String> 
                     unreadable.push(record.offset);
                     continue;
                 };
-                let script = script(command, &mut properties);
+                let script = command_to_sql(command, &mut properties);
                 let script = if io::stdout().is_terminal() { shown_lines(&script) } else { (&script).into() };
                 match writeln!(io::stdout(), "{script}") {
                     Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
@@ -71,7 +71,7 @@ pub(crate) fn ksql_print_statements(arguments: &[String]) -> Result<(), String> 
 /// Formats one entry of ksqlDB's command topic as SQL. `SET` and `UNSET` statements come first, to
 /// restore the properties with which it ran. `current` tracks the properties that the script has
 /// set so far.
-fn script(command: Command, current: &mut BTreeMap<String, Json>) -> String {
+fn command_to_sql(command: Command, current: &mut BTreeMap<String, Json>) -> String {
     let wanted = command.properties.unwrap_or_default();
     let gone = current.keys().filter(|key| !wanted.contains_key(*key));
     let new = wanted.iter().filter(|(key, value)| current.get(*key) != Some(value));

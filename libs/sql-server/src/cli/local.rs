@@ -20,7 +20,7 @@ use ottla_sql::printer::Cell;
 use ottla_sql::topics::{self, SERVICE_ID_DEFAULT};
 
 use super::shell::{StatementResult, notice};
-use crate::commands::Commands;
+use crate::commands::CommandTopicState;
 use crate::context::{Clients, Context};
 use crate::error::{Code, Result};
 use crate::rows::{Item, Row};
@@ -46,7 +46,7 @@ pub(super) struct LocalBackend {
     /// The base context. Its catalogue is empty; each statement gets a current one.
     context: Context,
     command_topic: String,
-    commands: Mutex<Commands>,
+    commands: Mutex<CommandTopicState>,
 }
 
 impl Brokers {
@@ -151,7 +151,7 @@ impl LocalBackend {
             return Ok(StatementResult::Rows {
                 names,
                 kind,
-                items: rows.map_ok(move |item| cells(item, &mut types)).boxed(),
+                items: rows.map_ok(move |item| to_printable(item, &mut types)).boxed(),
             });
         }
         if !parsed.is_change() {
@@ -179,7 +179,7 @@ impl LocalBackend {
 /// Converts one item of a query's result stream for printing, by formatting any row values as table
 /// cells. `types` remembers the column types between calls, and is updated by an item that
 /// announces the columns.
-fn cells(item: Item, types: &mut Vec<Type>) -> Item<Cell> {
+fn to_printable(item: Item, types: &mut Vec<Type>) -> Item<Cell> {
     let row = |row: Row| Row {
         values: row.values.iter().zip(&*types).map(|(value, ty)| Cell::of(value, ty)).collect(),
         is_tombstone: row.is_tombstone,

@@ -217,7 +217,7 @@ impl Shell {
             match item {
                 Ok(Item::Rows(rows)) => {
                     if printer.is_printing() {
-                        bar.yield_to_rows();
+                        bar.hide_before_rows();
                     }
                     for row in rows.into_iter().take((rows_max - count) as usize) {
                         count += 1;
@@ -295,7 +295,7 @@ impl ScanProgress {
 
     /// Removes the progress bar for good if the result rows go to a terminal, where the two would
     /// mix.
-    fn yield_to_rows(&mut self) {
+    fn hide_before_rows(&mut self) {
         if io::stdout().is_terminal() {
             *self = Self { started: None, bar: None };
         }

@@ -142,7 +142,7 @@ impl Connection {
     fn send_ready_for_query(&mut self) {
         let mut status = TransactionStatus::Transaction;
         if self.variables.transaction.is_none() {
-            self.variables.end(true, false);
+            self.variables.end_transaction(true, false);
             self.portals.retain(|_, portal| portal.is_held);
             status = TransactionStatus::Idle;
         }
@@ -194,7 +194,7 @@ impl Connection {
             if !outcome.columns.is_empty() {
                 self.wire.send(outcome.description(&[], self.wire.style.dialect));
             }
-            self.send(&command, &mut outcome, &[], usize::MAX).await?;
+            self.send_result(&command, &mut outcome, &[], usize::MAX).await?;
         }
         Ok(())
     }
@@ -324,7 +324,7 @@ impl Connection {
             }
         };
         let rows_max = usize::try_from(rows_max).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
-        self.send(&portal.command, &mut outcome, &portal.formats, rows_max).await?;
+        self.send_result(&portal.command, &mut outcome, &portal.formats, rows_max).await?;
         self.portals.insert(name, Portal { outcome: Some(outcome), ..portal });
         Ok(())
     }

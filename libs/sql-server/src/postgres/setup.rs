@@ -53,7 +53,7 @@ impl SessionStatement {
         let named = |name: &str| (name != "all").then(|| name.to_owned());
         let is_chained = words.ends_with(&["and", "chain"]);
         Ok(Some(match words[..] {
-            ["begin" | "start", ..] => Self::Begin(access_mode(&words)),
+            ["begin" | "start", ..] => Self::Begin(read_only_setting(&words)),
             ["commit" | "end", ..] => Self::End { is_commit: true, is_chained },
             ["rollback", ..] if words.contains(&"to") => Self::Ignored("ROLLBACK"),
             ["rollback" | "abort", ..] => Self::End { is_commit: false, is_chained },
@@ -64,8 +64,8 @@ impl SessionStatement {
             ["discard", ..] => Self::Ignored("DISCARD"),
             ["deallocate", .., name] => Self::Deallocate(named(name)),
             ["close", name] => Self::Close(named(name)),
-            ["reset", ref name @ ..] => Self::Reset(named(&variable(name))),
-            ["show", ref name @ ..] => Self::Show(variable(name)),
+            ["reset", ref name @ ..] => Self::Reset(named(&variable_name(name))),
+            ["show", ref name @ ..] => Self::Show(variable_name(name)),
             // ksqlDB's `SET` has its key in quotes.
             ["set", _, ..] if !text[spans[1].start..].starts_with('\'') => set(&words[1..], false)?,
             ["declare", name, option, ..]
@@ -104,7 +104,7 @@ impl SessionStatement {
 /// Parses the words that follow `SET`.
 fn set(words: &[&str], is_local: bool) -> Result<SessionStatement, PostgresError> {
     let mode = |name: &str| {
-        access_mode(words).map_or(SessionStatement::Ignored("SET"), |mode| SessionStatement::Set {
+        read_only_setting(words).map_or(SessionStatement::Ignored("SET"), |mode| SessionStatement::Set {
             name: name.into(),
             value: Some(mode),
             is_local,
@@ -125,12 +125,12 @@ fn set(words: &[&str], is_local: bool) -> Result<SessionStatement, PostgresError
         _ => return Err(PostgresError::new("42601", "Write SET name TO value.")),
     };
     let value = (!matches!(value, ["default" | "local"])).then(|| value.concat());
-    Ok(SessionStatement::Set { name: variable(name), value, is_local })
+    Ok(SessionStatement::Set { name: variable_name(name), value, is_local })
 }
 
 /// Converts the words that name a PostgreSQL session variable, as after `SHOW`, to its canonical
 /// name. For example, `names` gives `client_encoding`.
-fn variable(words: &[&str]) -> String {
+fn variable_name(words: &[&str]) -> String {
     match words {
         ["transaction", "isolation", "level"] => "transaction_isolation".into(),
         ["authorization" | "session_authorization"] => "role".into(),
@@ -142,7 +142,7 @@ fn variable(words: &[&str]) -> String {
 /// Converts the transaction access mode in a statement's `words` to the text of a read-only
 /// setting: `"true"` for `READ ONLY`, `"false"` for `READ WRITE`. Returns `None` if no mode is
 /// given.
-fn access_mode(words: &[&str]) -> Option<String> {
+fn read_only_setting(words: &[&str]) -> Option<String> {
     words.iter().rfind(|word| matches!(**word, "only" | "write")).map(|word| (*word == "only").to_string())
 }
 

@@ -154,7 +154,7 @@ impl Variables {
 
     /// Ends the transaction, which discards `SET LOCAL` values. A rollback also undoes its other
     /// `SET`s. With `is_chained`, as for `COMMIT AND CHAIN`, a new transaction begins.
-    pub(super) fn end(&mut self, is_commit: bool, is_chained: bool) {
+    pub(super) fn end_transaction(&mut self, is_commit: bool, is_chained: bool) {
         if let Some(transaction) = self.transaction.take().filter(|_| !is_commit) {
             self.session = transaction.before;
         }

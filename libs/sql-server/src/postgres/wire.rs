@@ -124,7 +124,7 @@ impl MessageStream {
 
     /// Buffers a `NoticeResponse` for the client.
     pub(super) fn notice(&mut self, sentence: &str) {
-        self.send(Backend::NoticeResponse(NoticeResponse::new(fields("NOTICE", "00000", sentence))));
+        self.send(Backend::NoticeResponse(NoticeResponse::new(error_fields("NOTICE", "00000", sentence))));
     }
 
     /// Buffers an `ErrorResponse` for the client.
@@ -132,7 +132,11 @@ impl MessageStream {
         let severity = if failure.is_fatal() { "FATAL" } else { "ERROR" };
         let state =
             failure.exact_state.filter(|_| self.style.dialect == Dialect::Postgres).unwrap_or(failure.state);
-        self.send(Backend::ErrorResponse(ErrorResponse::new(fields(severity, state, &failure.message))));
+        self.send(Backend::ErrorResponse(ErrorResponse::new(error_fields(
+            severity,
+            state,
+            &failure.message,
+        ))));
     }
 
     /// Sends and flushes an error before the connection closes. Always returns `None`, for the
@@ -156,7 +160,7 @@ impl MessageStream {
 
 /// Builds the fields of a PostgreSQL `ErrorResponse` or `NoticeResponse`, each with its one-byte
 /// code. `state` is the SQLSTATE. The message is cut to 4,000 characters.
-fn fields(severity: &str, state: &str, message: &str) -> Vec<(u8, String)> {
+fn error_fields(severity: &str, state: &str, message: &str) -> Vec<(u8, String)> {
     let message = format!("{:.4000}", shown_lines(message));
     vec![(b'S', severity.into()), (b'V', severity.into()), (b'C', state.into()), (b'M', message)]
 }

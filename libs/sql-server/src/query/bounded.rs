@@ -108,7 +108,7 @@ impl Task {
         for (position, _) in inputs.guesses.clone() {
             let survey = inputs.inference_query(position);
             let mut run = Attempt::new(self, &survey, false)?;
-            run.read_in_time().await?;
+            run.read_with_timeout().await?;
             inputs.widen(&self.context, run.plan.guesses().map(|(_, source)| (position, source)));
         }
         Ok(())
@@ -121,7 +121,7 @@ impl Task {
         let mut restarts = 0;
         let (plan, ended) = loop {
             let mut run = Attempt::new(&self, &inputs, restarts < RESTARTS_MAX)?;
-            let ended = run.read_in_time().await;
+            let ended = run.read_with_timeout().await;
             run.finalize_columns().await?;
             let Attempt { wider, plan, .. } = run;
             let Some(wider) = wider else { break (plan, ended) };
@@ -153,7 +153,7 @@ impl Task {
         tokio::select! {
             biased;
             sent = self.output.send(item) => sent,
-            error = place.lost_by_stalling() => Err(error),
+            error = place.stall_timeout() => Err(error),
         }
     }
 }
@@ -179,7 +179,7 @@ impl<'a> Attempt<'a> {
 
     /// Feeds all input records to the SQL query. Cancels the query if it exceeds the server's
     /// timeout or the client disconnects.
-    async fn read_in_time(&mut self) -> Result {
+    async fn read_with_timeout(&mut self) -> Result {
         let Task { context, output, began, .. } = self.task;
         let limit = context.server().map_or(Duration::MAX, |server| server.config.timeout);
         let left = limit.saturating_sub(began.elapsed());
@@ -297,7 +297,7 @@ impl<'a> Attempt<'a> {
         let mut has_more = true;
         while has_more && self.wider.is_none() {
             let mut rows = Vec::new();
-            has_more = block_in_place(|| self.fill(&mut push_next, &mut rows))?;
+            has_more = block_in_place(|| self.fill_batch(&mut push_next, &mut rows))?;
             match &mut self.held {
                 _ if rows.is_empty() => {}
                 Some(held) => held.push(rows),
@@ -333,7 +333,7 @@ impl<'a> Attempt<'a> {
     /// Runs the query until `rows` holds a full batch of results, and returns true if its row or
     /// byte limit was reached. `push_next` feeds the plan more input, and returns false if it has
     /// none.
-    fn fill(
+    fn fill_batch(
         &mut self,
         mut push_next: impl FnMut(&mut Plan) -> ottla_sql::Result<bool>,
         rows: &mut Vec<Row>,

@@ -47,7 +47,7 @@ impl Inputs {
     pub(super) async fn open(context: &Context, query: Bounded) -> Result<Self> {
         let mut inputs = Self { query, relations: Vec::new(), guesses: Vec::new() };
         for (position, relation) in inputs.query.relations.iter().enumerate() {
-            let (input, feed) = inputs.open_one(context, relation).await?;
+            let (input, feed) = inputs.open_relation(context, relation).await?;
             if let (Some(found), DataSource::Topic(spans)) = (relation.found(), &feed)
                 && found.sampled.is_some_and(|sampled| scan::offset_count(spans) > sampled)
             {
@@ -60,7 +60,7 @@ impl Inputs {
 
     /// Chooses where a query gets the rows of one `FROM` item. The options are rows already in
     /// memory, a table's state stores, a lookup of records by key, or a scan of the topic.
-    async fn open_one(&self, context: &Context, relation: &Relation) -> Result<(Input, DataSource)> {
+    async fn open_relation(&self, context: &Context, relation: &Relation) -> Result<(Input, DataSource)> {
         let (input, found) = match relation {
             Relation::Rows(_, rows) => return Ok((relation.input(None), DataSource::Rows(rows.clone()))),
             Relation::Records(found) => (relation.input(context.registry.clone()), found),
@@ -164,7 +164,7 @@ impl Inputs {
     pub(super) async fn rewind(&mut self, context: &Context) -> Result {
         for (position, relation) in self.query.relations.iter().enumerate() {
             if matches!(self.relations[position].1, DataSource::Stores(_)) {
-                self.relations[position] = self.open_one(context, relation).await?;
+                self.relations[position] = self.open_relation(context, relation).await?;
             }
         }
         Ok(())

@@ -82,7 +82,7 @@ pub(super) async fn start(
     let (columns, merge) = (query.columns().to_vec(), Merge::start(&context.clients.config, spans)?);
     let merge = merge
         .by(query.clock(), settings.get("ottla.watermarks.idle.ms").and_then(|value| value.parse().ok()));
-    let merge = merge.with_gate(gate(context, &query, settings));
+    let merge = merge.with_gate(start_join_gate(context, &query, settings));
     let topics = query.inputs().iter().map(|(topic, _)| topic.clone()).collect();
     let is_in_disorder = query.inputs().iter().any(|(topic, _)| context.catalog.is_out_of_order(topic));
     let push =
@@ -93,7 +93,7 @@ pub(super) async fn start(
 /// Starts holding back a push query's stream records until the tables that it joins are up to date.
 /// This is needed only for tables that another query writes, so the result is `None` if there are
 /// none.
-fn gate(context: &Context, query: &PushQuery, settings: &Settings) -> Option<Gate> {
+fn start_join_gate(context: &Context, query: &PushQuery, settings: &Settings) -> Option<Gate> {
     let clock = query.clock();
     let mut tables = clock.read_ahead().to_vec();
     // The statement may have found its table in a later catalogue than the one that it began with.

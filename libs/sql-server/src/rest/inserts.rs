@@ -41,7 +41,7 @@ pub(super) async fn inserts(mut context: Context, headers: HeaderMap, body: Body
     let target = arguments["target"]
         .as_str()
         .ok_or_else(|| Code::BadRequest.because("The first line has no target."))?;
-    std::sync::Arc::clone(&context.access()?.server).refresh(&mut context).await;
+    std::sync::Arc::clone(&context.require_server()?.server).refresh(&mut context).await;
     let (inserter, producer) = (inserter(&context, target).await?, context.clients.producer()?);
     let mut inserts = Inserts { inserter, producer, sequence: 0, is_array: media_type == JSON };
     let mut chunks = Output::spawn(|output| async move {

@@ -80,7 +80,7 @@ async fn stream_response(
 ) -> Result<Response> {
     let (text, session) = Request::read(body, &mut context).await?;
     let takes_columns = headers.get(NOTICES).is_some_and(|value| value == WITH_COLUMNS);
-    let rows = match start(&context, session, &text, lines_before(headers)).await {
+    let rows = match start_query(&context, session, &text, lines_before(headers)).await {
         // The statement may yet be refused.
         Ok(mut rows) if rows.columns.is_empty() && !takes_columns => rows.settle().await.map(|()| rows),
         started => started,
@@ -127,7 +127,12 @@ async fn stream_response(
 /// Starts the query that is the last statement of the SQL `text`. Only session statements such as
 /// `SET` and `DEFINE` may precede it, and they are applied first. `lines_before` is added to the
 /// line numbers in errors.
-async fn start(context: &Context, mut session: Session, text: &str, lines_before: usize) -> Result<Rows> {
+async fn start_query(
+    context: &Context,
+    mut session: Session,
+    text: &str,
+    lines_before: usize,
+) -> Result<Rows> {
     let pieces = syntax::split(text);
     for (index, piece) in pieces.iter().enumerate() {
         let parsed =
@@ -273,9 +278,9 @@ pub(super) async fn stream_local_rows(context: Context, body: Bytes) -> Result<R
         return Err(Code::NotFound.because("This server has no such query."));
     };
     context.need_on_topic(Operation::Read, &keeper.sink.topic).await?;
-    let mut parts = shares::stream_local(&context.access()?.server, keeper, &query);
+    let mut parts = shares::stream_local(&context.require_server()?.server, keeper, &query);
     let lines = stream::poll_fn(move |task| parts.poll_recv(task))
-        .map(|part| part.map(shares::ShareMessage::into_lines));
+        .map(|part| part.map(shares::TablePartMessage::into_lines));
     Ok(respond(
         StatusCode::OK,
         DELIMITED,

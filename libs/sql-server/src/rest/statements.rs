@@ -20,7 +20,7 @@ const RESPONSE_BYTES_MAX: usize = 16 << 20;
 pub(super) async fn ksql(mut context: Context, headers: HeaderMap, body: Bytes) -> Result<Response> {
     let media_type = negotiate_media_type(&headers, &[KSQL_JSON, JSON])?;
     let (script, mut session) = Request::read(&body, &mut context).await?;
-    let server = std::sync::Arc::clone(&context.access()?.server);
+    let server = std::sync::Arc::clone(&context.require_server()?.server);
     server.refresh(&mut context).await;
     let lines_before = lines_before(&headers);
     if let Err((error, text)) =
@@ -87,7 +87,7 @@ fn check_syntax(
                     Code::BadRequest.because(format!("A request has at most {RESPONSE_BYTES_MAX} bytes.")),
                 ));
             }
-            _ if parsed.is_query() => return Err(failed(statement::misplaced_query())),
+            _ if parsed.is_query() => return Err(failed(statement::wrong_endpoint_error())),
             Some(Statement::CreateType { name, definition, .. }) => {
                 _ = types.entry(name.text.clone()).or_insert(definition.clone());
             }

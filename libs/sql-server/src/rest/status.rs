@@ -51,16 +51,16 @@ pub(super) async fn health(State(server): State<Arc<Server>>) -> Response {
 
 /// Responds with the server's version and the ids of the Kafka cluster and the ksqlDB service.
 pub(super) async fn metadata(State(server): State<Arc<Server>>) -> Response {
-    ok(&json!({"version": VERSION, "clusterId": scope(&server)}))
+    ok(&json!({"version": VERSION, "clusterId": cluster_ids_json(&server)}))
 }
 
 /// Responds to a REST request for the ids of the Kafka cluster and of this SQL service.
 pub(super) async fn cluster_id(State(server): State<Arc<Server>>) -> Response {
-    ok(&scope(&server))
+    ok(&cluster_ids_json(&server))
 }
 
 /// Builds the JSON object that identifies the Kafka cluster and the ksqlDB service.
-fn scope(server: &Server) -> Json {
+fn cluster_ids_json(server: &Server) -> Json {
     let clusters =
         json!({"kafka-cluster": server.commands.cluster_id(), "ksql-cluster": server.config.service_id});
     json!({"scope": {"path": [], "clusters": clusters}, "id": ""})

@@ -20,7 +20,7 @@ use tokio::task::{JoinSet, block_in_place};
 use tokio::time::{sleep, timeout};
 
 use super::{Spans, spans_of};
-use crate::commands::Commands;
+use crate::commands::CommandTopicState;
 use crate::context::{Clients, Context};
 use crate::error::{Code, Error, Result};
 
@@ -34,7 +34,7 @@ const NOTICE_AFTER: Duration = Duration::from_secs(10);
 /// caught up. Dropping it stops its background task.
 #[derive(Debug)]
 pub(crate) struct Gate {
-    reports: mpsc::Receiver<Report>,
+    reports: mpsc::Receiver<WatcherReport>,
     /// The round whose tables are being read.
     current: Option<OffsetSnapshot>,
     open_until: BTreeMap<TopicPartition, i64>,
@@ -44,7 +44,7 @@ pub(crate) struct Gate {
 /// A message to a push query from the background task that watches its joined tables. It carries
 /// the inputs' new end offsets, a notice about a long wait, or a failure.
 #[derive(Debug)]
-enum Report {
+enum WatcherReport {
     Round(OffsetSnapshot),
     Notice(String),
     Failure(Error),
@@ -66,8 +66,8 @@ struct Watcher {
     context: Context,
     settings: Settings,
     /// Without a server, the command topic as far as it was read during waits.
-    commands: Commands,
-    reports: mpsc::Sender<Report>,
+    commands: CommandTopicState,
+    reports: mpsc::Sender<WatcherReport>,
     /// The last notice of this round, which is not repeated.
     notice: String,
 }
@@ -87,14 +87,14 @@ impl Gate {
         let mut watcher = Watcher {
             context,
             settings,
-            commands: Commands::default(),
+            commands: CommandTopicState::default(),
             reports: sender,
             notice: String::new(),
         };
         let mut task = JoinSet::new();
         task.spawn(async move {
             if let Err(error) = watcher.run(&streams, &tables).await {
-                _ = watcher.reports.send(Report::Failure(error)).await;
+                _ = watcher.reports.send(WatcherReport::Failure(error)).await;
             }
         });
         Self { reports, current: None, open_until: BTreeMap::new(), _task: task }
@@ -107,9 +107,9 @@ impl Gate {
     pub(super) fn advance(&mut self, consumer: &mut Consumer, notices: &mut BTreeSet<String>) -> Result {
         if self.current.is_none() {
             match self.reports.try_recv() {
-                Ok(Report::Round(round)) => self.current = Some(round),
-                Ok(Report::Notice(notice)) => _ = notices.insert(notice),
-                Ok(Report::Failure(error)) => return Err(error),
+                Ok(WatcherReport::Round(round)) => self.current = Some(round),
+                Ok(WatcherReport::Notice(notice)) => _ = notices.insert(notice),
+                Ok(WatcherReport::Failure(error)) => return Err(error),
                 Err(_) => {}
             }
         }
@@ -146,20 +146,20 @@ impl Watcher {
     async fn run(&mut self, streams: &[String], tables: &[String]) -> Result {
         let mut last = Spans::new();
         loop {
-            let streams = self.spans(streams).await?;
+            let streams = self.fetch_offset_ranges(streams).await?;
             if streams != last {
                 last.clone_from(&streams);
                 for table in tables {
                     let stages =
                         block_in_place(|| self.catalog().stages_before(table, &self.context.service_id));
                     for (id, stage) in stages {
-                        self.until_written(&id, &stage).await?;
+                        self.wait_until_caught_up(&id, &stage).await?;
                     }
                 }
-                let tables = self.spans(tables).await?;
+                let tables = self.fetch_offset_ranges(tables).await?;
                 let round =
                     OffsetSnapshot { streams, tables, notice_at: Some(Instant::now() + NOTICE_AFTER) };
-                _ = self.reports.send(Report::Round(round)).await;
+                _ = self.reports.send(WatcherReport::Round(round)).await;
                 self.notice.clear();
             }
             sleep(POLL_INTERVAL).await;
@@ -168,7 +168,7 @@ impl Watcher {
 
     /// Fetches the start and end offsets of the topics' partitions. Retries after any error other
     /// than a denied permission.
-    async fn spans(&mut self, topics: &[String]) -> Result<Spans> {
+    async fn fetch_offset_ranges(&mut self, topics: &[String]) -> Result<Spans> {
         loop {
             let spans = spans_of_all(&self.context.clients, topics).await;
             match spans {
@@ -184,7 +184,7 @@ impl Watcher {
 
     /// Waits until `stage`, a subtopology of the persistent query `id`, has processed and committed
     /// its current input. Returns early if the query is terminated.
-    async fn until_written(&mut self, id: &str, stage: &Stage) -> Result {
+    async fn wait_until_caught_up(&mut self, id: &str, stage: &Stage) -> Result {
         // A server may describe its queries' groups, whoever its caller is.
         let own = self.context.server().map(|server| server.own_context().clients);
         let clients = own.unwrap_or_else(|| Arc::clone(&self.context.clients));
@@ -201,9 +201,11 @@ impl Watcher {
                 self.notify(writer.waiting_notice()).await;
             }
             match timeout(CATALOG_INTERVAL, committed.as_mut()).await {
-                Ok(Err(_)) if !self.settings.joins_current_rows() => return Err(forbidden(id, stage)),
+                Ok(Err(_)) if !self.settings.joins_current_rows() => {
+                    return Err(progress_forbidden_error(id, stage));
+                }
                 Ok(_) => return Ok(()),
-                Err(_) => self.read_commands().await,
+                Err(_) => self.refresh_catalog().await,
             }
         }
     }
@@ -218,7 +220,7 @@ impl Watcher {
     /// Updates the SQL catalogue from the command topic. Does nothing inside a SQL server, whose
     /// catalogue is always current. If reading fails, keeps the old catalogue, since a partial one
     /// may omit a query that writes a joined table.
-    async fn read_commands(&mut self) {
+    async fn refresh_catalog(&mut self) {
         if self.context.server().is_some() {
             return;
         }
@@ -232,7 +234,7 @@ impl Watcher {
     async fn notify(&mut self, notice: String) {
         if notice != self.notice {
             self.notice.clone_from(&notice);
-            _ = self.reports.send(Report::Notice(notice)).await;
+            _ = self.reports.send(WatcherReport::Notice(notice)).await;
         }
     }
 }
@@ -240,7 +242,7 @@ impl Watcher {
 /// Builds the error for a user who may not see the progress of the persistent query `id`. The
 /// user's join has to wait for that query, since it writes the joined table. The message asks for
 /// Describe permission on the group and input topics in `stage`.
-fn forbidden(id: &str, stage: &Stage) -> Error {
+fn progress_forbidden_error(id: &str, stage: &Stage) -> Error {
     let inputs: Vec<String> = stage.inputs.iter().map(ToString::to_string).collect();
     Code::Forbidden.because(format!(
         "Events have to wait for {id}, which feeds a joined table. That needs Describe on the group {} and \

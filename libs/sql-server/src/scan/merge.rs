@@ -38,7 +38,7 @@ const LEAD_DIVISOR: i64 = 10;
 pub(crate) struct Merge {
     consumer: Consumer,
     /// One queue for each partition, sorted by topic and partition.
-    queues: Vec<Queue>,
+    queues: Vec<PartitionQueue>,
     clock: Option<Arc<Clock>>,
     gate: Option<Gate>,
     idle: Duration,
@@ -61,7 +61,7 @@ pub(crate) struct TimedRecord {
 /// One partition's fetched records, waiting to be merged with other partitions' records in
 /// timestamp order.
 #[derive(Debug)]
-struct Queue {
+struct PartitionQueue {
     partition: TopicPartition,
     is_table: bool,
     records: VecDeque<TimedRecord>,
@@ -85,7 +85,8 @@ impl Merge {
         let mut consumer = Consumer::new(config)?;
         consumer.take_gaps();
         assign(&mut consumer, &spans)?;
-        let queues = spans.into_iter().map(|(partition, span)| Queue::new(partition, span, false)).collect();
+        let queues =
+            spans.into_iter().map(|(partition, span)| PartitionQueue::new(partition, span, false)).collect();
         Ok(Self {
             consumer,
             queues,
@@ -217,7 +218,7 @@ impl Merge {
         for (partition, is_table) in known {
             if let Err(index) = self.find(&partition.topic, partition.partition) {
                 // It is taken to have records until its first fetch.
-                self.queues.insert(index, Queue::new(partition, 0..1, is_table));
+                self.queues.insert(index, PartitionQueue::new(partition, 0..1, is_table));
             }
         }
         if self.queues.len() > before {
@@ -276,7 +277,7 @@ impl Merge {
     }
 }
 
-impl Queue {
+impl PartitionQueue {
     /// Creates an empty queue of one partition's records, to be merged with others in time order.
     /// `backlog` is the offset range of the existing records to read.
     fn new(partition: TopicPartition, backlog: Range<i64>, is_table: bool) -> Self {

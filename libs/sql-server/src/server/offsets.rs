@@ -65,7 +65,7 @@ async fn save(server: &Server, query: &PersistentQuery, saved: &mut Offsets) -> 
 /// query that reads from the earliest offset and has written nothing always passes.
 pub(super) async fn check_resumable(server: &Server, query: &PersistentQuery) -> Result {
     let group = query.application_id(&server.config.service_id);
-    let mut missing = missing_in_group(server, query, &group).await?;
+    let mut missing = partitions_missing_offsets(server, query, &group).await?;
     if missing.is_empty() {
         return Ok(());
     }
@@ -97,7 +97,11 @@ pub(super) async fn check_resumable(server: &Server, query: &PersistentQuery) ->
 
 /// Finds the query's non-empty input partitions for which `group` has lost its committed offset.
 /// Each is named as in `orders-3`, which is its key in the topic that backs up the query's offsets.
-async fn missing_in_group(server: &Server, query: &PersistentQuery, group: &str) -> Result<BTreeSet<String>> {
+async fn partitions_missing_offsets(
+    server: &Server,
+    query: &PersistentQuery,
+    group: &str,
+) -> Result<BTreeSet<String>> {
     let mut missing = BTreeSet::new();
     for (topic, count) in query.topics_with_unsaved_offsets() {
         let offsets = fetch_group_offsets(server, group).await?;

@@ -246,7 +246,7 @@ impl PersistentQueries {
                 log.log_production_error(&id, &error.to_string());
             }
             (Event::Skipped(error), slot) => {
-                let message = with_advice(&error);
+                let message = error_with_advice(&error);
                 // These are of a whole partition, so they belong to the query's status too.
                 if let Some(slot) =
                     slot.filter(|_| matches!(error.kind(), ErrorKind::Topology | ErrorKind::Cluster))
@@ -303,7 +303,8 @@ async fn supervise(server: Arc<Server>, query: PersistentQuery, slot: Arc<QueryS
         let mut failure = None;
         if revision.is_some() && (has_ended || revision != to_run.map(|query| query.revision)) {
             revision = None;
-            failure = block_in_place(|| slot.replace(None)?.streams.close().err()).as_ref().map(with_advice);
+            failure =
+                block_in_place(|| slot.replace(None)?.streams.close().err()).as_ref().map(error_with_advice);
         }
         match wanted.as_ref().filter(|query| query.is_paused && saves_offsets) {
             Some(query) if saver.is_empty() => {
@@ -376,7 +377,7 @@ fn upstream_of(server: &Server, query: &PersistentQuery) -> Vec<Stage> {
 /// Formats a persistent query's Streams error for the user. For a partition count mismatch, it adds
 /// advice to recreate the query, since a query's plan is fixed to the partition counts at its
 /// creation.
-fn with_advice(error: &ottla_streams::Error) -> String {
+fn error_with_advice(error: &ottla_streams::Error) -> String {
     match error.to_string() {
         sentence if error.kind() == ErrorKind::Topology && sentence.contains("partition") => format!(
             "{sentence}. The query was planned for other partitions of its sources. To go on, DROP its \

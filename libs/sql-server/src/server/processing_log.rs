@@ -137,7 +137,7 @@ impl ProcessingLog {
 
     /// Returns how many query errors never reached the processing log's topic, because its queue
     /// was full or a write failed.
-    pub(super) fn dropped(&self) -> u64 {
+    pub(super) fn dropped_count(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 }

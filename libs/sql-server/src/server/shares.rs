@@ -32,7 +32,7 @@ const PATIENCE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_s
 /// A message by which one SQL server streams its partitions of a table to another server. The
 /// stream says which partitions it covers, then has pages of records, and then an end marker.
 #[derive(Debug)]
-pub(crate) enum ShareMessage {
+pub(crate) enum TablePartMessage {
     Share(Share),
     Records(Vec<ConsumerRecord>),
     End,
@@ -61,7 +61,7 @@ enum Line {
 /// A reader of a SQL table whose rows are spread over several servers' state stores. Each channel
 /// delivers the rows of one server that has not finished yet.
 #[derive(Debug)]
-pub(crate) struct StoreReader(Vec<Receiver<Result<ShareMessage>>>);
+pub(crate) struct StoreReader(Vec<Receiver<Result<TablePartMessage>>>);
 
 impl StoreReader {
     /// Starts reading the table that the persistent query `keeper` maintains. Each partition is
@@ -85,8 +85,8 @@ impl StoreReader {
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>> {
         while let Some(parts) = self.0.last_mut() {
             match timeout(PATIENCE.1, parts.recv()).await.ok().flatten() {
-                Some(Ok(ShareMessage::Records(records))) => return Ok(Some(records)),
-                Some(Ok(ShareMessage::End)) => self.0.pop(),
+                Some(Ok(TablePartMessage::Records(records))) => return Ok(Some(records)),
+                Some(Ok(TablePartMessage::End)) => self.0.pop(),
                 Some(Err(error)) if error.code == Code::Server => return Err(error),
                 _ => return Err(partition_moved_error()),
             };
@@ -99,9 +99,9 @@ impl StoreReader {
 /// sending their rows. Also hands `parts` back, for reading the rows. Returns `None` on a timeout,
 /// an error or any other message.
 async fn receive_header(
-    mut parts: Receiver<Result<ShareMessage>>,
-) -> Option<(Share, Receiver<Result<ShareMessage>>)> {
-    let Ok(Some(Ok(ShareMessage::Share(share)))) = timeout(PATIENCE.0, parts.recv()).await else {
+    mut parts: Receiver<Result<TablePartMessage>>,
+) -> Option<(Share, Receiver<Result<TablePartMessage>>)> {
+    let Ok(Some(Ok(TablePartMessage::Share(share)))) = timeout(PATIENCE.0, parts.recv()).await else {
         return None;
     };
     Some((share, parts))
@@ -126,7 +126,7 @@ pub(crate) fn stream_local(
     server: &Arc<Server>,
     keeper: &PersistentQuery,
     query: &Query,
-) -> Receiver<Result<ShareMessage>> {
+) -> Receiver<Result<TablePartMessage>> {
     let (server, id, mut lookup) = (Arc::clone(server), keeper.id.clone(), Lookup::of(&keeper.sink, query));
     Output::spawn(|output| async move {
         let share = || {
@@ -135,16 +135,16 @@ pub(crate) fn stream_local(
             })
         };
         let first = share().flatten().ok_or_else(partition_moved_error)?;
-        output.send(ShareMessage::Share(first.clone())).await?;
+        output.send(TablePartMessage::Share(first.clone())).await?;
         while !(lookup.is_done() || first.partitions.is_empty()) {
             let page = server.persistent.with_instance(&id, |instance| {
                 failpoint("select", "pull");
                 instance.table.as_ref()?.records(instance.streams.stores(), &mut lookup).ok()
             });
             let page = page.flatten().filter(|_| share().flatten().as_ref() == Some(&first));
-            output.send(ShareMessage::Records(page.ok_or_else(partition_moved_error)?)).await?;
+            output.send(TablePartMessage::Records(page.ok_or_else(partition_moved_error)?)).await?;
         }
-        output.send(ShareMessage::End).await
+        output.send(TablePartMessage::End).await
     })
 }
 
@@ -156,7 +156,7 @@ fn stream_remote(
     host: &str,
     keeper: &PersistentQuery,
     query: &Query,
-) -> Receiver<Result<ShareMessage>> {
+) -> Receiver<Result<TablePartMessage>> {
     let (peer, topic) = (access.server.advertised.at(host), keeper.sink.topic.clone());
     let body = json!({"id": keeper.id, "revision": keeper.revision, "select": query.to_string()});
     let request = peer.request(Method::POST, PATH, &access.headers, &body);
@@ -177,15 +177,15 @@ fn stream_remote(
 /// Parses the JSON lines in which another SQL server sends its part of a table's state. Consecutive
 /// records are grouped into one message and labelled with `topic`. Returns `None` if a line is
 /// malformed.
-fn parse_messages(lines: &[impl AsRef<[u8]>], topic: &str) -> Option<Vec<ShareMessage>> {
+fn parse_messages(lines: &[impl AsRef<[u8]>], topic: &str) -> Option<Vec<TablePartMessage>> {
     let decoded = |text: Option<String>| {
         text.map(|encoded| BASE64_STANDARD.decode(encoded).map(Into::into)).transpose().ok()
     };
     let (mut parts, topic) = (Vec::new(), ottla_kafka::Str::from(topic));
     for line in lines {
         match serde_json::from_slice(line.as_ref()).ok()? {
-            Line::Share(share) => parts.push(ShareMessage::Share(share)),
-            Line::End => parts.push(ShareMessage::End),
+            Line::Share(share) => parts.push(TablePartMessage::Share(share)),
+            Line::End => parts.push(TablePartMessage::End),
             Line::Record(key, value, timestamp) => {
                 let (key, value, topic) = (decoded(key)?, decoded(value)?, topic.clone());
                 let record = ConsumerRecord {
@@ -200,8 +200,8 @@ fn parse_messages(lines: &[impl AsRef<[u8]>], topic: &str) -> Option<Vec<ShareMe
                     leader_epoch: -1,
                 };
                 match parts.last_mut() {
-                    Some(ShareMessage::Records(records)) => records.push(record),
-                    _ => parts.push(ShareMessage::Records(vec![record])),
+                    Some(TablePartMessage::Records(records)) => records.push(record),
+                    _ => parts.push(TablePartMessage::Records(vec![record])),
                 }
             }
         }
@@ -209,7 +209,7 @@ fn parse_messages(lines: &[impl AsRef<[u8]>], topic: &str) -> Option<Vec<ShareMe
     Some(parts)
 }
 
-impl ShareMessage {
+impl TablePartMessage {
     /// Encodes this message between SQL servers as newline-delimited JSON. Each record that it
     /// carries takes one line, with its key and value in base64.
     pub(crate) fn into_lines(self) -> String {

@@ -95,7 +95,7 @@ impl TransientQueries {
         text: &str,
         ServerAccess { caller, headers, .. }: &ServerAccess,
     ) -> Result<oneshot::Receiver<()>> {
-        let (mut pushes, user) = (self.pushes(), caller.user());
+        let (mut pushes, user) = (self.lock_push_queries(), caller.user());
         if !has_free_slot(self.pushes_max, pushes.values().map(|push| &push.user), &user) {
             let sentence = format!("This server runs {} push queries: see {PUSH_MAX}.", pushes.len());
             return Err(Code::TooManyPushQueries.because(sentence));
@@ -112,7 +112,7 @@ impl TransientQueries {
     /// Closes the push query `id`, and returns whether one was closed. If `headers` is given, its
     /// `Authorization` header must match that of the request that started the query.
     pub(crate) fn close(&self, id: &str, headers: Option<&HeaderMap>) -> bool {
-        let mut pushes = self.pushes();
+        let mut pushes = self.lock_push_queries();
         let is_it = |known: &String, push: &mut PushRegistration| {
             known.eq_ignore_ascii_case(id)
                 && headers.is_none_or(|headers| {
@@ -124,18 +124,18 @@ impl TransientQueries {
 
     /// Returns the id and the statement text of each running push query.
     pub(crate) fn list(&self) -> Vec<(String, String)> {
-        self.pushes().iter().map(|(id, push)| (id.clone(), push.text.clone())).collect()
+        self.lock_push_queries().iter().map(|(id, push)| (id.clone(), push.text.clone())).collect()
     }
 
     /// Returns the numbers of running push queries, of running bounded queries, and of both kinds
     /// started so far.
     pub(super) fn counts(&self) -> (u64, u64, u64) {
         let bounded = self.bounded.borrow().len();
-        (self.pushes().len() as u64, bounded as u64, self.started.load(Ordering::Relaxed))
+        (self.lock_push_queries().len() as u64, bounded as u64, self.started.load(Ordering::Relaxed))
     }
 
     /// Locks and returns the map of running push queries, after removing any that have ended.
-    fn pushes(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, PushRegistration>> {
+    fn lock_push_queries(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, PushRegistration>> {
         let mut pushes = lock(&self.pushes);
         pushes.retain(|_, push| !push.life.is_closed());
         pushes
@@ -157,7 +157,7 @@ impl QueryPermit {
     /// Times out a query whose client has stopped reading, so that its permit is freed. Race it
     /// against each write to the client. It completes with the query's error after at least
     /// `STALL_MAX`, and only when other queries are waiting for a permit.
-    pub(crate) async fn lost_by_stalling(&self) -> Error {
+    pub(crate) async fn stall_timeout(&self) -> Error {
         loop {
             sleep(STALL_MAX).await;
             if self.bounded.receiver_count() > 0 {

@@ -26,7 +26,7 @@ use crate::server::Server;
 /// Executes a statement that changes the SQL server's catalogue, on behalf of the calling user. A
 /// `TERMINATE` that names a transient query only closes that query.
 pub(super) async fn execute_on_server(context: &Context, session: &Session, parsed: &Parsed) -> Result<Json> {
-    let ServerAccess { server, caller, .. } = context.access()?;
+    let ServerAccess { server, caller, .. } = context.require_server()?;
     if let Some(Statement::Terminate(Some(id))) = parsed.statement()
         && query::close(context, &id.text).await?
     {
@@ -73,7 +73,7 @@ pub(crate) async fn execute_change(
     let error = failed.and_then(|id| server.persistent.errors_of(id).into_iter().next());
     change.warnings.extend(error.map(|(_, cause)| format!("The query has failed: {cause}")));
     for effect in &change.decision.effects {
-        change.warnings.extend(delete(acting, effect).await.err().map(|error| error.message));
+        change.warnings.extend(apply_deletion(acting, effect).await.err().map(|error| error.message));
     }
     Ok(change.entity(server.commands.read().end - 1))
 }
@@ -128,7 +128,7 @@ async fn prepare(server: &Server, context: &Context, change: &mut Change) -> Res
 
 /// Carries out a SQL statement's side effect if it is the deletion of a topic or schema subject,
 /// and otherwise does nothing. It succeeds if the topic or subject is already gone.
-async fn delete(context: &Context, effect: &Effect) -> Result {
+async fn apply_deletion(context: &Context, effect: &Effect) -> Result {
     match effect {
         Effect::CreateTopic { .. } => Ok(()),
         Effect::DeleteSubject(subject) => {

@@ -117,7 +117,7 @@ async fn get(context: &Context, path: &str) -> Result<Json> {
 
 /// Sends a request to Connect. Returns `None` for the status 404.
 async fn call(context: &Context, method: Method, path: &str, body: &Json) -> Result<Option<Json>> {
-    let access = context.access()?;
+    let access = context.require_server()?;
     let connect = &access.server.config.connect;
     let answer = connect.call(connect.request(method, path, &access.headers, body)?, PATIENCE).await;
     let advised = |error| Code::Unavailable.because(format!("Kafka Connect (ksql.connect.url): {error}"));

@@ -18,7 +18,7 @@ pub(super) async fn check(context: &Context, after: &Catalog, effects: &[Effect]
     if before.types() != after.types() {
         context.need_on_cluster(Alter).await?;
     }
-    let topics = context.access()?.server.clients.admin()?.list_topics().await?;
+    let topics = context.require_server()?.server.clients.admin()?.list_topics().await?;
     let mut needs = required_permissions(before, after);
     for source in after.sources().filter(|source| before.source(&source.name).is_none()) {
         // Others' queries of a topic with this name would read the new source in its place.

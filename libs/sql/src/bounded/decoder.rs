@@ -40,7 +40,7 @@ impl Decoder {
             // The search for a column in all records has `ROWOFFSET IS NULL` as its condition.
             let is_plain =
                 expr.is_self_contained() && !expr.walk().any(|node| matches!(node.kind, ExprKind::IsNull(_)));
-            is_plain && filter.columns().iter().all(|column| is_known_early(source, *column, meaning))
+            is_plain && filter.columns().iter().all(|column| can_filter_early(source, *column, meaning))
         };
         let early_filters = filters.iter().filter(is_early).map(|(_, filter)| filter.clone()).collect();
         Ok(Self {
@@ -55,7 +55,7 @@ impl Decoder {
     /// Tells whether the query's filters reject a record without its value having to be decoded. If
     /// a filter fails to evaluate, returns false, so that the record is read normally. Pass a
     /// throwaway `context`, since any error recorded there is cleared.
-    pub(super) fn skips(&self, record: &RawRecord<'_>, context: &mut Context) -> bool {
+    pub(super) fn can_skip_record(&self, record: &RawRecord<'_>, context: &mut Context) -> bool {
         if self.early_filters.is_empty() {
             return false;
         }
@@ -71,7 +71,7 @@ impl Decoder {
     /// Decodes a record's columns into `row`, and returns its metadata.
     pub(super) fn read(&self, record: &RawRecord<'_>, row: &mut Vec<Value>) -> Result<Reading, ReadError> {
         let reading = self.rows.read(record, row)?;
-        self.objects.add_json(record.value, row);
+        self.objects.attach_original_json(record.value, row);
         Ok(reading)
     }
 
@@ -85,7 +85,7 @@ impl Decoder {
 /// Tells whether a filter on `column` may discard a record before its value is decoded. If the
 /// records update a table, only key columns qualify: an update that fails any other filter must
 /// still remove its key's earlier row.
-fn is_known_early(source: &Source, column: usize, meaning: RecordSemantics) -> bool {
+fn can_filter_early(source: &Source, column: usize, meaning: RecordSemantics) -> bool {
     match source.columns.get(column).map(|column| &column.role) {
         Some(Role::Key) => true,
         _ if meaning == RecordSemantics::Update => false,

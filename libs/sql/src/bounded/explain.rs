@@ -48,7 +48,7 @@ impl Plan {
         writer.tree(&self.root, 0);
         // Only expressions refer to the stages of subqueries.
         while let Some(stage) = writer.are_written.iter().rposition(|is_written| !is_written) {
-            writer.stage(stage, 0);
+            writer.write_stage(stage, 0);
         }
         writer.lines
     }
@@ -77,14 +77,14 @@ impl Writer<'_> {
         inputs.into_iter().for_each(|input| self.tree(input, depth));
         let position = |table| self.plan.stages.iter().position(|stage| Arc::ptr_eq(&stage.result, table));
         if let Some(stage) = table.and_then(position) {
-            self.stage(stage, depth);
+            self.write_stage(stage, depth);
         }
     }
 
     /// Writes the `EXPLAIN` lines for the plan's stage at index `position`. A stage is a subplan
     /// whose result is stored for reuse. A stage that has already been printed gets just one line,
     /// ending in "as above".
-    fn stage(&mut self, position: usize, depth: usize) {
+    fn write_stage(&mut self, position: usize, depth: usize) {
         let (plan, is_written) = (self.plan, std::mem::replace(&mut self.are_written[position], true));
         let step = plan.stages[position].step();
         if is_written {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use self::demands::{Demand, Demands};
 use self::names::{EnclosingQuery, Namespace};
 use super::memory::Memory;
-use super::operator::join::{Replay, SharedTable};
+use super::operator::join::{MaterializedScan, SharedTable};
 use super::operator::sets::{Distinct, IntersectOrExcept, UnionAll};
 use super::operator::{Filter, Project, Stage, Tree, Values};
 use super::reader::Reader;
@@ -134,7 +134,7 @@ impl<'a> Planner<'a> {
     /// the main query.
     fn statement(&mut self) -> Result<PlannedBlock> {
         for query in &self.select.named {
-            let mut planned = (query.uses > 0).then(|| self.block(query.block)).transpose()?;
+            let mut planned = (query.uses > 0).then(|| self.plan_block(query.block)).transpose()?;
             // Each use has to see the same rows.
             planned
                 .iter_mut()
@@ -142,7 +142,7 @@ impl<'a> Planner<'a> {
                 .for_each(|planned| self.materialize(planned, "a query of WITH that is used twice"));
             self.named.push(planned);
         }
-        self.block(self.select.blocks.len() - 1)
+        self.plan_block(self.select.blocks.len() - 1)
     }
 
     /// Returns whether the query is planned by PostgreSQL's rules.
@@ -190,7 +190,7 @@ impl<'a> Planner<'a> {
 
     /// Plans the `SELECT`, `VALUES` or set operation with index `block`. It applies the column
     /// pruning and filter pushdown that the previous planning pass worked out.
-    fn block(&mut self, block: usize) -> Result<PlannedBlock> {
+    fn plan_block(&mut self, block: usize) -> Result<PlannedBlock> {
         self.block_for(block, self.demands.get(&block).cloned().unwrap_or_default())
     }
 
@@ -200,7 +200,7 @@ impl<'a> Planner<'a> {
         let (start, mut operations) = (self.read_slots.len(), Vec::new());
         let mut planned = loop {
             match &self.select.blocks[block] {
-                Block::Select(query, clauses) => break self.selection(query, clauses, &demand)?,
+                Block::Select(query, clauses) => break self.plan_select(query, clauses, &demand)?,
                 Block::Values(rows) => break self.values(rows)?,
                 &Block::Set { operator, is_all, sides, span } => {
                     // All other operations compare whole rows.
@@ -227,11 +227,11 @@ impl<'a> Planner<'a> {
     fn values(&mut self, rows: &[Vec<Expr>]) -> Result<PlannedBlock> {
         let (space, mut types, mut bound) =
             (Namespace::new(&self.scope).into(), vec![None; rows[0].len()], Vec::new());
-        select::check_count(types.len(), "columns")?;
+        select::check_column_limit(types.len(), "columns")?;
         for row in rows {
             let row = self.bind_all(row, &space, &[])?;
             let own: Vec<_> =
-                compile(&self.scope, &row)?.iter().map(|expression| expression.ty().cloned()).collect();
+                compile_all(&self.scope, &row)?.iter().map(|expression| expression.ty().cloned()).collect();
             types = self.common_types(&types, &own).map_err(|error| error.at(row[0].span))?;
             bound.push(row);
         }
@@ -245,7 +245,8 @@ impl<'a> Planner<'a> {
         let compiled: VecDeque<Vec<_>> = bound.iter().map(compiled).collect::<Result<_>>()?;
         let untyped = UntypedColumns(compiled.iter().flat_map(|row| UntypedColumns::of(row).0).collect());
         let flow = Pipeline::new(Box::new(Values(compiled)));
-        let names = (1..=types.len()).map(|number| self.dialect_name(&format!("COLUMN{number}"))).collect();
+        let names =
+            (1..=types.len()).map(|number| self.in_dialect_case(&format!("COLUMN{number}"))).collect();
         Ok(PlannedBlock {
             flow,
             names,
@@ -363,12 +364,12 @@ impl<'a> Planner<'a> {
     fn materialize(&mut self, planned: &mut PlannedBlock, holder: &'static str) {
         let table =
             self.add_stage(planned.flow.clone(), Vec::new(), (0..planned.types.len()).collect(), holder);
-        planned.flow = Pipeline::new(Box::new(Replay(table, 0)));
+        planned.flow = Pipeline::new(Box::new(MaterializedScan(table, 0)));
     }
 
     /// Puts a built-in SQL identifier in the dialect's letter case: lower case for PostgreSQL, and
     /// unchanged for ksqlDB.
-    fn dialect_name(&self, name: &str) -> String {
+    fn in_dialect_case(&self, name: &str) -> String {
         if self.is_postgres() { name.to_lowercase() } else { name.to_owned() }
     }
 
@@ -446,7 +447,7 @@ pub(super) fn conversions(from: &[Option<Type>], to: &[Option<Type>]) -> Result<
 }
 
 /// Compiles each parsed SQL expression for evaluation, resolving its column names in `scope`.
-fn compile<'a>(scope: &Scope, exprs: impl IntoIterator<Item = &'a Expr>) -> Result<Vec<Expression>> {
+fn compile_all<'a>(scope: &Scope, exprs: impl IntoIterator<Item = &'a Expr>) -> Result<Vec<Expression>> {
     exprs.into_iter().map(|expr| scope.compile(expr)).collect()
 }
 

@@ -106,7 +106,8 @@ impl Reader {
         let Some(decoder) = &self.decoder else { return Ok(()) };
         let place = || format!("offset {} of {}-{}", record.offset, decoder.topic, record.partition);
         report.records += 1;
-        if decoder.skips(record, self.early_context.get_or_insert_with(|| context.without_errors())) {
+        if decoder.can_skip_record(record, self.early_context.get_or_insert_with(|| context.without_errors()))
+        {
             return Ok(());
         }
         let mut row = Vec::new();

@@ -35,7 +35,7 @@ impl Scan {
         now_ms: i64,
     ) -> Scan {
         let of_pseudo_column = |position: usize| match source {
-            Some(source) => range(conditions, source.columns.len() + position, scope, now_ms),
+            Some(source) => column_bounds(conditions, source.columns.len() + position, scope, now_ms),
             None => (0, i64::MAX),
         };
         let [times, partitions, offsets] = [0, 1, 2].map(of_pseudo_column);
@@ -53,7 +53,7 @@ impl Scan {
 
 /// Returns the inclusive bounds that a query's `conditions` put on an integer column, within
 /// `0..=i64::MAX`. For example, `c >= 5 AND c < 10` gives `(5, 9)`.
-pub(super) fn range(conditions: &[Expr], column: usize, scope: &Scope, now_ms: i64) -> (i64, i64) {
+pub(super) fn column_bounds(conditions: &[Expr], column: usize, scope: &Scope, now_ms: i64) -> (i64, i64) {
     let bounds = conditions
         .iter()
         .flat_map(Expr::conjuncts)

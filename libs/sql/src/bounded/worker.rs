@@ -113,7 +113,7 @@ impl Worker {
         for record in records {
             if self.context.check_cancellation().is_err() {
                 break;
-            } else if self.add(&record.into(), &mut batch, &mut keyed).is_some() {
+            } else if self.process_record(&record.into(), &mut batch, &mut keyed).is_some() {
                 batch.records += 1;
             } else {
                 end_keyed(&mut keyed, &mut batch);
@@ -141,8 +141,13 @@ impl Worker {
     /// worker computes `GROUP BY` keys, and otherwise to `batch`. Returns `None` if the record
     /// causes an error or may not fit the inferred columns; the main query plan must then decode
     /// it.
-    fn add(&mut self, record: &RawRecord<'_>, batch: &mut Batch, keyed: &mut KeyedRows) -> Option<()> {
-        if self.decoder.skips(record, &mut self.context) {
+    fn process_record(
+        &mut self,
+        record: &RawRecord<'_>,
+        batch: &mut Batch,
+        keyed: &mut KeyedRows,
+    ) -> Option<()> {
+        if self.decoder.can_skip_record(record, &mut self.context) {
             return Some(());
         }
         let (reading, row) = self.decode(record)?;

@@ -56,7 +56,7 @@ impl StatementValidator<'_> {
         };
         query.iter_mut().try_for_each(|query| query.choose_sink_order(partitions))?;
         if let Some(old) = old {
-            self.replace(old, &source, query.as_mut()).map_err(|error| error.at(name.span))?;
+            self.prepare_replacement(old, &source, query.as_mut()).map_err(|error| error.at(name.span))?;
         }
         let message = match query.as_ref().filter(|_| plan.is_some()) {
             Some(query) => format!("Created query with ID {}", query.id),
@@ -159,7 +159,7 @@ impl StatementValidator<'_> {
     /// Starts the definition of the stream or table in a `CREATE` statement, with its topic and
     /// formats but no columns yet. For `CREATE … AS SELECT`, `parent` is the input from which it
     /// inherits format options.
-    fn empty_source(
+    fn source_without_columns(
         &self,
         create: &Create,
         [key, value]: [Format; 2],
@@ -207,7 +207,7 @@ impl StatementValidator<'_> {
         };
         let mut source = Source {
             window: with.window()?,
-            ..self.empty_source(create, [format(true)?, format(false)?], None)?
+            ..self.source_without_columns(create, [format(true)?, format(false)?], None)?
         };
         for definition in &create.columns {
             let column =
@@ -222,7 +222,7 @@ impl StatementValidator<'_> {
                     "gives the columns, so they cannot be declared too",
                 ));
             } else if columns.is_empty() && encoding.format.is_registered() {
-                self.infer(create, &mut source, is_key)?;
+                self.add_registry_columns(create, &mut source, is_key)?;
             }
         }
         let are_single = [source.keys().count() == 1, source.values().count() == 1];
@@ -242,7 +242,7 @@ impl StatementValidator<'_> {
 
     /// Adds key or value columns to the stream or table being created, taking them from its schema
     /// in the registry.
-    fn infer(&self, create: &Create, source: &mut Source, is_key: bool) -> Result<()> {
+    fn add_registry_columns(&self, create: &Create, source: &mut Source, is_key: bool) -> Result<()> {
         let format = source.part(is_key).0.format;
         source.format_mut(is_key).is_wrapped = match is_key {
             true => Encoding::for_key(format, true).is_wrapped,
@@ -294,7 +294,7 @@ impl StatementValidator<'_> {
         let is_text = parent.guess.is_some() && parent.value_format.format == Format::Kafka;
         let value =
             with.format(false)?.unwrap_or(if is_text { Format::Json } else { parent.value_format.format });
-        let mut sink = self.empty_source(create, [key, value], Some(parent))?;
+        let mut sink = self.source_without_columns(create, [key, value], Some(parent))?;
         (sink.columns, sink.window) = (plan.columns.clone(), plan.window);
         self.choose_wrapping(create, &mut sink, [keys == 1, plan.values.len() == 1])?;
         for is_key in [true, false] {
@@ -442,7 +442,12 @@ impl StatementValidator<'_> {
     /// Validates `CREATE OR REPLACE` of a stream or table: `new` must stay compatible with the
     /// queries that read `old`. Then updates `query` to inherit the id and state of the query that
     /// fills `old`.
-    fn replace(&self, old: &Source, new: &Source, query: Option<&mut PersistentQuery>) -> Result<()> {
+    fn prepare_replacement(
+        &self,
+        old: &Source,
+        new: &Source,
+        query: Option<&mut PersistentQuery>,
+    ) -> Result<()> {
         let values = |source: &Source| source.part(false).1;
         let changes = [
             (old.kind != new.kind, "its kind"),

@@ -71,7 +71,7 @@ impl Catalog {
             return Ok(Explanation::of(
                 &plan,
                 None,
-                &Job::push(&plan, request.settings, &Environment::default())?,
+                &Job::for_push_query(&plan, request.settings, &Environment::default())?,
             ));
         }
         match self.decide(statement, text, request)?.command {

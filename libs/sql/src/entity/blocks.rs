@@ -81,7 +81,7 @@ pub fn print(out: &mut impl Write, format: Format, medium: Medium, entity: &Json
 pub fn blocks(entity: &Json) -> Vec<Block> {
     let kind = text(&entity["@type"]);
     if let Some((_, field, columns)) = LISTS.iter().find(|(name, ..)| *name == kind) {
-        return vec![list(&entity[field], columns)];
+        return vec![table_from_array(&entity[field], columns)];
     }
     let exists = if entity["exists"] == true { "exists" } else { "does not exist" };
     match kind.as_str() {
@@ -171,7 +171,7 @@ fn source(source: &Json) -> Vec<Block> {
                 ("End Offset", "/logEndOffset"),
                 ("Offset", "/consumerOffset"),
             ];
-            blocks.push(list(&topic["offsets"], columns));
+            blocks.push(table_from_array(&topic["offsets"], columns));
         }
     }
     blocks
@@ -223,7 +223,7 @@ fn connector(entity: &Json) -> Vec<Block> {
         ("Related Topics", "/topics"),
     ];
     let tasks = &[("Task ID", "/id"), ("State", "/state"), ("Error Trace", "/trace")];
-    vec![key_value_lines(entity, columns), list(&entity["status"]["tasks"], tasks)]
+    vec![key_value_lines(entity, columns), table_from_array(&entity["status"]["tasks"], tasks)]
 }
 
 /// Builds a printable table of column names and types from `owner`, the JSON description of a
@@ -280,7 +280,7 @@ fn message(message: String) -> Vec<Block> {
 
 /// Builds a table for display, with one row for each item of the JSON array `list`. Each of
 /// `columns` is a heading and the JSON pointer to its value within an item.
-fn list(list: &Json, columns: Columns) -> Block {
+fn table_from_array(list: &Json, columns: Columns) -> Block {
     let row = |item: &Json| {
         let cell = |pointer| item.pointer(pointer).map_or_else(|| Cell::Text(String::new()), cell);
         columns.iter().map(|(_, pointer)| cell(pointer)).collect()

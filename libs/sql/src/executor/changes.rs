@@ -67,7 +67,7 @@ impl<H: Host> Executor<'_, H> {
         let (before, statement) =
             (self.host.catalog(), parsed.statement().expect("a bounded query is no change"));
         let decision = self
-            .with_request(before, statement, undeclared, |catalog, request| {
+            .with_planning_context(before, statement, undeclared, |catalog, request| {
                 catalog.decide(statement, &parsed.text, request)
             })
             .await?;
@@ -120,7 +120,7 @@ impl<H: Host> Executor<'_, H> {
     /// Calls `plan` with the catalogue and the fresh topic metadata needed to validate `statement`.
     /// The catalogue is `known` plus `undeclared`, the topics that the statement reads without
     /// their having been declared as streams or tables.
-    pub(super) async fn with_request<T>(
+    pub(super) async fn with_planning_context<T>(
         &self,
         known: &Catalog,
         statement: &Statement,

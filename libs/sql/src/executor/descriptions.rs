@@ -92,7 +92,7 @@ impl<H: Host> Executor<'_, H> {
         let (text, catalog) = (statement.to_string(), self.host.visible_catalog().await?);
         let undeclared = self.undeclared(Some(statement)).await?;
         let plan = self
-            .with_request(&catalog, statement, &undeclared, |catalog, request| {
+            .with_planning_context(&catalog, statement, &undeclared, |catalog, request| {
                 catalog.explain(statement, &text, request)
             })
             .await?;

@@ -87,7 +87,9 @@ pub(super) fn unify(nodes: Vec<Node>) -> Result<(Vec<Node>, Option<Type>)> {
     for node in &nodes {
         common = match &common {
             None => node.ty.clone(),
-            Some(ty) => Some(widen_for_node(ty, node).ok_or_else(|| mismatch(ty, node))?.check_limits()?),
+            Some(ty) => {
+                Some(widen_for_node(ty, node).ok_or_else(|| no_common_type_error(ty, node))?.check_limits()?)
+            }
         };
     }
     let Some(ty) = &common else { return Ok((nodes, None)) };
@@ -99,7 +101,7 @@ pub(super) fn unify(nodes: Vec<Node>) -> Result<(Vec<Node>, Option<Type>)> {
 }
 
 /// Builds the error for the SQL expression `node`, whose type cannot be unified with `ty`.
-fn mismatch(ty: &Type, node: &Node) -> Error {
+fn no_common_type_error(ty: &Type, node: &Node) -> Error {
     match node.as_text() {
         Some(text) => Error::invalid(format!("{} is no {ty:#}.", quoted_text(text))),
         None => {

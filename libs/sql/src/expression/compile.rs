@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use super::common_type::{decimal_type, parse_literal, unify, unify_results};
-use super::predicate::Test;
+use super::predicate::PartialComparison;
 use super::{Expression, Frame, Node, Operation, Scope, arithmetic, cast, postgres};
 use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
 use crate::values::SessionZone;
@@ -33,7 +33,7 @@ impl<'a> Compiler<'a> {
 
     /// Compiles `expr` against the columns of `scope`. The callback `root` does the translation,
     /// and is given a new compiler and `expr` with its column names qualified.
-    pub(crate) fn run(
+    pub(crate) fn compile_with(
         scope: &'a Scope,
         expr: &Expr,
         root: impl FnOnce(&mut Self, &Expr) -> Result<Node>,
@@ -157,7 +157,7 @@ impl<'a> Compiler<'a> {
     fn column(&mut self, index: usize) -> Node {
         self.columns.insert(index);
         let (ty, times) = (self.scope.columns()[index].ty.clone(), self.scope.times(index));
-        self.scope.whole_objects.fetch_add(ty.has_objects().into(), Ordering::Relaxed);
+        self.scope.whole_objects.fetch_add(ty.contains_struct().into(), Ordering::Relaxed);
         Node { operation: Operation::Column(index), ty: Some(ty), times: times.cloned().map(Box::new) }
     }
 
@@ -167,8 +167,9 @@ impl<'a> Compiler<'a> {
     fn access_node(&self, operation: Operation, ty: Type) -> Node {
         let bases = || std::iter::successors(operation.base(), |node| node.operation.base());
         let is_of_column = bases().last().is_some_and(|root| matches!(root.operation, Operation::Column(_)));
-        let is_of_object = bases().next().and_then(|base| base.ty.as_ref()).is_some_and(Type::has_objects);
-        if is_of_column && is_of_object && !ty.has_objects() {
+        let is_of_object =
+            bases().next().and_then(|base| base.ty.as_ref()).is_some_and(Type::contains_struct);
+        if is_of_column && is_of_object && !ty.contains_struct() {
             self.scope.whole_objects.fetch_sub(1, Ordering::Relaxed);
         }
         Node::new(operation, ty)
@@ -260,12 +261,12 @@ impl<'a> Compiler<'a> {
     /// Compiles a binary arithmetic expression, such as `left + right`.
     fn arithmetic(&mut self, operator: Arithmetic, left: &Expr, right: &Expr) -> Result<Node> {
         let operands = [self.node(left)?, self.node(right)?];
-        self.calculation(operator, operands)
+        self.compile_arithmetic(operator, operands)
     }
 
     /// Builds the expression node that applies `operator` to two compiled operands. Arithmetic on
     /// times or intervals becomes a call of the built-in function for that operator.
-    fn calculation(&mut self, operator: Arithmetic, mut operands: [Node; 2]) -> Result<Node> {
+    fn compile_arithmetic(&mut self, operator: Arithmetic, mut operands: [Node; 2]) -> Result<Node> {
         let are_texts = operator == Arithmetic::Subtract
             && operands.iter().all(|operand| operand.ty == Some(Type::String));
         let is_time = |node: &Node, other: &Node| {
@@ -279,14 +280,14 @@ impl<'a> Compiler<'a> {
         {
             return functions::call_with(self, &operator.to_string(), operands.into());
         }
-        self.type_literals(operands.iter_mut().collect())?;
+        self.coerce_string_literals(operands.iter_mut().collect())?;
         arithmetic::compile(operator, operands, self.scope.rules)
     }
 
     /// Gives quoted literals the type of the first number or boolean among the operands `nodes`, so
     /// that `1 = '1'` compares numbers. Applies only to PostgreSQL's dialect, where a quoted
     /// literal has no type of its own.
-    pub(crate) fn type_literals(&self, nodes: Vec<&mut Node>) -> Result<()> {
+    pub(crate) fn coerce_string_literals(&self, nodes: Vec<&mut Node>) -> Result<()> {
         let ty =
             nodes.iter().filter_map(|node| node.ty.clone()).find(|ty| ty.is_number() || *ty == Type::Boolean);
         for node in nodes.into_iter().filter(|_| self.is_postgres()) {
@@ -350,12 +351,14 @@ impl<'a> Compiler<'a> {
         let mut conditions = Vec::new();
         for (when, _) in branches {
             conditions.push(match operand.zip(subject.as_ref()) {
-                Some((operand, subject)) => self.test(operand, subject, Comparison::Equal, when)?,
-                None => Test::is_true(self.condition(when, "WHEN")?),
+                Some((operand, subject)) => {
+                    self.compile_comparison(operand, subject, Comparison::Equal, when)?
+                }
+                None => PartialComparison::from_condition(self.condition(when, "WHEN")?),
             });
         }
         let mut results = self.nodes(branches.iter().map(|(_, then)| then).chain(otherwise))?;
-        self.type_literals(results.iter_mut().collect())?;
+        self.coerce_string_literals(results.iter_mut().collect())?;
         self.align_times(results.iter_mut().collect())?;
         let (results, ty) = unify_results(results, self.is_standard(), "CASE")?;
         let ty = ty

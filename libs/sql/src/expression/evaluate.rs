@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_schema::java;
 
 use super::arithmetic::{self, Calculation};
-use super::predicate::{Predicate, Test};
+use super::predicate::{PartialComparison, Predicate};
 use super::times::TimeCast;
 use super::{Context, EvaluationError, Parameters, Subquery, ValueResult, cast, postgres};
 use crate::functions::BoundCall;
@@ -43,7 +43,7 @@ pub(crate) enum Operation {
     /// One result for each condition, and one more for ELSE.
     Case {
         subject: Box<Node>,
-        conditions: Vec<Test>,
+        conditions: Vec<PartialComparison>,
         results: Vec<Node>,
     },
     /// An explicit cast: an error within it gives NULL.
@@ -149,7 +149,7 @@ impl Node {
             Operation::Column(index) => return Ok(Cow::Borrowed(frame.row.get(*index).unwrap_or(&NULL))),
             Operation::Variable(index) => return Ok(Cow::Borrowed(frame.variables[*index])),
             Operation::Field(base, index) => return field(base, *index, frame, context),
-            Operation::Entry(map, name) => return entry(map, name, frame, context),
+            Operation::Entry(map, name) => return map_entry(map, name, frame, context),
             Operation::Subscript(operands) => return subscript(operands, frame, context),
             Operation::Case { subject, conditions, results } => {
                 return case(subject, conditions, results, frame, context);
@@ -165,7 +165,7 @@ impl Node {
             Operation::Cast(value, is_standard) => {
                 Ok(or_null(self.cast(value, *is_standard, frame, context), context))
             }
-            Operation::Convert(value) => self.convert(value, frame, context),
+            Operation::Convert(value) => self.evaluate_implicit_cast(value, frame, context),
             Operation::Array(elements) => evaluate_all(elements, frame, context).map(Value::Array),
             Operation::Struct(fields) => evaluate_all(fields, frame, context).map(Value::Struct),
             Operation::Map(keys, values) => map(keys, values, frame, context),
@@ -205,10 +205,10 @@ impl Node {
     /// Evaluates the operand `value` and implicitly casts the result to this node's type. A decimal
     /// that has gained a digit by rounding, as 9.9 does in becoming 10.0, gets a wider precision
     /// instead of overflowing.
-    fn convert(&self, value: &Node, frame: &Frame<'_>, context: &mut Context) -> ValueResult {
+    fn evaluate_implicit_cast(&self, value: &Node, frame: &Frame<'_>, context: &mut Context) -> ValueResult {
         let evaluated = value.evaluate(frame, context)?;
         match (self.cast_value(value, &evaluated, false, context), &value.ty, &self.ty) {
-            (Err(_), Some(from), Some(to)) if cast::has_carry(&evaluated, from) => {
+            (Err(_), Some(from), Some(to)) if cast::overflows_by_one_digit(&evaluated, from) => {
                 context.keep(Cow::Owned(cast::cast(&evaluated, from, &to.with_carry())?))
             }
             (outcome, ..) => outcome,
@@ -317,7 +317,7 @@ fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Cont
 
 /// Evaluates the SQL map lookup `map->name`. If no key equals `name`, a key whose upper-case form
 /// equals it is used, since unquoted SQL names are upper-cased.
-fn entry<'a>(map: &'a Node, name: &str, frame: &Frame<'a>, context: &mut Context) -> CowResult<'a> {
+fn map_entry<'a>(map: &'a Node, name: &str, frame: &Frame<'a>, context: &mut Context) -> CowResult<'a> {
     Ok(select_nested(map.evaluate(frame, context)?, |map| {
         let Value::Map(entries) = map else { return None };
         let named = || entries.iter().filter_map(|(key, value)| Some((key.as_str()?, value)));
@@ -347,7 +347,7 @@ fn subscript<'a>([base, key]: &'a [Node; 2], frame: &Frame<'a>, context: &mut Co
 /// `ELSE` value.
 fn case<'a>(
     subject: &Node,
-    conditions: &[Test],
+    conditions: &[PartialComparison],
     results: &'a [Node],
     frame: &Frame<'a>,
     context: &mut Context,

@@ -23,9 +23,9 @@ const TIME_COLUMNS: [&str; 3] = ["ROWTIME", "WINDOWSTART", "WINDOWEND"];
 #[derive(Debug)]
 pub(crate) enum Predicate {
     /// Whether a value passes all tests. BETWEEN has two.
-    Compare(Node, Vec<Test>),
+    Compare(Node, Vec<PartialComparison>),
     /// Whether a value passes any test. `IN` has this form for times, which have many spellings.
-    AnyOf(Node, Vec<Test>),
+    AnyOf(Node, Vec<PartialComparison>),
     /// `IN`: the value, the constants of the list, and the rest of the list.
     In(Node, IndexSet<Value>, Vec<Node>),
     /// `LIKE`: the value, the pattern, the escape character, and the compiled pattern if constant.
@@ -35,12 +35,12 @@ pub(crate) enum Predicate {
     Not(Node),
     IsNull(Node),
     /// `ANY` over the elements of an array, or `ALL` if the flag is true.
-    Quantified(Node, Test, bool),
+    Quantified(Node, PartialComparison, bool),
 }
 
 /// A compiled SQL comparison without its left operand, such as `> 5`.
 #[derive(Debug)]
-pub(crate) struct Test {
+pub(crate) struct PartialComparison {
     operator: Comparison,
     right: Node,
     order: ComparisonMethod,
@@ -111,35 +111,35 @@ impl Compiler<'_> {
             || (self.is_standard() && is_time_column(right))
             || (self.is_standard() && timestamp_literal(left).is_some() && !right.is_constant())
         {
-            return self.tests(right, &[(operator.flipped(), left)]);
+            return self.compile_comparisons(right, &[(operator.flipped(), left)]);
         }
-        self.tests(left, &[(operator, right)])
+        self.compile_comparisons(left, &[(operator, right)])
     }
 
     /// Compiles `value BETWEEN low AND high`, which includes both bounds.
     pub(super) fn between(&mut self, value: &Expr, low: &Expr, high: &Expr) -> Result<Node> {
-        self.tests(value, &[(Comparison::GreaterOrEqual, low), (Comparison::LessOrEqual, high)])
+        self.compile_comparisons(value, &[(Comparison::GreaterOrEqual, low), (Comparison::LessOrEqual, high)])
     }
 
     /// Compiles a predicate that compares `left` with each expression in `rights`, and holds if all
     /// comparisons do, as in `x >= a AND x <= b`.
-    fn tests(&mut self, left: &Expr, rights: &[(Comparison, &Expr)]) -> Result<Node> {
+    fn compile_comparisons(&mut self, left: &Expr, rights: &[(Comparison, &Expr)]) -> Result<Node> {
         let (subject, mut tests) = (self.node(left)?, Vec::new());
         for (operator, right) in rights {
-            tests.push(self.test(left, &subject, *operator, right)?);
+            tests.push(self.compile_comparison(left, &subject, *operator, right)?);
         }
         self.predicate(Predicate::Compare(subject, tests))
     }
 
     /// Compiles a comparison as a test to apply to its left operand, such as the `> 5` of `x > 5`.
     /// `subject` is the compiled form of `left`.
-    pub(super) fn test(
+    pub(super) fn compile_comparison(
         &mut self,
         left: &Expr,
         subject: &Node,
         operator: Comparison,
         right: &Expr,
-    ) -> Result<Test> {
+    ) -> Result<PartialComparison> {
         let has_timestamps =
             self.is_standard() && subject.implied_time_type().is_some_and(|times| *times != Type::Date);
         // A timestamp has only milliseconds, while both texts may have more digits.
@@ -147,15 +147,21 @@ impl Compiler<'_> {
             let zone =
                 if subject.is_instant() || ty.is(Label::Zoned) { self.zone() } else { SessionZone::UTC };
             let right = Node::new(Operation::Constant(text.into()), Type::String);
-            return Ok(Test { operator, right, order: ComparisonMethod::Instant(written.instant_ns(zone)) });
+            return Ok(PartialComparison {
+                operator,
+                right,
+                order: ComparisonMethod::Instant(written.instant_ns(zone)),
+            });
         }
         let node = self.right_operand(left, subject, right)?;
         let literal = node.as_text().filter(|_| self.is_standard() && subject.ty == Some(Type::String));
         let instant = literal.map(|text| self.instant_of_literal(subject, text, operator.is_equality()));
         match instant.transpose().map_err(|error| error.at(right.span))? {
-            Some(None) => Ok(Test { operator, right: node, order: ComparisonMethod::Plain }),
-            Some(instant) => Ok(Test { operator, right: node, order: ComparisonMethod::Texts(instant) }),
-            None => Test::new(subject, operator, node, self.is_standard()),
+            Some(None) => Ok(PartialComparison { operator, right: node, order: ComparisonMethod::Plain }),
+            Some(instant) => {
+                Ok(PartialComparison { operator, right: node, order: ComparisonMethod::Texts(instant) })
+            }
+            None => PartialComparison::new(subject, operator, node, self.is_standard()),
         }
     }
 
@@ -214,7 +220,7 @@ impl Compiler<'_> {
     pub(super) fn in_list(&mut self, value: &Expr, list: &[Expr]) -> Result<Node> {
         let nodes = self.nodes([value].into_iter().chain(list))?;
         if self.is_standard() && has_times(&nodes[0], &nodes[1..]) {
-            let test = |item| self.test(value, &nodes[0], Comparison::Equal, item);
+            let test = |item| self.compile_comparison(value, &nodes[0], Comparison::Equal, item);
             let tests = list.iter().map(test).collect::<Result<_>>()?;
             return self.predicate(Predicate::AnyOf(nodes.into_iter().next().unwrap_or(Node::NULL), tests));
         }
@@ -264,9 +270,9 @@ impl Compiler<'_> {
                 array.type_text()
             )));
         };
-        let times = array.times_of_elements().filter(|times| times.is_time()).cloned().map(Box::new);
+        let times = array.element_time_type().filter(|times| times.is_time()).cloned().map(Box::new);
         let element = Node { ty: Some((**ty).clone()), times, ..Node::NULL };
-        let test = Test::new(&element, operator.flipped(), value, true)?;
+        let test = PartialComparison::new(&element, operator.flipped(), value, true)?;
         self.predicate(Predicate::Quantified(array, test, is_all))
     }
 
@@ -295,7 +301,7 @@ fn timestamp_literal(expr: &Expr) -> Option<(&str, ParsedDateTime, &Type)> {
 
 /// Parses a date-time string to nanoseconds since the Unix epoch. `zone` applies if the string has
 /// no time zone of its own.
-fn instant_in(value: &Value, zone: &SessionZone) -> Option<i128> {
+fn parse_instant_ns(value: &Value, zone: &SessionZone) -> Option<i128> {
     Some(ParsedDateTime::parse(value.as_str()?)?.instant_ns(zone))
 }
 
@@ -325,15 +331,15 @@ impl Comparison {
     }
 }
 
-impl Test {
+impl PartialComparison {
     /// Compiles the comparison of `left` with `right`, choosing the conversions that their types
     /// need. `is_standard` selects PostgreSQL's rules instead of ksqlDB's.
-    fn new(left: &Node, operator: Comparison, right: Node, is_standard: bool) -> Result<Test> {
+    fn new(left: &Node, operator: Comparison, right: Node, is_standard: bool) -> Result<PartialComparison> {
         left.infer_type_from(&right);
         right.infer_type_from(left);
         let (Some(left_type), Some(right_type)) = (&left.ty, &right.ty) else {
             return match is_standard {
-                true => Ok(Test { operator, right, order: ComparisonMethod::Plain }),
+                true => Ok(PartialComparison { operator, right, order: ComparisonMethod::Plain }),
                 false => {
                     Err(Error::invalid("Nothing can be compared with NULL. Write IS NULL or IS NOT NULL."))
                 }
@@ -349,7 +355,9 @@ impl Test {
         let are_texts = [left_type, right_type] == [&Type::String; 2];
         let is_dated = |ty: &Type| matches!(ty, Type::String | Type::Date | Type::Timestamp);
         match (left_type, right_type) {
-            _ if are_intervals => return Ok(Test { operator, right, order: ComparisonMethod::Lengths }),
+            _ if are_intervals => {
+                return Ok(PartialComparison { operator, right, order: ComparisonMethod::Lengths });
+            }
             _ if (left.is_instant() || right.is_instant())
                 && !are_texts
                 && is_dated(left_type)
@@ -384,7 +392,7 @@ impl Test {
                     Node { operation: Operation::Column(0), ty: left.ty.clone(), times: left.times.clone() };
                 ComparisonMethod::Converted(Box::new(Node::new(Operation::Convert(Box::new(column)), ty)))
             }
-            None if is_standard && left_type.has_objects() && right_as.as_ref() == Some(left_type) => {
+            None if is_standard && left_type.contains_struct() && right_as.as_ref() == Some(left_type) => {
                 ComparisonMethod::Objects
             }
             None if is_standard
@@ -399,13 +407,13 @@ impl Test {
             None => ComparisonMethod::Plain,
         };
         let right = if let Some(ty) = right_as { right.converted(&ty)? } else { right };
-        Ok(Test { operator, right, order })
+        Ok(PartialComparison { operator, right, order })
     }
 
     /// Builds the test for a branch of a `CASE` without an operand. The test is `= condition`, so
     /// the caller must apply it to TRUE, as in `CASE TRUE WHEN condition`.
-    pub(super) fn is_true(condition: Node) -> Test {
-        Test { operator: Comparison::Equal, right: condition, order: ComparisonMethod::Plain }
+    pub(super) fn from_condition(condition: Node) -> PartialComparison {
+        PartialComparison { operator: Comparison::Equal, right: condition, order: ComparisonMethod::Plain }
     }
 
     /// Evaluates this SQL comparison with `left` as its left operand. The right operand is
@@ -428,21 +436,21 @@ impl Test {
             ComparisonMethod::Lengths => {
                 Some(values::Interval::of(left).length_us().cmp(&values::Interval::of(&right).length_us()))
             }
-            ComparisonMethod::Objects => Some((!are_same_objects(left, &right)).cmp(&false)),
+            ComparisonMethod::Objects => Some((!are_values_equal(left, &right)).cmp(&false)),
             ComparisonMethod::Converted(node) => {
                 compare(&*node.evaluate(&Frame::new(std::slice::from_ref(left)), context)?, &right)
             }
             ComparisonMethod::Texts(Some(known)) if let Some(own) = left.as_str().and_then(parse_instant) => {
                 Some(own.cmp(known))
             }
-            ComparisonMethod::Instant(known) => match instant_in(left, SessionZone::UTC) {
+            ComparisonMethod::Instant(known) => match parse_instant_ns(left, SessionZone::UTC) {
                 Some(own) => Some(own.cmp(known)),
                 None => return fail("a text that is compared with a timestamp is no time"),
             },
             ComparisonMethod::TextsInZone { is_left_local } => {
                 let zone = |is_local| if is_local { &context.zone } else { SessionZone::UTC };
-                let instants =
-                    instant_in(left, zone(*is_left_local)).zip(instant_in(&right, zone(!is_left_local)));
+                let instants = parse_instant_ns(left, zone(*is_left_local))
+                    .zip(parse_instant_ns(&right, zone(!is_left_local)));
                 Some(
                     instants
                         .map_or_else(|| values::standard_order(left, &right), |(own, other)| own.cmp(&other)),
@@ -490,11 +498,11 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
 
 /// Tells whether two SQL values are equal. A struct read from JSON may keep that JSON as an extra
 /// last field, which is compared only if both structs have it.
-fn are_same_objects(left: &Value, right: &Value) -> bool {
+fn are_values_equal(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Array(own), Value::Array(other)) if own.len() != other.len() => false,
         (Value::Array(own), Value::Array(other)) | (Value::Struct(own), Value::Struct(other)) => {
-            own.iter().zip(other).all(|(own, other)| are_same_objects(own, other))
+            own.iter().zip(other).all(|(own, other)| are_values_equal(own, other))
         }
         _ => left == right,
     }
@@ -510,8 +518,10 @@ impl Predicate {
         context: &mut Context,
     ) -> Result<Option<bool>, EvaluationError> {
         let truth = match self {
-            Predicate::Compare(subject, tests) => passes(subject, tests, false, frame, context)?,
-            Predicate::AnyOf(subject, tests) => passes(subject, tests, true, frame, context)?,
+            Predicate::Compare(subject, tests) => {
+                evaluate_comparisons(subject, tests, false, frame, context)?
+            }
+            Predicate::AnyOf(subject, tests) => evaluate_comparisons(subject, tests, true, frame, context)?,
             Predicate::In(value, constants, others) => is_member(value, constants, others, frame, context)?,
             Predicate::Like(value, pattern, escape, constant) => {
                 let (value, pattern) = (value.evaluate(frame, context)?, pattern.evaluate(frame, context)?);
@@ -523,7 +533,9 @@ impl Predicate {
                     (None, _) => None,
                 }
             }
-            Predicate::Logic(operands, decisive) => logic(operands, *decisive, is_standard, frame, context)?,
+            Predicate::Logic(operands, decisive) => {
+                evaluate_and_or(operands, *decisive, is_standard, frame, context)?
+            }
             Predicate::Not(value) => value.evaluate(frame, context)?.as_bool().map(|truth| !truth),
             Predicate::Quantified(array, test, is_all) => quantified(array, test, *is_all, frame, context)?,
             Predicate::IsNull(value) => Some(value.evaluate(frame, context)?.is_null()),
@@ -539,9 +551,9 @@ impl Predicate {
 /// Compares `subject` by each of `tests`, in SQL's three-valued logic, where `None` is NULL.
 /// `decisive` is the result that ends the evaluation early: true combines the tests by OR, and
 /// false by AND.
-fn passes(
+fn evaluate_comparisons(
     subject: &Node,
-    tests: &[Test],
+    tests: &[PartialComparison],
     decisive: bool,
     frame: &Frame<'_>,
     context: &mut Context,
@@ -560,7 +572,7 @@ fn passes(
 /// elements. `None` is SQL's unknown truth value.
 fn quantified(
     array: &Node,
-    test: &Test,
+    test: &PartialComparison,
     is_all: bool,
     frame: &Frame<'_>,
     context: &mut Context,
@@ -607,7 +619,7 @@ fn is_member(
 
 /// Evaluates SQL's `OR` if `decisive` is true, and `AND` if it is false. Stops at the first operand
 /// equal to `decisive`. `None` means NULL. Unless `is_standard`, a NULL operand gives NULL at once.
-fn logic(
+fn evaluate_and_or(
     operands: &[Node],
     decisive: bool,
     is_standard: bool,

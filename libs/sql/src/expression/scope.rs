@@ -231,22 +231,22 @@ impl Scope {
 
     /// Resolves the names of an expression and checks its types.
     pub fn compile(&self, expr: &Expr) -> Result<Expression> {
-        Compiler::run(self, expr, Compiler::node)
+        Compiler::compile_with(self, expr, Compiler::node)
     }
 
     /// Compiles an expression whose value is converted as by `CAST`.
     pub fn compile_as(&self, expr: &Expr, ty: &Type) -> Result<Expression> {
-        Compiler::run(self, expr, |compiler, expr| compiler.node(expr)?.converted(ty))
+        Compiler::compile_with(self, expr, |compiler, expr| compiler.node(expr)?.converted(ty))
     }
 
     /// Compiles `other` as the right side of a comparison with `subject`.
     pub(crate) fn compile_right_operand(&self, subject: &Expr, other: &Expr) -> Result<Expression> {
         let left = Compiler::new(self).node(&self.qualify(subject)?)?;
-        Compiler::run(self, other, |compiler, other| compiler.right_operand(subject, &left, other))
+        Compiler::compile_with(self, other, |compiler, other| compiler.right_operand(subject, &left, other))
     }
 
     /// Compiles the condition of a clause such as `WHERE`.
     pub fn compile_condition(&self, expr: &Expr, clause: &str) -> Result<Expression> {
-        Compiler::run(self, expr, |compiler, expr| compiler.condition(expr, clause))
+        Compiler::compile_with(self, expr, |compiler, expr| compiler.condition(expr, clause))
     }
 }

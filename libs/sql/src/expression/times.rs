@@ -25,7 +25,7 @@ impl Operation {
                 Type::Array(element) => element,
                 other => &other.fields()?.get(*index)?.1,
             },
-            Self::Entry(..) | Self::Subscript(_) => self.base()?.times_of_elements()?,
+            Self::Entry(..) | Self::Subscript(_) => self.base()?.element_time_type()?,
             Self::Cast(value, _) | Self::Convert(value)
                 if value.ty.as_ref() == Some(ty) || *ty == Type::Timestamp && value.is_in_utc() =>
             {
@@ -43,7 +43,7 @@ impl Operation {
 impl Node {
     /// Returns the date or time type that this expression's array elements or map values are known
     /// to represent, if any. For example, an array of strings may be known to hold timestamps.
-    pub(crate) fn times_of_elements(&self) -> Option<&Type> {
+    pub(crate) fn element_time_type(&self) -> Option<&Type> {
         let (Type::Array(inner) | Type::Map(_, inner)) = self.times.as_deref()? else { return None };
         Some(inner)
     }

@@ -25,7 +25,7 @@ impl ObjectColumns {
         let is_plain_json = source.observed.as_ref().is_some_and(|observed| observed.value.is_plain_json());
         let has_objects = |(position, (_, ty)): &(usize, (String, Type))| {
             let is_of_value = source.columns.get(*position).is_some_and(|column| column.role == Role::Value);
-            is_plain_json && is_of_value && used[*position] && ty.has_objects()
+            is_plain_json && is_of_value && used[*position] && ty.contains_struct()
         };
         let columns = columns.into_iter().enumerate().filter(has_objects);
         Self(
@@ -38,7 +38,7 @@ impl ObjectColumns {
     /// Attaches the original JSON from the record `bytes` to the struct columns of `row`. A struct
     /// alone cannot tell which fields the record had. Returns `None` if no column needs its JSON,
     /// or `bytes` is not a JSON object.
-    pub(crate) fn add_json(&self, bytes: Option<&[u8]>, row: &mut [Value]) -> Option<()> {
+    pub(crate) fn attach_original_json(&self, bytes: Option<&[u8]>, row: &mut [Value]) -> Option<()> {
         let mut reader = Reader::of_record(bytes.filter(|_| !self.0.is_empty())?);
         reader.begin_object().ok()?;
         while let Some(key) = reader.next_key().ok()? {

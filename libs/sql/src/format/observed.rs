@@ -257,7 +257,7 @@ impl PayloadInference {
 
     /// Tells whether the topic's date and time columns must be parsed from JSON strings. They must
     /// if `ottla.sql.infer.times` is on and every record seen was schemaless JSON.
-    pub(super) fn has_typed_texts(&self) -> bool {
+    pub(super) fn parses_time_strings(&self) -> bool {
         self.types_times && self.is_plain_json()
     }
 
@@ -386,7 +386,7 @@ impl PayloadInference {
             .rev()
             .map(|(_, schema, needs)| needs.ty(&self.aligned_schema(schema).0, of_schemas));
         let [json, strays] = [&self.json, &self.strays]
-            .map(|shape| Some(shape.ty_with(of_json)).filter(|ty| ty.fields().is_some()));
+            .map(|shape| Some(shape.sql_type_with(of_json)).filter(|ty| ty.fields().is_some()));
         versions
             .chain(json)
             .reduce(|newer, older| merge_types(newer, older, common_type))

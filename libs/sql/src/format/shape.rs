@@ -157,20 +157,20 @@ impl Shape {
     /// Returns the SQL type inferred from the observed JSON values. Strings stay strings, even if
     /// they look like times.
     pub(super) fn ty(&self) -> Type {
-        self.ty_with(|_| Type::String)
+        self.sql_type_with(|_| Type::String)
     }
 
     /// Returns the SQL type inferred from the sampled values. `of_texts` chooses each string
     /// field's type from statistics about its values.
-    pub(super) fn ty_with(&self, of_texts: fn(&StringStats) -> Type) -> Type {
+    pub(super) fn sql_type_with(&self, of_texts: fn(&StringStats) -> Type) -> Type {
         match self {
             Shape::Null | Shape::Quoted(_) | Shape::Mixed => Type::String,
             Shape::String(texts) => of_texts(texts),
             Shape::Boolean => Type::Boolean,
             Shape::Number(digits) => digits.ty(),
-            Shape::Array(element) => Type::array(element.ty_with(of_texts)),
+            Shape::Array(element) => Type::array(element.sql_type_with(of_texts)),
             Shape::Object(fields) if !fields.is_empty() => Type::Struct(
-                fields.iter().map(|(name, shape)| (name.clone(), shape.ty_with(of_texts))).collect(),
+                fields.iter().map(|(name, shape)| (name.clone(), shape.sql_type_with(of_texts))).collect(),
             ),
             Shape::Object(_) | Shape::Map => Type::map(Type::String, Type::String),
         }

@@ -90,7 +90,7 @@ impl StructuredReader {
         });
         let mut times = Vec::new();
         for (position, column) in
-            layout.iter_mut().enumerate().filter(|_| part.is_some_and(PayloadInference::has_typed_texts))
+            layout.iter_mut().enumerate().filter(|_| part.is_some_and(PayloadInference::parses_time_strings))
         {
             if let Some((_, ty)) = column.as_mut().filter(|(_, ty)| ty.has_leaf(Type::is_time)) {
                 let texts = ty.with_leaves(&|leaf| if leaf.is_time() { Type::String } else { leaf.clone() });

@@ -64,14 +64,14 @@ pub(crate) fn compile_table_call(compiler: &mut Compiler<'_>, call: &Expr) -> Re
 /// Compiles a SQL function call into an expression node, choosing the overload that fits the
 /// arguments.
 fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: &[Expr]) -> Result<Node> {
-    node(function, compiler.is_standard(), overload::resolve(compiler, function, arguments)?)
+    scalar_call_node(function, compiler.is_standard(), overload::resolve(compiler, function, arguments)?)
 }
 
 /// Compiles a call of the SQL function `name` on already compiled arguments. It is used for
 /// operators and casts that are implemented as functions.
 pub(crate) fn call_with(compiler: &mut Compiler<'_>, name: &str, arguments: Vec<Node>) -> Result<Node> {
     let function = overload::function(compiler, &Name::new(name))?;
-    node(
+    scalar_call_node(
         function,
         compiler.is_standard(),
         overload::bind(compiler, function, arguments.into_iter().map(overload::Argument::Value).collect())?,
@@ -80,7 +80,7 @@ pub(crate) fn call_with(compiler: &mut Compiler<'_>, name: &str, arguments: Vec<
 
 /// Builds the expression node for a SQL function call whose overload has been chosen. Fails unless
 /// the function is scalar.
-fn node(
+fn scalar_call_node(
     function: &Function,
     is_standard: bool,
     overload::ResolvedCall { form, arguments, lambdas, ty }: overload::ResolvedCall,
@@ -110,7 +110,7 @@ impl BoundCall {
             "COALESCE" | "IFNULL" | "NULLIF" | "GREATEST" | "LEAST" | "AS_VALUE" => {
                 self.arguments.iter().find_map(|argument| argument.times.as_deref())
             }
-            "EXPLODE" | "ARRAY_MAX" | "ARRAY_MIN" => self.arguments[0].times_of_elements(),
+            "EXPLODE" | "ARRAY_MAX" | "ARRAY_MIN" => self.arguments[0].element_time_type(),
             _ if *ty != Type::Timestamp || !self.is_standard => None,
             "FROM_UNIXTIME" | "PARSE_TIMESTAMP" => Some(&Type::Timestamp),
             "TIMEZONE" | "CONVERT_TZ" => None,

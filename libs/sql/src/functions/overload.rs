@@ -63,7 +63,7 @@ pub(super) fn resolve(
                 }
             }
         }
-        compiler.type_literals(nodes)?;
+        compiler.coerce_string_literals(nodes)?;
     }
     if ["COALESCE", "IFNULL", "GREATEST", "LEAST", "NULLIF"].contains(&function.name) {
         compiler.align_times(values_mut(&mut arguments).collect())?;
@@ -118,7 +118,7 @@ pub(super) fn bind(
                     parameters.iter().map(|parameter| parameter.resolve(&letters)).collect::<Option<_>>();
                 let node =
                     compiler.lambda(names, types.ok_or_else(|| untyped_null_error(function))?, body)?;
-                lambda_result(node, result, &mut letters).map_err(|error| error.at(body.span))?
+                check_lambda_result(node, result, &mut letters).map_err(|error| error.at(body.span))?
             }
             (Argument::Value(node), _) => convert(node, pattern, &letters)?,
             (Argument::Unit(ms), _) => Node::new(Operation::Constant(ms.into()), Type::BigInt),
@@ -148,7 +148,7 @@ fn untyped_null_error(function: &Function) -> Error {
 
 /// Checks that a lambda's `body` has the result type that the function's signature expects, and
 /// returns the body. Type variables in `pattern`, such as `T`, are bound in `letters`.
-fn lambda_result(body: Node, pattern: &Pattern, letters: &mut TypeBindings) -> Result<Node> {
+fn check_lambda_result(body: Node, pattern: &Pattern, letters: &mut TypeBindings) -> Result<Node> {
     let (expected, found) = (pattern.resolve(letters), body.type_text());
     match body.ty.as_ref().is_none_or(|ty| pattern.accepts(ty, Coercion::Exact, letters)) {
         true => Ok(body),

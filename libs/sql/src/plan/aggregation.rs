@@ -48,7 +48,7 @@ impl Clauses {
         is_persistent: bool,
     ) -> Result<Option<Self>> {
         let clauses = Self {
-            group_by: relations.keys(&query.group_by, "GROUP BY")?,
+            group_by: relations.resolve_keys(&query.group_by, "GROUP BY")?,
             having: query.having.as_ref().map(|having| relations.qualify(having)).transpose()?,
             window: query.window,
             is_final: query.emit == Some(Emit::Final),
@@ -79,7 +79,7 @@ impl Clauses {
                 .chain(&query.having)
                 .chain(clauses.calls(selected));
 
-            if let Some(bound) = early.flat_map(Expr::walk).find(|expr| window_bound(expr).is_some()) {
+            if let Some(bound) = early.flat_map(Expr::walk).find(|expr| window_bound_index(expr).is_some()) {
                 return refuse(
                     "The bounds of a window stand only in SELECT, outside of aggregate functions.",
                     bound.span,
@@ -214,7 +214,7 @@ impl Aggregation {
 
 /// Returns which element of a window's `[start, end]` pair `expr` refers to: 0 for the column
 /// `WINDOWSTART`, 1 for `WINDOWEND`, and otherwise `None`.
-pub(super) fn window_bound(expr: &Expr) -> Option<usize> {
+pub(super) fn window_bound_index(expr: &Expr) -> Option<usize> {
     let ExprKind::Column { name, .. } = &expr.kind else { return None };
     WINDOW_BOUNDS.iter().position(|bound| *bound == name.text)
 }

@@ -24,7 +24,7 @@ impl Condition {
             if parts.iter().any(|(known, _)| *known == part) {
                 return Err(Error::invalid(format!("The condition has {part} twice.")).at(part.span));
             }
-            parts.push((part, equality(relations, index, part)));
+            parts.push((part, split_equality(relations, index, part)));
         }
         if !parts.iter().any(|(_, sides)| sides.is_ok()) {
             parts.remove(0).1?;
@@ -48,7 +48,7 @@ impl Condition {
 /// Splits a join condition `a = b` into its two sides, and checks that their types match. `index`
 /// is the position in `FROM` of the relation being joined. Its side is returned second, after the
 /// side that reads an earlier relation.
-fn equality(relations: &Relations, index: usize, on: &Expr) -> Result<[Expr; 2]> {
+fn split_equality(relations: &Relations, index: usize, on: &Expr) -> Result<[Expr; 2]> {
     let ExprKind::Compare { operator: Comparison::Equal, left, right } = on.kind.clone() else {
         let message = "A query that keeps running joins on an equality, or on several with AND.";
         return Err(Error::invalid(message).at(on.span));

@@ -155,7 +155,7 @@ impl Joins {
         });
         check_windows(&relations.all[0].1, &relations.all[index].1, is_keyed, is_moved)?;
         if !matches!(strategy, Strategy::ForeignKey) {
-            self.rekey(join.kind, is_keyed[0], [&left, &right]);
+            self.update_key_expressions(join.kind, is_keyed[0], [&left, &right]);
             self.partitioning = partitioning;
         }
         let sides = [(left, is_keyed[0], is_moved[0]), (right, is_keyed[1], is_moved[1])];
@@ -224,7 +224,7 @@ impl Joins {
     /// `b.id` after `ON a.id = b.id`. `sides` holds both inputs' join keys, and `keeps_key` says
     /// that the previous key is unchanged. After a full join no expression qualifies, since either
     /// side may be null.
-    fn rekey(&mut self, kind: JoinKind, keeps_key: bool, sides: [&[Expr]; 2]) {
+    fn update_key_expressions(&mut self, kind: JoinKind, keeps_key: bool, sides: [&[Expr]; 2]) {
         if !keeps_key || kind == JoinKind::Full {
             self.equals = vec![Vec::new(); sides[0].len()];
         }
@@ -249,10 +249,10 @@ impl Joins {
     /// the joined rows.
     pub(super) fn compile(&self, relations: &Relations, inputs: &[Input]) -> Result<(Vec<JoinStep>, Scope)> {
         let (mut steps, mut scope) = (Vec::new(), Scope::default());
-        relations.extend(&mut scope, 0, &inputs[0]);
+        relations.add_columns_to_scope(&mut scope, 0, &inputs[0]);
         for (index, link) in (1..).zip(&self.links) {
             let mut own = Scope::default();
-            relations.extend(&mut own, index, &inputs[index]);
+            relations.add_columns_to_scope(&mut own, index, &inputs[index]);
             let side = |scope: &Scope,
                         (key, is_keyed, is_repartitioned): &(Vec<Expr>, bool, bool)|
              -> Result<Side> {
@@ -266,7 +266,7 @@ impl Joins {
                 _ => None,
             };
             let (left, right) = (side(&scope, &link.sides[0])?, side(&own, &link.sides[1])?);
-            relations.extend(&mut scope, index, &inputs[index]);
+            relations.add_columns_to_scope(&mut scope, index, &inputs[index]);
             let condition = link
                 .condition
                 .as_ref()

@@ -76,7 +76,7 @@ impl Relations {
     /// Resolves the key expressions of `GROUP BY` or `PARTITION BY`, prefixing each column with its
     /// stream or table. Fails if an expression is repeated, or has a type that keys cannot have.
     /// `clause` names the clause in errors.
-    pub(super) fn keys(&self, exprs: &[Expr], clause: &str) -> Result<Vec<Expr>> {
+    pub(super) fn resolve_keys(&self, exprs: &[Expr], clause: &str) -> Result<Vec<Expr>> {
         let mut keys = Vec::new();
         for expr in exprs {
             let key = self.qualify(expr)?;
@@ -124,7 +124,7 @@ impl Relations {
 
     /// Lets SQL expressions refer to the columns that `input` reads, by adding them to `scope`.
     /// Each is qualified by the name of the query's relation at `index`, as in `orders.id`.
-    pub(super) fn extend(&self, scope: &mut Scope, index: usize, input: &Input) {
+    pub(super) fn add_columns_to_scope(&self, scope: &mut Scope, index: usize, input: &Input) {
         let fields = input.source.fields();
         for (name, ty) in input.fields.iter().map(|field| &fields[*field]) {
             scope.push(Column::new(Some(&self.all[index].0), name, ty.clone()));
@@ -154,7 +154,7 @@ impl Relations {
         for item in &mut items {
             if let SelectItem::Single { expr, alias } = item {
                 if query.window.is_some() {
-                    detach_window_bounds(
+                    unqualify_window_bounds(
                         expr,
                         self.all.get(1).filter(|_| is_persistent).map(|_| &*self.all[0].0),
                     )?;
@@ -167,7 +167,7 @@ impl Relations {
             }
         }
         let star = |source: Option<&Name>| {
-            let mut columns = self.star(source, joins, partition_by)?;
+            let mut columns = self.expand_star(source, joins, partition_by)?;
             // A sink has the bounds in its keys.
             columns.retain(|(name, _)| !(is_persistent && WINDOW_BOUNDS.contains(&&**name)));
             Ok(columns)
@@ -222,7 +222,7 @@ impl Relations {
 
     /// Expands `*` in a select list into named columns, in ksqlDB's order. For `source.*`, `only`
     /// names the source.
-    fn star(
+    fn expand_star(
         &self,
         only: Option<&Name>,
         joins: &Joins,
@@ -282,7 +282,7 @@ fn is_unknown_call(expr: &Expr) -> bool {
 /// window belongs to no source. `first` is the first source's name if the query has a join. ksqlDB
 /// requires the qualifier in such a query, so a missing qualifier is an error that suggests
 /// `first`.
-fn detach_window_bounds(expr: &mut Expr, first: Option<&str>) -> Result<()> {
+fn unqualify_window_bounds(expr: &mut Expr, first: Option<&str>) -> Result<()> {
     match &mut expr.kind {
         ExprKind::Column { source, name } if WINDOW_BOUNDS.contains(&&*name.text) => {
             match (source.take(), first) {
@@ -293,6 +293,6 @@ fn detach_window_bounds(expr: &mut Expr, first: Option<&str>) -> Result<()> {
                 _ => Ok(()),
             }
         }
-        _ => expr.operands_mut().into_iter().try_for_each(|operand| detach_window_bounds(operand, first)),
+        _ => expr.operands_mut().into_iter().try_for_each(|operand| unqualify_window_bounds(operand, first)),
     }
 }

@@ -1,6 +1,6 @@
 //! The select list as the key and the value of a query's result.
 
-use super::aggregation::window_bound;
+use super::aggregation::window_bound_index;
 use super::relations::Relations;
 use super::{Plan, Target, comma_separated, type_of};
 use crate::catalog::{Column, Role, Source};
@@ -28,7 +28,7 @@ impl Selection {
         is_persistent: bool,
     ) -> Result<Self> {
         if !is_persistent {
-            let position = |(_, expr): &(String, Expr)| match window_bound(expr) {
+            let position = |(_, expr): &(String, Expr)| match window_bound_index(expr) {
                 Some(bound) => Some(keys.len() + bound),
                 None => keys.iter().position(|key| key.contains(expr)),
             };

@@ -68,12 +68,13 @@ pub(super) fn aggregate(
     finisher: SharedAggregation,
     flow: Flow,
 ) -> KStream<Key, Row> {
-    unchecked_results(assembly, &finisher, flow).try_map_values(move |_, row| finisher.check_failure(row))
+    add_aggregation_unchecked(assembly, &finisher, flow)
+        .try_map_values(move |_, row| finisher.check_failure(row))
 }
 
 /// Adds a query's aggregation to the Streams topology, and returns the stream of result rows. Rows
 /// in which an aggregate function has failed are still included, so the caller must check for them.
-fn unchecked_results(
+fn add_aggregation_unchecked(
     assembly: &TopologyAssembler<'_>,
     finisher: &SharedAggregation,
     flow: Flow,

@@ -6,7 +6,7 @@ use ottla_streams::{Context, Decoder, Encoder, ErrorKind, Processor, Record, Res
 use super::row::{Key, Row};
 use super::{Environment, Evaluator, Incident};
 use crate::catalog::{Column, Settings, Source};
-use crate::expression::has_carry;
+use crate::expression::overflows_by_one_digit;
 use crate::format::{ReadError, RowReader, RowTime, RowWriter};
 use crate::plan::Input;
 use crate::syntax::quoted;
@@ -110,14 +110,14 @@ impl Encoder<Key, Row> for RowWriter {
 /// 9.99 becomes 10.0. The target stream's readers would otherwise skip the record. Streams created
 /// by a query are exempt, since their readers accept such values.
 #[derive(Clone)]
-pub(super) struct CarryCheck {
+pub(super) struct DecimalOverflowCheck {
     stream: String,
     /// The columns with decimals, by position among the key's columns followed by the value's.
     columns: Vec<(usize, Column)>,
     key_width: usize,
 }
 
-impl CarryCheck {
+impl DecimalOverflowCheck {
     /// Creates the check that fails an `INSERT INTO` when rounding has made a decimal too long for
     /// the sink's column. Returns `None` if the sink needs no check.
     pub(super) fn new(sink: &Source) -> Option<Self> {
@@ -129,13 +129,13 @@ impl CarryCheck {
 
     /// Passes a row through if its `DECIMAL` values fit the target stream's columns. Fails if
     /// rounding has added a digit too many, as when 9.99 becomes 10.0 in a `DECIMAL(2, 1)`.
-    pub(super) fn checked(&self, key: &Key, row: Row) -> std::result::Result<Row, String> {
+    pub(super) fn check_decimals_fit(&self, key: &Key, row: Row) -> std::result::Result<Row, String> {
         for (position, column) in &self.columns {
             let value = match position.checked_sub(self.key_width) {
                 Some(position) => row.0.as_ref().and_then(|values| values.get(position)),
                 None => key.values.get(*position),
             };
-            if let Some(value) = value.filter(|value| has_carry(value, &column.ty)) {
+            if let Some(value) = value.filter(|value| overflows_by_one_digit(value, &column.ty)) {
                 return Err(format!(
                     "{} does not fit the column {column} of {}; insert into a stream that has {} there",
                     values::text(value, &column.ty),

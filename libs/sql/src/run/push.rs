@@ -77,7 +77,7 @@ impl PushQuery {
         environment: &Environment,
     ) -> Result<Self> {
         let plan = Plan::new(query, catalog.sources_of(query)?, &[], Target::Client, settings)?;
-        let Job { topology, made_bytes, .. } = Job::push(&plan, settings, environment)?;
+        let Job { topology, made_bytes, .. } = Job::for_push_query(&plan, settings, environment)?;
         let clock = Arc::new(Clock::new(&plan, settings, environment)?);
         let derived_table = plan
             .inputs

@@ -101,7 +101,7 @@ impl Materialization {
         };
         entries
             .into_iter()
-            .filter_map(|(key, row, timestamp)| self.record(&key, row, timestamp).transpose())
+            .filter_map(|(key, row, timestamp)| self.to_record(&key, row, timestamp).transpose())
             .collect()
     }
 
@@ -150,7 +150,12 @@ impl Materialization {
     /// Converts an entry of a materialised table's state store to a Kafka record. For an
     /// aggregation, the record holds the result computed from the stored state. Returns `None` if
     /// the aggregation yields no row for this key.
-    fn record(&self, key: &Key, row: Row, timestamp: i64) -> ottla_streams::Result<Option<ConsumerRecord>> {
+    fn to_record(
+        &self,
+        key: &Key,
+        row: Row,
+        timestamp: i64,
+    ) -> ottla_streams::Result<Option<ConsumerRecord>> {
         let row = match &self.rows {
             StoreContents::Stored { width } => Some(row.padded(*width)),
             StoreContents::Aggregates(finisher) => finisher.check_failure(finisher.finish(key, row))?.0,
@@ -237,7 +242,7 @@ fn convert_keys(entries: Vec<(impl GroupKey, Row, i64)>) -> Entries {
 fn allowed_values(condition: &Expr, column: &Column) -> Option<Vec<Value>> {
     let all: Vec<_> = match &condition.kind {
         ExprKind::In { value, list } if is_column(value, column) => {
-            list.iter().map(|item| constant(item, column)).collect::<Option<_>>()?
+            list.iter().map(|item| lookup_key_value(item, column)).collect::<Option<_>>()?
         }
         ExprKind::Or(all) => {
             all.iter().map(|branch| allowed_values(branch, column)).collect::<Option<Vec<_>>>()?.concat()
@@ -256,7 +261,7 @@ fn bounds(conditions: &[&Expr], column: &Column) -> [Option<Value>; 2] {
     for condition in conditions {
         match (&condition.kind, comparison(condition, column)) {
             (ExprKind::Between { value, low, high }, _) if is_column(value, column) => {
-                bounds = [constant(low, column), constant(high, column)];
+                bounds = [lookup_key_value(low, column), lookup_key_value(high, column)];
             }
             (_, Some((Comparison::Equal, value))) => bounds = [Some(value.clone()), Some(value)],
             (_, Some((Comparison::Greater | Comparison::GreaterOrEqual, value))) => bounds[0] = Some(value),
@@ -275,8 +280,8 @@ fn bounds(conditions: &[&Expr], column: &Column) -> [Option<Value>; 2] {
 fn comparison(condition: &Expr, column: &Column) -> Option<(Comparison, Value)> {
     let ExprKind::Compare { operator, left, right } = &condition.kind else { return None };
     match (is_column(left, column), is_column(right, column)) {
-        (true, _) => Some((*operator, constant(right, column)?)),
-        (_, true) => Some((operator.flipped(), constant(left, column)?)),
+        (true, _) => Some((*operator, lookup_key_value(right, column)?)),
+        (_, true) => Some((operator.flipped(), lookup_key_value(left, column)?)),
         _ => None,
     }
 }
@@ -290,7 +295,7 @@ fn is_column(expr: &Expr, column: &Column) -> bool {
 /// lookup by serialised key. Returns `None` if `expr` contains columns or calls. Also returns
 /// `None` if equal values may serialise differently, as doubles do, since the lookup could miss the
 /// row.
-fn constant(expr: &Expr, column: &Column) -> Option<Value> {
+fn lookup_key_value(expr: &Expr, column: &Column) -> Option<Value> {
     let compiled = Scope::default().compile(expr).ok()?;
     let is_exact = match (compiled.ty()?, &column.ty) {
         (Type::Integer | Type::BigInt, Type::Integer | Type::BigInt) => true,

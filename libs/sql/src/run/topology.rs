@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use ottla_streams::{Consumed, KStream, KTable, Produced, StreamsBuilder, Topology};
 
 use super::aggregation::{SharedAggregation, aggregate};
-use super::ends::{CarryCheck, SourceDecoder, TimestampAssigner};
+use super::ends::{DecimalOverflowCheck, SourceDecoder, TimestampAssigner};
 use super::push::CLIENT_TOPIC;
 use super::row::{Key, Row};
 use super::table::{Materialization, StoreContents};
@@ -74,8 +74,9 @@ impl Job {
         let assembly = TopologyAssembler::new(plan, &query.settings, environment);
         let mut result = assembly.result(query.purpose == Purpose::Keep)?;
         if query.purpose != Purpose::Keep {
-            if let Some(check) = CarryCheck::new(&query.sink) {
-                result = result.named("Carry").try_map_values(move |key, row| check.checked(key, row));
+            if let Some(check) = DecimalOverflowCheck::new(&query.sink) {
+                result =
+                    result.named("Carry").try_map_values(move |key, row| check.check_decimals_fit(key, row));
             }
             if let Some(stamper) = TimestampAssigner::new(&query.sink, &assembly.evaluator)? {
                 result = result.named("Timestamp").process_values(move || stamper.clone(), &[]);
@@ -114,7 +115,11 @@ impl Job {
 
     /// Builds the stream topology of a push query. It writes the result rows for the client to
     /// [`CLIENT_TOPIC`], in the internal row encoding that state stores also use.
-    pub(crate) fn push(plan: &Plan, settings: &Settings, environment: &Environment) -> Result<Self> {
+    pub(crate) fn for_push_query(
+        plan: &Plan,
+        settings: &Settings,
+        environment: &Environment,
+    ) -> Result<Self> {
         let mut assembly = TopologyAssembler::new(plan, settings, environment);
         let made_bytes = Arc::clone(assembly.evaluator.made_bytes.insert(Arc::default()));
         assembly.result(false)?.named("Client").to(CLIENT_TOPIC);
@@ -164,7 +169,7 @@ impl<'a> TopologyAssembler<'a> {
         let input = &self.plan.inputs[index];
         let inlet = SourceDecoder::new(
             input,
-            self.plan.reads_key(index),
+            self.plan.needs_whole_key(index),
             self.settings,
             &self.evaluator.environment,
         )?;
@@ -245,7 +250,7 @@ impl<'a> TopologyAssembler<'a> {
         let (values, evaluator) = (self.plan.values.clone(), self.evaluator.clone());
         if let Some(explosion) = self.plan.explosion.clone() {
             return events.named("FlatMap").flat_map_values(move |_, row| {
-                row.0.map(|row| evaluator.exploded(&explosion, &values, row)).unwrap_or_default()
+                row.0.map(|row| evaluator.explode_row(&explosion, &values, row)).unwrap_or_default()
             });
         }
         // A select list that names each column of the row once, in their order, has nothing to do.
@@ -313,7 +318,7 @@ impl Evaluator {
     /// Expands one row into several with table functions such as `EXPLODE`, and evaluates
     /// `selected` for each. Logs an error and returns no rows if their total size exceeds
     /// `EXPLODED_BYTES_MAX`.
-    fn exploded(&self, explosion: &Explosion, selected: &[Expression], mut row: Vec<Value>) -> Vec<Row> {
+    fn explode_row(&self, explosion: &Explosion, selected: &[Expression], mut row: Vec<Value>) -> Vec<Row> {
         let (width, mut rows, mut bytes) = (row.len(), Vec::new(), 0);
         for results in self.run(|cx| explosion.results(&row, cx)) {
             row.splice(width.., results);

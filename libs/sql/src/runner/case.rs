@@ -93,7 +93,7 @@ impl Case {
             let name = expected["name"].as_str().unwrap_or_default();
             let source =
                 catalog.source(name).ok_or_else(|| format!("There is no stream or table {name}."))?;
-            if let Some((member, actual)) = difference(source, expected) {
+            if let Some((member, actual)) = first_mismatch(source, expected) {
                 return Err(format!(
                     "Source {name}: expected the {member} {}, but it is {actual}",
                     expected[member]
@@ -106,7 +106,7 @@ impl Case {
 
 /// Checks a stream or table against a test case's `expected` JSON description. Returns the name and
 /// actual value of the first property that differs, or `None` if all match.
-fn difference(source: &Source, expected: &Json) -> Option<(&'static str, String)> {
+fn first_mismatch(source: &Source, expected: &Json) -> Option<(&'static str, String)> {
     let is = |json: &Json, actual: &str| json.as_str().is_none_or(|text| text.eq_ignore_ascii_case(actual));
     let features = |member: &'static str, encoding: &Encoding| {
         let own = encoding.is_wrapped.map(|wraps| if wraps { "WRAP_SINGLES" } else { "UNWRAP_SINGLES" });

@@ -60,14 +60,14 @@ impl<'a> Schemas<'a> {
 /// with `"key"` or `"value"`, which selects the schema to register.
 fn add_all(registry: &MemoryRegistry, parts: Vec<(&Json, &str)>) -> Result<(), String> {
     parts.into_iter().try_for_each(|(topic, part)| {
-        add(registry, topic, part)
+        register_topic_schema(registry, topic, part)
             .map_err(|cause| format!("The {part} schema of the topic {}: {cause}", topic["name"]))
     })
 }
 
 /// Registers the schema that a SQL test case declares for a topic, if any, along with the schemas
 /// that it references. `part` is `key` or `value`.
-fn add(registry: &MemoryRegistry, topic: &Json, part: &str) -> Result<(), Box<dyn Error>> {
+fn register_topic_schema(registry: &MemoryRegistry, topic: &Json, part: &str) -> Result<(), Box<dyn Error>> {
     let member = |suffix: &str| &topic[&*format!("{part}{suffix}")];
     if member("Schema").is_null() {
         return Ok(());
@@ -114,13 +114,13 @@ pub(super) fn write(
     let write = || -> Result<_, Box<dyn Error>> {
         let Some(registry) = environment.registry.as_ref().filter(|_| encoding.format.is_registered()) else {
             let (codec, mut bytes) = (registered::derived_codec(encoding, &columns, "")?, Vec::new());
-            codec.encode(Some(schema(&codec)?), &value(json, schema(&codec)?)?, &mut bytes)?;
+            codec.encode(Some(schema(&codec)?), &json_to_value(json, schema(&codec)?)?, &mut bytes)?;
             return Ok(bytes);
         };
         let latest = registry.version(&source.subject(is_key), None)?;
         let codec = registered::codec(encoding, &registry.parse(&latest.definition)?)?;
         Ok(Writer::of(SchemaId::Id(latest.id), codec.clone())
-            .write(Some(schema(&codec)?), &value(json, schema(&codec)?)?)?)
+            .write(Some(schema(&codec)?), &json_to_value(json, schema(&codec)?)?)?)
     };
     write().map_err(|cause| cause.to_string())
 }
@@ -154,9 +154,9 @@ fn schema(codec: &Codec) -> Result<&Schema, String> {
 
 /// Converts JSON from a SQL test case to a value of `schema`. Object keys match field names
 /// regardless of case, and numbers may be quoted.
-fn value(json: &Json, schema: &Schema) -> Result<Value, Box<dyn Error>> {
+fn json_to_value(json: &Json, schema: &Schema) -> Result<Value, Box<dyn Error>> {
     let (no, text) = (|| format!("{json} is no {}", schema.type_name()), text(json));
-    let inner = |json: &Json, schema: Option<&Schema>| value(json, schema.ok_or_else(no)?);
+    let inner = |json: &Json, schema: Option<&Schema>| json_to_value(json, schema.ok_or_else(no)?);
     Ok(match (schema.kind(), schema.logical()) {
         _ if json.is_null() => Value::Null,
         (_, Some(Logical::Decimal)) => {
@@ -198,7 +198,10 @@ fn value(json: &Json, schema: &Schema) -> Result<Value, Box<dyn Error>> {
                     .map(|(_, value)| value)
             };
             let field = |field: &Field| {
-                value(members.get(field.name()).or(like(field.name())).unwrap_or(&Json::Null), field.schema())
+                json_to_value(
+                    members.get(field.name()).or(like(field.name())).unwrap_or(&Json::Null),
+                    field.schema(),
+                )
             };
             Value::Struct(schema.fields().iter().map(field).collect::<Result<_, _>>()?)
         }

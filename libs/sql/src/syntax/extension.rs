@@ -197,7 +197,7 @@ impl FilteredCall {
     /// `SUM(x) OVER ()` would then count as an aggregate of its query.
     fn write(self) -> impl Iterator<Item = Expr> {
         let head = [
-            write_name(&self.name),
+            name_as_literal(&self.name),
             Expr::boolean(self.distinct),
             write_order(self.order),
             list(self.filter),
@@ -235,7 +235,7 @@ impl WindowSpec {
             .into_iter()
             .flat_map(|(unit, [start, end])| [Expr::number(unit as usize), bound(start), bound(end)]);
         list(
-            [list(self.base.iter().map(write_name)), list(self.partition), write_order(self.order)]
+            [list(self.base.iter().map(name_as_literal)), list(self.partition), write_order(self.order)]
                 .into_iter()
                 .chain(frame),
         )
@@ -287,7 +287,7 @@ fn is_true_literal(expr: &Expr) -> bool {
 
 /// Converts an identifier to a string literal with the same source span, so that the syntax tree
 /// can hold it as a function call's argument.
-fn write_name(name: &Name) -> Expr {
+fn name_as_literal(name: &Name) -> Expr {
     Expr { span: name.span, ..Expr::text(&name.text) }
 }
 

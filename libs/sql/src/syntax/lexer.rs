@@ -130,7 +130,7 @@ fn token(text: &str, first: char) -> (Kind, usize) {
         '/' if text.starts_with("/*") => (Kind::Unclosed("comment"), text.len()),
         '$' if digits(&text[1..]) > 0 => (Kind::Parameter, 1 + digits(&text[1..])),
         '$' if let Some(name) = variable(text) => (Kind::Variable, name.len() + 3),
-        'e' | 'E' if text[1..].starts_with('\'') => escaped(text),
+        'e' | 'E' if text[1..].starts_with('\'') => scan_escape_string(text),
         '0'..='9' => number(text),
         '.' if digits(&text[1..]) > 0 => number(text),
         _ if first.is_alphabetic() || first == '_' => word(text),
@@ -165,7 +165,7 @@ fn quoted(text: &str, quote: char) -> Option<(String, usize)> {
 
 /// Scans the PostgreSQL `E'…'` string at the start of `text`, and returns its token and its length
 /// in bytes. Octal, hex and Unicode escapes are unsupported.
-fn escaped(text: &str) -> (Kind, usize) {
+fn scan_escape_string(text: &str) -> (Kind, usize) {
     let (mut content, mut letters, mut is_known) = (String::new(), text[2..].chars(), true);
     while let Some(letter) = letters.next() {
         if letter == '\'' && !letters.as_str().starts_with('\'') {

@@ -179,13 +179,13 @@ impl<'a> Parser<'a> {
 
     /// Tells whether the parser is at the `schema.` prefix of a qualified name. Only the built-in
     /// SQL schemas count.
-    fn is_schema(&self) -> bool {
+    fn at_schema_qualifier(&self) -> bool {
         matches!(self.kind(), Kind::Word(text) | Kind::Quoted(text) if self.is(1, ".") && SCHEMAS.contains(&&*text.to_uppercase()))
     }
 
     /// Skips a schema such as `pg_catalog.` before the name of a function, type or table's column.
     fn skip_schema(&mut self) {
-        self.position += if self.is_schema() { 2 } else { 0 };
+        self.position += if self.at_schema_qualifier() { 2 } else { 0 };
     }
 
     /// Peeks `ahead` tokens past the current one, stopping at the end token.
@@ -360,12 +360,12 @@ impl<'a> Parser<'a> {
 
     /// Parses an identifier, and fails if the next token is not one.
     fn name(&mut self) -> Result<Name> {
-        if self.is_name(0) { self.word() } else { Err(self.expected("a name")) }
+        if self.is_name(0) { self.any_identifier() } else { Err(self.expected("a name")) }
     }
 
     /// Parses an identifier, accepting even reserved words. Use it where the grammar allows no
     /// keyword.
-    fn word(&mut self) -> Result<Name> {
+    fn any_identifier(&mut self) -> Result<Name> {
         match self.kind().clone() {
             Kind::Word(_) if self.is_postgres() => {
                 Ok(Name { text: self.token_text().to_lowercase(), span: self.advance() })

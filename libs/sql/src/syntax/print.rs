@@ -186,7 +186,7 @@ impl Expr {
 
     /// Writes the SQL text of a `CASE`, cast, function call, lambda, or `ARRAY`, `MAP` or `STRUCT`
     /// constructor. Other expressions are delegated to `fmt_predicate`.
-    fn fmt_construction(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn fmt_compound(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.kind {
             ExprKind::Case { operand, branches, otherwise } => write!(
                 f,
@@ -260,7 +260,7 @@ impl Display for Expr {
             ExprKind::Not(value) => value
                 .fmt_predicate("NOT ", f)
                 .unwrap_or_else(|| write!(f, "NOT {}", value.within(Precedence::Not))),
-            _ => self.fmt_construction(f),
+            _ => self.fmt_compound(f),
         }
     }
 }

@@ -138,9 +138,9 @@ impl Type {
     }
 
     /// Checks whether the type is a struct, or an array or map that contains structs.
-    pub(crate) fn has_objects(&self) -> bool {
+    pub(crate) fn contains_struct(&self) -> bool {
         match self {
-            Type::Array(inner) | Type::Map(_, inner) => inner.has_objects(),
+            Type::Array(inner) | Type::Map(_, inner) => inner.contains_struct(),
             _ => self.fields().is_some(),
         }
     }

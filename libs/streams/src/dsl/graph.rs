@@ -15,7 +15,7 @@ use crate::{Consumed, Produced, Record, Serde, StoreBuilder, Topology};
 struct Graph {
     topology: Topology,
     next_number: u32,
-    old_values: BTreeMap<NodeId, OldValues>,
+    old_values: BTreeMap<NodeId, OldValueSource>,
     /// The sink that writes each internal source's topic.
     writers: BTreeMap<NodeId, NodeId>,
     /// The source that reads a node's records back from a topic.
@@ -27,7 +27,7 @@ struct Graph {
 /// The place where a `KTable` that is not materialised finds a row's previous value, to emit with a
 /// change. It is either a state store created on demand or the parent tables.
 #[derive(Clone)]
-pub(super) enum OldValues {
+pub(super) enum OldValueSource {
     /// A store that exists only on demand.
     Optional(StoreId),
     Parent,
@@ -167,7 +167,7 @@ impl GraphPosition {
             let mut graph = self.graph();
             graph.topology.connect(self.node, store);
             if let Some((table, _)) = graph.topology.stores[store].table
-                && let Some(OldValues::Optional(_)) = graph.old_values.get(&table)
+                && let Some(OldValueSource::Optional(_)) = graph.old_values.get(&table)
             {
                 graph.topology.connect(table, store);
             }
@@ -204,7 +204,7 @@ impl GraphPosition {
 
     /// Records where this table node gets a key's previous value from: a store or its parent nodes.
     /// It matters only if a downstream node needs old values with each change.
-    pub fn with_old_values(self, from: OldValues) -> Self {
+    pub fn with_old_values(self, from: OldValueSource) -> Self {
         self.graph().old_values.insert(self.node, from);
         self
     }
@@ -219,14 +219,14 @@ impl GraphPosition {
             |may_store| parents.iter().all(|parent| self.at(*parent).send_old_values(may_store));
         let sends = match from {
             None => true,
-            Some(OldValues::Optional(store)) => {
+            Some(OldValueSource::Optional(store)) => {
                 if may_store {
                     self.topology().connect(node, store);
                 }
                 self.topology().nodes[node].stores.contains(&store)
             }
-            Some(OldValues::Parent) => ask_parents(may_store),
-            Some(OldValues::Parents) => ask_parents(true),
+            Some(OldValueSource::Parent) => ask_parents(may_store),
+            Some(OldValueSource::Parents) => ask_parents(true),
         };
         self.topology().nodes[node].sends_old_values |= sends;
         sends

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::aggregate::{Add, Aggregate, Fixed, Fold, Initial, Merge, Unwindowed, Windows};
 use super::change::Change;
-use super::graph::OldValues;
+use super::graph::OldValueSource;
 use super::{GraphPosition, KTable, Materialized, SessionWindows};
 use crate::state::Layout;
 use crate::topology::{NodeKind, StoreId, Timing};
@@ -199,7 +199,7 @@ impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
         }
         let name = self.place.part("-cogroup-merge", "COGROUPKSTREAM-MERGE");
         let merged = all.at(all.add(&name, NodeKind::pass_through::<W::Key<K>, Change<A>>(), &nodes));
-        KTable::from_store(with_windows(merged.with_old_values(OldValues::Parents), self.windows), store)
+        KTable::from_store(with_windows(merged.with_old_values(OldValueSource::Parents), self.windows), store)
     }
 }
 

@@ -14,7 +14,7 @@ type StoredWindow = (i64, i64);
 /// An update to one sliding window, caused by a new record. `Add` aggregates the record into a
 /// window that contains it. `Copy` creates the window that starts just after the record, by reusing
 /// another window's aggregate.
-enum Write {
+enum WindowUpdate {
     Add(i64, Option<usize>),
     /// The window after the record, which does not hold it.
     Copy(usize),
@@ -61,11 +61,13 @@ impl Windows for SlidingWindows {
         let window =
             |start: i64| Windowed { key: record.key.clone(), start, end: start.saturating_add(size) };
         let contents = |index: usize| (stored[index].1.clone(), stored[index].2);
-        for write in if time < size { early_writes(&known, time) } else { writes(&known, time, size) } {
+        for write in
+            if time < size { early_writes(&known, time) } else { plan_window_writes(&known, time, size) }
+        {
             match write {
-                Write::Add(start, _) if start < open_from => {}
-                Write::Add(start, base) => fold.onto(cx, window(start), base.map(contents))?,
-                Write::Copy(base) => {
+                WindowUpdate::Add(start, _) if start < open_from => {}
+                WindowUpdate::Add(start, base) => fold.onto(cx, window(start), base.map(contents))?,
+                WindowUpdate::Copy(base) => {
                     let (value, latest) = contents(base);
                     let copy = record.with(window(after), Change::new(Some(value), None));
                     cx.update(Some(store), copy.with_timestamp(latest))?;
@@ -79,12 +81,12 @@ impl Windows for SlidingWindows {
 /// Returns the sliding windows to create or update for a record at `time`, in the order in which
 /// Java's Kafka Streams emits them. `known` holds the stored windows of the record's key, sorted by
 /// start.
-fn writes(known: &[StoredWindow], time: i64, size: i64) -> Vec<Write> {
+fn plan_window_writes(known: &[StoredWindow], time: i64, size: i64) -> Vec<WindowUpdate> {
     let own_start = time - size;
     let holding = known.partition_point(|window| window.0 < own_start)
         ..known.partition_point(|window| window.0 <= time);
     let mut writes: Vec<_> =
-        holding.clone().rev().map(|index| Write::Add(known[index].0, Some(index))).collect();
+        holding.clone().rev().map(|index| WindowUpdate::Add(known[index].0, Some(index))).collect();
     let own = known.get(holding.start).filter(|window| window.0 == own_start);
     if own.is_some_and(|(_, latest)| *latest >= time) {
         // A record of the same time has made all windows.
@@ -94,9 +96,9 @@ fn writes(known: &[StoredWindow], time: i64, size: i64) -> Vec<Write> {
     let previous = earlier.map(|index| &known[index]).or(own).map(|(_, latest)| *latest);
     let after_previous =
         previous.map(|time| time + 1).filter(|start| *start >= own_start && !has_window(known, *start));
-    writes.extend(after_previous.map(|start| Write::Add(start, None)));
+    writes.extend(after_previous.map(|start| WindowUpdate::Add(start, None)));
     if own.is_none() {
-        writes.push(Write::Add(own_start, earlier.filter(|_| previous >= Some(own_start))));
+        writes.push(WindowUpdate::Add(own_start, earlier.filter(|_| previous >= Some(own_start))));
     }
     writes.extend(window_after(known, time));
     writes
@@ -104,23 +106,24 @@ fn writes(known: &[StoredWindow], time: i64, size: i64) -> Vec<Write> {
 
 /// Returns the sliding window updates for a record whose timestamp is less than the window size.
 /// Windows cannot start before 0, so all such records share the window that starts at 0.
-fn early_writes(known: &[StoredWindow], time: i64) -> Vec<Write> {
+fn early_writes(known: &[StoredWindow], time: i64) -> Vec<WindowUpdate> {
     let holding = known.iter().enumerate().filter(|(_, window)| (1..=time).contains(&window.0));
-    let mut writes: Vec<_> = holding.map(|(index, window)| Write::Add(window.0, Some(index))).collect();
+    let mut writes: Vec<_> =
+        holding.map(|(index, window)| WindowUpdate::Add(window.0, Some(index))).collect();
     writes.extend(window_after(known, time));
     let shared = known.first().filter(|window| window.0 == 0);
     let after_previous =
         shared.map(|window| window.1 + 1).filter(|start| *start <= time && !has_window(known, *start));
-    writes.extend(after_previous.map(|start| Write::Add(start, None)));
-    writes.push(Write::Add(0, shared.map(|_| 0)));
+    writes.extend(after_previous.map(|start| WindowUpdate::Add(start, None)));
+    writes.push(WindowUpdate::Add(0, shared.map(|_| 0)));
     writes
 }
 
 /// Returns the update that creates the sliding window starting just after an out-of-order record at
 /// `time`. Returns `None` if that window exists already or would be empty.
-fn window_after(known: &[StoredWindow], time: i64) -> Option<Write> {
+fn window_after(known: &[StoredWindow], time: i64) -> Option<WindowUpdate> {
     let last = known.iter().rposition(|window| window.0 <= time)?;
-    (known[last].1 > time && !has_window(known, time + 1)).then_some(Write::Copy(last))
+    (known[last].1 > time && !has_window(known, time + 1)).then_some(WindowUpdate::Copy(last))
 }
 
 /// Returns whether a known window begins at `start`.

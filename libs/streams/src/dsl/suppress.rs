@@ -11,7 +11,7 @@ use bytes::Bytes;
 use self::held::Held;
 use super::KTable;
 use super::change::{Change, forward_stored};
-use super::graph::OldValues;
+use super::graph::OldValueSource;
 use super::table::View;
 use crate::serdes::bytes_of;
 use crate::state::{Layout, ReadDepth, deserialize_stored};
@@ -112,7 +112,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
             };
             Ok(value.map(|value| (value, timestamp)))
         });
-        Self { place: place.using(&[store]).timed(timing).with_old_values(OldValues::Parent), view }
+        Self { place: place.using(&[store]).timed(timing).with_old_values(OldValueSource::Parent), view }
     }
 }
 
@@ -187,14 +187,14 @@ impl<K: Serde> Buffer<K> {
                     self.rule.records_max
                 )));
             }
-            self.release_first(cx)?;
+            self.emit_oldest(cx)?;
         }
         Ok(())
     }
 
     /// Removes the oldest update from the suppression buffer and forwards it. A tombstone for a
     /// window is dropped instead, since nothing downstream has seen that window.
-    fn release_first<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
+    fn emit_oldest<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
         let Some((_, key)) = self.by_time.pop_first() else { return Ok(()) };
         let Some((held, _)) = cx.task.reader(self.store).get::<Held>(&key)? else { return Ok(()) };
         let Held { timestamp, metadata, headers, old, new, .. } = held;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::change::{Change, forward_stored};
-use super::graph::OldValues;
+use super::graph::OldValueSource;
 use super::{GraphPosition, KStream, Materialized};
 use crate::state::ReadDepth;
 use crate::task::Task;
@@ -84,7 +84,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
             cx.update(store, record.map(|key, update| (key, Change::new(value(update), old))))
         });
         let timing = Timing { replaces_rows: true, ..Timing::default() };
-        let place = parent.then(name, step).timed(timing).with_old_values(OldValues::Optional(store));
+        let place = parent.then(name, step).timed(timing).with_old_values(OldValueSource::Optional(store));
         Self::from_store(place.using(is_queried.then_some(store).as_slice()), store)
     }
 
@@ -148,7 +148,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
     /// suppression. Call it when adding an operator that drops tombstones for absent rows. The
     /// suppression may delay a tombstone until after a replay of the input, and that operator could
     /// then lose it.
-    pub(super) fn note_omitted_deletions(&self) {
+    pub(super) fn require_transactions_if_suppressed(&self) {
         let mut topology = self.place.topology();
         let is_delayed = self.view.stores.iter().any(|store| topology.delaying_stores.contains(store));
         topology.needs_transactions |= is_delayed;
@@ -166,7 +166,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let (store, parent, recompute) =
             (self.declare_materialized_store(), self.view.clone(), compute.clone());
         if is_quiet || store.is_some() {
-            self.note_omitted_deletions();
+            self.require_transactions_if_suppressed();
         }
         let step =
             NodeKind::step(move |cx: &mut Context<'_, K, Change<V2>>, mut record: Record<K, Change<V>>| {
@@ -190,6 +190,6 @@ impl<K: Serde, V: Serde> KTable<K, V> {
             let (value, timestamp) = parent.get(task, key)?;
             Ok(value.and_then(|value| Some((recompute(key, value)?, timestamp))))
         });
-        KTable { place: place.with_old_values(OldValues::Parent), view }
+        KTable { place: place.with_old_values(OldValueSource::Parent), view }
     }
 }

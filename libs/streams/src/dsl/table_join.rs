@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::change::Change;
-use super::graph::OldValues;
+use super::graph::OldValueSource;
 use super::table::View;
 use super::{JoinKind, Joiner, KTable, reverse_joiner};
 use crate::topology::{NodeId, NodeKind};
@@ -68,7 +68,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         ];
         let merge =
             NodeKind::step(move |cx: &mut Context<'_, K, Change<R>>, record| cx.update(store, record));
-        let place = both.at(both.add(&name, merge, &sides)).with_old_values(OldValues::Parents);
+        let place = both.at(both.add(&name, merge, &sides)).with_old_values(OldValueSource::Parents);
         if let Some(store) = store {
             return KTable::from_store(place.using(&[store]), store);
         }
@@ -92,7 +92,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         if stands_alone {
             self.place.send_old_values(true);
         }
-        self.note_omitted_deletions();
+        self.require_transactions_if_suppressed();
         let view = other.view.clone();
         let own_stores = self.view.stores.clone();
         let step = NodeKind::step(move |cx: &mut Context<'_, K, Change<R>>, record: Record<K, Change<V>>| {
@@ -117,6 +117,6 @@ impl<K: Serde, V: Serde> KTable<K, V> {
             let timestamp = record.timestamp.max(its_time);
             cx.forward(record.with_value(change).with_timestamp(timestamp))
         });
-        self.place.then(name, step).using(&other.view.stores).with_old_values(OldValues::Parent).node
+        self.place.then(name, step).using(&other.view.stores).with_old_values(OldValueSource::Parent).node
     }
 }

@@ -8,10 +8,10 @@ use ottla_client::AutoOffsetReset;
 use ottla_protocol::Str;
 
 use super::admin::{Admin, Call, Partition};
-use super::deletions::{DeletionCheck, check_tables_have_offsets, report_recreated};
+use super::deletions::{LostTombstoneCheck, check_tables_have_offsets, report_recreated};
 use super::fetching::sync_consumer_position;
-use super::member::Progress;
-use super::merge::Merge;
+use super::member::RestoreProgress;
+use super::merge::InputMerge;
 use super::offsets::{self, Committed, MetadataValues};
 use super::offsets_topic::OffsetsTopic;
 use super::replay::ReplayCheck;
@@ -36,9 +36,9 @@ pub(super) struct AssignedTask {
     /// The time since which one input has been empty while another has records.
     pub idle_since: Option<Instant>,
     /// The state of the merge by time, if watermarks apply to the task.
-    pub merge: Option<Merge>,
+    pub merge: Option<InputMerge>,
     pub has_reported_partitioner: bool,
-    deletion_checks: Vec<DeletionCheck>,
+    deletion_checks: Vec<LostTombstoneCheck>,
 }
 
 /// The stage that an assigned task has reached on its way to running.
@@ -87,7 +87,7 @@ impl AssignedTask {
 
     /// Returns the task's changelog offset and changelog end offset, each summed over its state
     /// stores. Returns `None` if no store has a changelog.
-    pub fn progress(&self, restorer: &Restorer) -> Option<Progress> {
+    pub fn progress(&self, restorer: &Restorer) -> Option<RestoreProgress> {
         let task = self.task.id;
         let stores = self.task.stores.iter().filter_map(|(id, store)| {
             let partition = (self.task.plan.changelogs[*id].clone()?, task.partition);
@@ -95,7 +95,7 @@ impl AssignedTask {
             Some((offset, if self.is_running() { Some(offset) } else { restorer.end(&partition) }))
         });
         let (offset, end) = stores.reduce(|a, b| (a.0 + b.0, a.1.zip(b.1).map(|(a, b)| a + b)))?;
-        Some(Progress { task, offset, end })
+        Some(RestoreProgress { task, offset, end })
     }
 
     /// Continues fetching the task's committed offsets, without blocking. Returns `true` once the
@@ -112,11 +112,11 @@ impl AssignedTask {
             && task.stores.values().any(|store| store.layout.retention_ms().is_some())
             && let Some(all) = offsets::poll_task_offsets(admin, ask, task, false)?
         {
-            offsets::load_times(task, &all);
+            offsets::restore_stream_times(task, &all);
             ask.not_before = admin.now.plus_ms(STANDBY_TIME_INTERVAL_MS);
         }
         if let Phase::Offsets(ask) = &mut self.phase {
-            let topics = inputs(task, admin)?;
+            let topics = input_topics(task, admin)?;
             if topics.is_empty() {
                 admin.refresh_after_backoff();
                 return Ok(false);
@@ -130,13 +130,13 @@ impl AssignedTask {
             if all.len() < task.inputs.queues.len() && !saved.complete((admin, restorer), task, all)? {
                 return Ok(false);
             }
-            let marks = offsets::load(admin, task, all);
+            let marks = offsets::restore_committed(admin, task, all);
             for queue in task.inputs.queues.iter().filter(|queue| queue.committed.is_none()) {
                 if let Some(of_old_topic) = all.get(&queue.partition) {
                     events.push(report_recreated(&task.plan, queue, of_old_topic.offset > 0)?);
                 }
             }
-            self.deletion_checks = DeletionCheck::all_of(task);
+            self.deletion_checks = LostTombstoneCheck::all_of(task);
             let replay = ReplayCheck::new(task, all);
             self.phase = Phase::Restoring(LastCommit { marks, has_offsets: !all.is_empty(), replay });
         }
@@ -184,7 +184,7 @@ impl AssignedTask {
     /// input twice. This normally gives a warning event, since a group's offsets can expire. Under
     /// exactly-once it is an error if the offsets are also kept in a topic (`has_offsets_topic`),
     /// where they never expire.
-    fn check_state(&self, has_offsets_topic: bool) -> Result<Option<Event>> {
+    fn check_state_has_offsets(&self, has_offsets_topic: bool) -> Result<Option<Event>> {
         let Task { id, plan, stores, .. } = &self.task;
         let has_state =
             || stores.iter().any(|(id, store)| plan.changelogs[*id].is_some() && !store.is_empty());
@@ -215,7 +215,7 @@ impl StreamThread {
     /// Checks whether a running task may have missed deletions, because compaction removed
     /// tombstones from its input before it read them. Returns whether fetching may go on: false
     /// while it must wait for a check to finish.
-    pub(super) fn check_deletions(&mut self) -> Result<bool> {
+    pub(super) fn check_missed_tombstones(&mut self) -> Result<bool> {
         let mut may_fetch = true;
         let running = self.tasks.values_mut().filter(|assigned| assigned.is_running());
         for AssignedTask { task, deletion_checks, .. } in running {
@@ -291,7 +291,7 @@ impl StreamThread {
             .queues
             .iter()
             .any(|queue| self.plan.order.sources.contains_key(&queue.source))
-            .then(Merge::default);
+            .then(InputMerge::default);
         let phase = if role == Role::Active {
             Phase::Offsets(Call::default())
         } else {
@@ -324,7 +324,7 @@ impl StreamThread {
         for (id, it) in self.tasks.iter_mut().filter(|(_, assigned)| assigned.metadata_epoch < epoch) {
             if it.is_running() {
                 it.metadata_epoch = epoch;
-                if inputs(&it.task, &self.admin)?.len() > it.task.inputs.queues.len() {
+                if input_topics(&it.task, &self.admin)?.len() > it.task.inputs.queues.len() {
                     return Err(ThreadError::Recoverable(format!("task {id} has a new partition")));
                 }
             } else if it.load_offsets(
@@ -340,7 +340,7 @@ impl StreamThread {
                 if !self.offsets_topic.is_used() {
                     check_tables_have_offsets(&it.task)?;
                 }
-                self.events.extend(it.check_state(self.offsets_topic.is_used())?);
+                self.events.extend(it.check_state_has_offsets(self.offsets_topic.is_used())?);
                 // The offsets topic and the tasks downstream may lack what the task has loaded.
                 it.task.has_new_marks = (self.plan.settings.has_watermarks || self.offsets_topic.is_used())
                     && it.task.inputs.queues.iter().any(|queue| queue.committed.is_some());
@@ -375,7 +375,7 @@ impl StreamThread {
 /// Returns the source topics that the task reads. Task N reads partition N, so a topic with too few
 /// partitions is left out. Returns an empty list until every source topic's partition count is
 /// known.
-fn inputs(task: &Task, admin: &Admin) -> Result<Vec<Str>> {
+fn input_topics(task: &Task, admin: &Admin) -> Result<Vec<Str>> {
     let mut topics = Vec::new();
     for topic in task.plan.subtopologies[&task.id.subtopology].sources.keys() {
         match admin.partitions(topic)? {

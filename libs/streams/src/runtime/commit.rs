@@ -111,7 +111,7 @@ impl StreamThread {
             || self.blocks_watermark()
             || self.running_tasks().any(|task| task.wants_commit);
         if self.commit.is_idle() && (is_urgent || self.next_commit <= self.now.monotonic) && self.is_dirty() {
-            self.take_output(true)?;
+            self.send_task_output(true)?;
             self.commit = Commit::Flushing(Writes::Outputs);
             self.advance_commit()?;
         }
@@ -130,7 +130,8 @@ impl StreamThread {
             Commit::Idle | Commit::Flushing(_) => false,
             Commit::Transaction => self.writer.has_committed()?,
             Commit::Offsets(mut ask) => {
-                let is_done = commit_offsets(&self.offsets(), &self.member, &mut self.admin, &mut ask)?;
+                let is_done =
+                    commit_offsets(&self.offsets_to_commit(), &self.member, &mut self.admin, &mut ask)?;
                 self.commit = Commit::Offsets(ask);
                 is_done
             }
@@ -166,7 +167,7 @@ impl StreamThread {
                 Commit::Flushing(Writes::OffsetsTopic)
             }
             Writes::OffsetsTopic if self.plan.settings.is_exactly_once => {
-                self.writer.commit(self.offsets());
+                self.writer.commit(self.offsets_to_commit());
                 Commit::Transaction
             }
             Writes::OffsetsTopic => Commit::Offsets(Call::default()),
@@ -188,7 +189,7 @@ impl StreamThread {
     /// Returns the offsets to commit for all running tasks. Unchanged offsets are included so that
     /// the group coordinator can fence a stale member even if it consumed nothing and only its
     /// punctuators wrote output.
-    fn offsets(&self) -> GroupOffsets {
+    fn offsets_to_commit(&self) -> GroupOffsets {
         let (mut offsets, mut metadata, mut leader_epochs) = (Vec::new(), Vec::new(), Vec::new());
         for it in self.running_tasks().flat_map(|task| self.positions_of(task)) {
             let (topic, partition) = it.partition;
@@ -236,7 +237,7 @@ impl StreamThread {
             it.task.stores.values_mut().try_for_each(Store::commit)?;
             (it.task.wants_commit, it.task.has_new_marks) = (false, false);
         }
-        self.complete_claims();
+        self.apply_committed_fencing();
         (self.commit, self.writer.is_dirty) = (Commit::Idle, false);
         (self.committed_at, self.committed_wall) = (self.now.monotonic, self.now.wall);
         self.next_commit = self.now.monotonic.plus_ms(self.plan.settings.commit_interval_ms);

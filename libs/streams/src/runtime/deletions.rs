@@ -1,4 +1,5 @@
-//! [`DeletionCheck`]: whether compaction may have removed tombstones that a task has yet to read.
+//! [`LostTombstoneCheck`]: whether compaction may have removed tombstones that a task has yet to
+//! read.
 //!
 //! A task commits, for each input, the time up to which it has processed everything. No unread
 //! tombstone is removed until `delete.retention.ms` after that time. From then on the task first
@@ -24,7 +25,7 @@ const FETCH_BYTES: i32 = 4 << 20;
 /// A check for deletions that a lagging task may have missed, because compaction removed their
 /// tombstones from an input partition before the task read them. It uses wall-clock time.
 #[derive(Clone, Default)]
-pub(super) struct DeletionCheck {
+pub(super) struct LostTombstoneCheck {
     /// The index of the input among the task's queues.
     pub input: usize,
     retention: TombstoneRetention,
@@ -47,7 +48,7 @@ struct GapSearch {
     end: Option<i64>,
 }
 
-impl DeletionCheck {
+impl LostTombstoneCheck {
     /// Creates one check per input of the task, to detect whether compaction may have removed
     /// tombstones before the task read them. Repartition topics are left out. Call it once the
     /// task's offsets are loaded.

@@ -40,7 +40,7 @@ pub(super) struct Fencing {
     producer_id: Option<i64>,
     /// Whether the cluster refuses a producer id. Tasks then run, so that a write reports it.
     is_refused: bool,
-    claims: BTreeMap<TaskId, Claim>,
+    claims: BTreeMap<TaskId, ClaimState>,
     /// The producer ids to fence, each with the wall-clock time of its expiry.
     predecessors: BTreeMap<i64, i64>,
 }
@@ -48,7 +48,7 @@ pub(super) struct Fencing {
 /// The progress of storing a thread's producer id in a task's offset commit metadata, or of
 /// removing it. The task's next owner uses the stored id to fence this thread's delayed writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Claim {
+enum ClaimState {
     Committing,
     Committed,
     Removing,
@@ -59,7 +59,7 @@ impl Fencing {
     /// replaces, to keep their delayed writes out of table topics. Under exactly-once it covers no
     /// topics, since transactions do the fencing.
     pub fn new(plan: &Plan) -> Self {
-        let topics = if plan.settings.is_exactly_once { Vec::new() } else { table_topics(plan) };
+        let topics = if plan.settings.is_exactly_once { Vec::new() } else { topics_to_fence(plan) };
         Self { topics, ..Self::default() }
     }
 
@@ -86,7 +86,7 @@ impl Fencing {
     pub fn may_write(&self, task: TaskId) -> bool {
         self.topics.is_empty()
             || self.is_refused
-            || matches!(self.claims.get(&task), Some(Claim::Committed | Claim::Removing))
+            || matches!(self.claims.get(&task), Some(ClaimState::Committed | ClaimState::Removing))
     }
 
     /// Learns which earlier producers must be fenced before a starting task writes, so that their
@@ -116,7 +116,8 @@ impl Fencing {
     /// as the task's owner. The task's next owner uses it to fence that producer. Returns `None`
     /// unless this thread has claimed the task.
     pub fn claim_mark(&self, admin: &Admin, task: TaskId) -> Option<String> {
-        let is_claimed = matches!(self.claims.get(&task), Some(Claim::Committing | Claim::Committed));
+        let is_claimed =
+            matches!(self.claims.get(&task), Some(ClaimState::Committing | ClaimState::Committed));
         let id = self.producer_id.filter(|_| is_claimed)?;
         Some(format!("{}{id}", cluster_prefix(admin, OWNER)))
     }
@@ -134,7 +135,7 @@ impl StreamThread {
     /// Requests commits that add a claim for each new task and remove the claim of each revoked
     /// task. A claim is this thread's producer id, committed with the task's offsets so that the
     /// next owner can fence it. Call this before revoked tasks are closed.
-    pub(super) fn follow_claims(&mut self) {
+    pub(super) fn update_claims(&mut self) {
         let fencing = &mut self.writer.fencing;
         if !self.commit.is_idle() || fencing.producer_id.is_none() {
             return;
@@ -142,9 +143,9 @@ impl StreamThread {
         for (id, assigned) in self.tasks.iter_mut().filter(|(_, assigned)| assigned.is_running()) {
             let stays = self.member.target.get(id) == Some(&Role::Active);
             let claim = match fencing.claims.get(id) {
-                None if stays && can_commit_claim(&assigned.task, &self.consumer) => Claim::Committing,
-                Some(Claim::Committed) if !stays && self.member.has_lease(self.now.monotonic) => {
-                    Claim::Removing
+                None if stays && can_commit_claim(&assigned.task, &self.consumer) => ClaimState::Committing,
+                Some(ClaimState::Committed) if !stays && self.member.has_lease(self.now.monotonic) => {
+                    ClaimState::Removing
                 }
                 _ => continue,
             };
@@ -157,15 +158,15 @@ impl StreamThread {
     /// Activates fencing after an offset commit has stored producer ids in its metadata. Marks each
     /// task's pending addition or removal of this thread's id as done. Then has the producer fence
     /// the ids of the tasks' previous owners.
-    pub(super) fn complete_claims(&mut self) {
+    pub(super) fn apply_committed_fencing(&mut self) {
         let fencing = &mut self.writer.fencing;
         if fencing.topics.is_empty() {
             return;
         }
-        fencing.claims.retain(|_, claim| *claim != Claim::Removing);
+        fencing.claims.retain(|_, claim| *claim != ClaimState::Removing);
         for (id, assigned) in &mut self.tasks {
-            if fencing.claims.get(id) == Some(&Claim::Committing) {
-                fencing.claims.insert(*id, Claim::Committed);
+            if fencing.claims.get(id) == Some(&ClaimState::Committing) {
+                fencing.claims.insert(*id, ClaimState::Committed);
                 // The task could not write to the offsets topic until now.
                 assigned.task.has_new_marks |= self.offsets_topic.is_used();
                 assigned.task.wants_commit |= self.offsets_topic.is_used();
@@ -188,7 +189,7 @@ fn can_commit_claim(task: &Task, consumer: &Consumer) -> bool {
 /// topic, and output or repartition topics that carry a table's rows. Fencing writes a duplicate
 /// record, which does not change a table. Other repartition topics are left out, since there the
 /// duplicate would be counted twice.
-fn table_topics(plan: &Plan) -> Vec<Str> {
+fn topics_to_fence(plan: &Plan) -> Vec<Str> {
     let topology = &plan.topology;
     let mut topics: Vec<Str> = plan.changelogs.iter().flatten().chain(&plan.offsets_topic).cloned().collect();
     topics.extend(topology.table_topics.iter().cloned().map(Str::from));

@@ -34,7 +34,7 @@ type Tasks = BTreeMap<TaskId, Role>;
 
 /// A task's progress in restoring its state stores: the offset reached and the end offset, each
 /// summed over its changelogs.
-pub(super) struct Progress {
+pub(super) struct RestoreProgress {
     pub task: TaskId,
     pub offset: i64,
     pub end: Option<i64>,
@@ -126,7 +126,7 @@ impl Member {
         plan: &Plan,
         admin: &mut Admin,
         mut held: Tasks,
-        progress: impl FnOnce() -> Vec<Progress>,
+        progress: impl FnOnce() -> Vec<RestoreProgress>,
         events: &mut Vec<Event>,
     ) -> Result<(), ThreadError> {
         if plan.subtopologies.is_empty() || self.has_left() {
@@ -221,7 +221,7 @@ impl Member {
         &self,
         plan: &Plan,
         group_id: Str,
-        progress: impl FnOnce() -> Vec<Progress>,
+        progress: impl FnOnce() -> Vec<RestoreProgress>,
     ) -> StreamsGroupHeartbeatRequest {
         let tasks = |role, is_warm_up| {
             let ids = self.reported.iter().filter(|(id, held_role)| {
@@ -236,7 +236,7 @@ impl Member {
         };
         let joins = self.epoch == JOIN_EPOCH;
         let progress = (self.reports_offsets && !joins).then(progress);
-        let offsets = |of: fn(&Progress) -> Option<i64>| {
+        let offsets = |of: fn(&RestoreProgress) -> Option<i64>| {
             let entries = progress.as_ref()?.iter().filter_map(|progress| {
                 let subtopology_id = progress.task.subtopology.to_string().into();
                 Some(TaskOffset { subtopology_id, partition: progress.task.partition, offset: of(progress)? })

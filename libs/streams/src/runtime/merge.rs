@@ -1,4 +1,4 @@
-//! [`Merge`]: with watermarks, a task takes a record only when no input can have an older one.
+//! [`InputMerge`]: with watermarks, a task takes a record only when no input can have an older one.
 //!
 //! An input without a queued record holds the task up until its time has passed the record's, or
 //! until it has delivered all that was written when the record came. An input of windows also has
@@ -24,7 +24,7 @@ const PATIENCE_MS: i64 = 30_000;
 /// The state of a stream task's merge of its input partitions into timestamp order. It tracks how
 /// far event time has advanced, and which lagging input the task is waiting for.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Merge {
+pub(super) struct InputMerge {
     /// The index of the input that blocks the next record, and the time since which the task has
     /// been stalled.
     pub awaited: Option<(usize, Instant)>,
@@ -71,11 +71,11 @@ impl ProcessedTimeTracker {
     }
 }
 
-impl Merge {
+impl InputMerge {
     /// Caps the task's stream time at the oldest timestamp that its out-of-order inputs may still
     /// deliver, so that windows do not close too early.
     pub fn follow_progress(&mut self, task: &mut Task, now: Instant) {
-        let (disorder, idle_ms) = (disorder(task), task.plan.settings.watermark_idle_ms);
+        let (disorder, idle_ms) = (disorder_causes(task), task.plan.settings.watermark_idle_ms);
         self.input_time = i64::MAX;
         if disorder.has_held_records || disorder.is_mixed {
             let latest_time = windowed_inputs(task).map(Lanes::latest_time).fold(self.closed_time, i64::max);
@@ -94,7 +94,7 @@ impl Merge {
     /// of the oldest stream record still to be joined. Returns `None` if stream and table are
     /// processed in timestamp order, so that no old rows are needed.
     fn oldest_lookup_time(&mut self, task: &mut Task, now: Instant) -> Option<i64> {
-        inputs(task).find(|(_, Lanes { timing, disorder, .. })| {
+        merged_inputs(task).find(|(_, Lanes { timing, disorder, .. })| {
             timing.is_derived_table || timing.looks_up && (disorder.has_held_records || disorder.is_mixed)
         })?;
         let all = task.inputs.queues.iter_mut().filter_map(|queue| queue.lanes.as_mut());
@@ -181,7 +181,7 @@ impl Merge {
             self.closing = self.closing.into_iter().chain(ahead(time)).min_by_key(|moment| moment.time);
             let is_due = |moment: &mut ObservedTime| {
                 !windowed_inputs(task).any(|lanes| {
-                    has_unread(task, lanes, *moment)
+                    may_have_older_unread(task, lanes, *moment)
                         || lagging_lanes(task, lanes, *moment, 0).next().is_some()
                 })
             };
@@ -202,30 +202,30 @@ impl Merge {
 /// watermark, even when no input record is waiting. One example is a task that emits results when
 /// windows close.
 pub(super) fn needs_progress_polling(task: &Task) -> bool {
-    let disorder = disorder(task);
+    let disorder = disorder_causes(task);
     emits_on_close(task) || disorder.has_held_records || disorder.is_mixed || task.bounds.held_time.is_some()
 }
 
 /// Returns whether any input feeds a node that emits results when a window closes.
 fn emits_on_close(task: &Task) -> bool {
-    inputs(task).any(|(_, lanes)| lanes.timing.emits_on_close)
+    merged_inputs(task).any(|(_, lanes)| lanes.timing.emits_on_close)
 }
 
 /// Returns the reasons, if any, why records may reach the task's windowed operations out of
 /// timestamp order.
-fn disorder(task: &Task) -> Disorder {
+fn disorder_causes(task: &Task) -> Disorder {
     windowed_inputs(task).map(|lanes| lanes.disorder).fold(Disorder::default(), Disorder::and)
 }
 
 /// Returns the record queues of the task's input partitions that feed a windowed operator, meaning
 /// one with a grace period for late records.
 fn windowed_inputs(task: &Task) -> impl Iterator<Item = &Lanes> {
-    inputs(task).map(|(_, lanes)| lanes).filter(|lanes| lanes.timing.grace_ms.is_some())
+    merged_inputs(task).map(|(_, lanes)| lanes).filter(|lanes| lanes.timing.grace_ms.is_some())
 }
 
 /// Enumerates the task's inputs whose records are merged in timestamp order. An input's `Lanes` are
 /// its record queues, one for each upstream task.
-fn inputs(task: &Task) -> impl Iterator<Item = (usize, &Lanes)> {
+fn merged_inputs(task: &Task) -> impl Iterator<Item = (usize, &Lanes)> {
     task.inputs.queues.iter().filter_map(|queue| queue.lanes.as_ref()).enumerate()
 }
 
@@ -243,8 +243,8 @@ fn await_or_pass(task: &mut Task, index: usize, head: ObservedTime) -> Option<us
     let is_alone = is_last && timing.looks_up && timing.grace_ms.is_none();
     let may_lead = is_last && !timing.looks_up && !timing.keeps_order;
     let mut lagging_time = None;
-    for (its, lanes) in inputs(task).filter(|(input, _)| !(is_alone && *input == index)) {
-        if has_unread(task, lanes, head) {
+    for (its, lanes) in merged_inputs(task).filter(|(input, _)| !(is_alone && *input == index)) {
+        if may_have_older_unread(task, lanes, head) {
             return Some(its);
         }
         for lane in lead_ms.into_iter().flat_map(|ms| lagging_lanes(task, lanes, head, ms)) {
@@ -281,7 +281,7 @@ fn lanes_behind<'a>(
 /// Tells whether the timestamp-ordered merge should wait before emitting `head`, because another
 /// partition may have older records that are not fetched yet. `lanes` buffers that partition by
 /// upstream task. Records written after `head` arrived do not count.
-fn has_unread(task: &Task, lanes: &Lanes, head: ObservedTime) -> bool {
+fn may_have_older_unread(task: &Task, lanes: &Lanes, head: ObservedTime) -> bool {
     let idle_ms = task.plan.settings.task_idle_ms_max;
     idle_ms >= 0 && lanes.may_lack_writer(head)
         || lanes_behind(task, lanes, head).any(|lane| !lane.fetched.has_waited(head.since, idle_ms))

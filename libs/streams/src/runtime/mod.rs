@@ -212,8 +212,8 @@ impl StreamThread {
             || self.tasks.values().filter_map(|assigned| assigned.progress(&self.restorer)).collect();
         self.member.tick(&self.plan, &mut self.admin, owned, progress, &mut self.events)?;
 
-        self.follow_runs();
-        self.follow_claims();
+        self.update_task_phases();
+        self.update_claims();
         self.apply_assignment()?;
         if self.close_by.is_none() {
             self.globals.advance(&self.plan, &mut self.restorer, &mut self.admin, &mut self.events)?;
@@ -221,7 +221,7 @@ impl StreamThread {
             // Stores take these records in the next tick, while the next fetch travels.
             self.has_work |= self.restorer.tick(self.now, compressors)?;
             self.poll_watermarks()?;
-            if self.check_deletions()? {
+            if self.check_missed_tombstones()? {
                 self.process(compressors)?;
             }
         }
@@ -327,7 +327,11 @@ impl StreamThread {
         let timers = punctuations.map(|wall| now.plus_ms(wall - self.now.wall));
         let timers = timers
             .chain([self.next_commit])
-            .chain(self.next_round().map(|at| at.max(now.plus_ms(1))).filter(|_| self.close_by.is_none()))
+            .chain(
+                self.next_progress_poll()
+                    .map(|at| at.max(now.plus_ms(1)))
+                    .filter(|_| self.close_by.is_none()),
+            )
             .chain(self.writer.producer.deadline());
         let next = timers.filter(|at| *at > now).fold(now.plus_ms(POLL_MS), Instant::min);
         (self.state != State::Closed).then_some(if self.has_work { now } else { next })

@@ -14,7 +14,7 @@ use super::deletions::is_table;
 use super::fencing::Fencing;
 use crate::serdes::{put_sized, take, take_sized};
 use crate::state::Store;
-use crate::task::{Lanes, Queue, Run, Task};
+use crate::task::{Lanes, Queue, ReplayState, Task};
 use crate::topology::{NodeSpec, Plan};
 use crate::{Result, Serde as _};
 
@@ -88,7 +88,7 @@ impl MetadataValues {
     /// Returns a processor node's stream time from the offset commit metadata. Generated node names
     /// end in a number, which changes when an upstream step is added or removed. So a name that
     /// differs only in its number also matches, which keeps closed windows from reopening.
-    fn time_of(&self, plan: &Plan, node: &NodeSpec) -> Option<i64> {
+    fn committed_stream_time(&self, plan: &Plan, node: &NodeSpec) -> Option<i64> {
         self.get(&node.name).or_else(|| {
             node.timing.grace_ms.filter(|_| plan.settings.has_watermarks)?;
             let prefix = node.name.trim_end_matches(|letter: char| letter.is_ascii_digit());
@@ -185,7 +185,7 @@ pub(super) fn cluster_prefix(admin: &Admin, kind: &str) -> String {
 /// Returns the key and value that record an input topic's id in offset commit metadata, so that a
 /// recreated topic is noticed. It is written for tables when watermarks are off. The key differs by
 /// topic, since Java merges the metadata of a task's inputs.
-fn topic_mark(admin: &Admin, queue: &Queue) -> (String, i64) {
+fn topic_id_entry(admin: &Admin, queue: &Queue) -> (String, i64) {
     let name = format!("{}{:x}", cluster_prefix(admin, "topic"), murmur2(queue.partition.0.as_bytes()));
     (name, queue.topic_id.as_u128() as i64 & i64::MAX)
 }
@@ -214,7 +214,7 @@ pub(super) fn encode_metadata(
     }
     let late = task.counts.late_records.cast_signed();
     let has_watermarks = task.plan.settings.has_watermarks;
-    let topic = (!has_watermarks && is_table(&task.plan, queue)).then(|| topic_mark(admin, queue));
+    let topic = (!has_watermarks && is_table(&task.plan, queue)).then(|| topic_id_entry(admin, queue));
     let own = [
         (RUNNING, task.run.is_marked().then_some(1)),
         (UNPROTECTED, (task.run.is_marked() && task.plan.lacks_transactions()).then_some(1)),
@@ -261,7 +261,7 @@ pub(super) fn poll_task_offsets(
 /// Restores the stream times of a task, its nodes and its stores from the metadata committed with
 /// its input offsets, `all`. Returns that metadata merged across partitions, keeping each entry's
 /// largest value.
-pub(super) fn load_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) -> MetadataValues {
+pub(super) fn restore_stream_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) -> MetadataValues {
     let mut marks = MetadataValues::default();
     for it in all.values() {
         task.inputs.advance(it.stream_time);
@@ -270,7 +270,8 @@ pub(super) fn load_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) 
         }
     }
     let nodes = task.plan.topology.nodes.iter().enumerate();
-    task.node_times = nodes.filter_map(|(id, node)| Some((id, marks.time_of(&task.plan, node)?))).collect();
+    task.node_times =
+        nodes.filter_map(|(id, node)| Some((id, marks.committed_stream_time(&task.plan, node)?))).collect();
     for id in Vec::from_iter(task.stores.keys().copied()) {
         let time = task.store_time(id).unwrap_or(task.inputs.stream_time());
         task.store(id).advance(time);
@@ -281,12 +282,16 @@ pub(super) fn load_times(task: &mut Task, all: &BTreeMap<Partition, Committed>) 
 /// Restores a stream task's input offsets and stream times from `all`, the committed offsets by
 /// partition. Returns the key-value pairs saved in those commits' metadata strings, such as the
 /// changelogs' end offsets.
-pub(super) fn load(admin: &Admin, task: &mut Task, all: &BTreeMap<Partition, Committed>) -> MetadataValues {
-    let marks = load_times(task, all);
+pub(super) fn restore_committed(
+    admin: &Admin,
+    task: &mut Task,
+    all: &BTreeMap<Partition, Committed>,
+) -> MetadataValues {
+    let marks = restore_stream_times(task, all);
     for queue in &mut task.inputs.queues {
         let (topic, order, mut lanes) = (&queue.partition.0, &task.plan.order, &[][..]);
         queue.topic_id = admin.session().cluster().topics.get(topic).map(|info| info.id).unwrap_or_default();
-        let (name, number) = topic_mark(admin, queue);
+        let (name, number) = topic_id_entry(admin, queue);
         // A commit may have raced with the deletion of its topic.
         if let Some(it) = all
             .get(&queue.partition)
@@ -301,7 +306,7 @@ pub(super) fn load(admin: &Admin, task: &mut Task, all: &BTreeMap<Partition, Com
             .get(&queue.source)
             .map(|timing| Lanes::new(*timing, order.writers.contains_key(topic), lanes));
     }
-    task.run = Run::first(task, marks.get(RUNNING).is_some());
+    task.run = ReplayState::first(task, marks.get(RUNNING).is_some());
     task.counts.late_records = marks.get(LATE).unwrap_or(0).cast_unsigned();
     marks
 }

@@ -73,7 +73,7 @@ impl OffsetsTopic {
             self.name.get_or_insert_with(|| name.clone());
             return Ok(true);
         }
-        if let Some(error) = self.create(plan, admin, name)? {
+        if let Some(error) = self.poll_create(plan, admin, name)? {
             self.creation.not_before = admin.now.plus_ms(REFUSAL_BACKOFF_MS);
             let sentence = format!(
                 "the offsets can expire until their topic is created: {}",
@@ -88,7 +88,7 @@ impl OffsetsTopic {
     /// Asks the cluster to create the topic that backs up the group's offsets, or checks on a
     /// request already sent. Returns an error code only for a permanent refusal. `None` covers
     /// success, waiting and retriable errors.
-    fn create(&mut self, plan: &Plan, admin: &mut Admin, name: &Str) -> Result<Option<ErrorCode>> {
+    fn poll_create(&mut self, plan: &Plan, admin: &mut Admin, name: &Str) -> Result<Option<ErrorCode>> {
         let request = || {
             let configs = CONFIGS
                 .map(|(key, value)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) });

@@ -106,7 +106,7 @@ impl StreamThread {
         self.has_work |= has_waiting && self.slowest_time() > slowest_time;
         let cached: usize =
             self.running_tasks().flat_map(|task| task.stores.values()).map(Store::cache_bytes).sum();
-        self.take_output(cached > self.plan.settings.cache_bytes_max)
+        self.send_task_output(cached > self.plan.settings.cache_bytes_max)
     }
 
     pub(super) fn running_tasks(&self) -> impl Iterator<Item = &Task> {
@@ -115,7 +115,7 @@ impl StreamThread {
 
     /// Passes the running tasks' output records on to be produced to Kafka. If `flushes` is set,
     /// the tasks' state store caches are flushed first.
-    pub(super) fn take_output(&mut self, flushes: bool) -> Result<(), ThreadError> {
+    pub(super) fn send_task_output(&mut self, flushes: bool) -> Result<(), ThreadError> {
         for AssignedTask { task, .. } in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
             // A record takes less memory in a batch, and a flush gives many.
             let mut send = |output: &mut Output| {

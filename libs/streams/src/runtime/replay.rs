@@ -1,4 +1,5 @@
-//! The commits that move a task from one stage of its [`Run`] to the next, and [`ReplayCheck`].
+//! The commits that move a task from one stage of its [`ReplayState`] to the next, and
+//! [`ReplayCheck`].
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use super::admin::{Admin, Call, Partition};
 use super::fetching::end_offset;
 use super::offsets::Committed;
 use super::{Event, Role, StreamThread};
-use crate::task::{Run, Task};
+use crate::task::{ReplayState, Task};
 use crate::{ErrorKind, Result};
 
 /// The progress of a check that a stream task will not process any input twice. It applies to a
@@ -72,7 +73,7 @@ impl StreamThread {
     /// Advances each task through its phases: starting, replaying input after a crash, running and
     /// stopped. Each change is saved by a commit, so that the task's next owner can tell whether it
     /// stopped cleanly. Call this before revoked tasks are closed.
-    pub(super) fn follow_runs(&mut self) {
+    pub(super) fn update_task_phases(&mut self) {
         if !self.commit.is_idle() {
             return;
         }
@@ -80,15 +81,16 @@ impl StreamThread {
         let may_unmark = self.member.has_lease(self.now.monotonic) || self.plan.lacks_transactions();
         for assigned in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
             let task = &mut assigned.task;
-            if matches!(task.run, Run::Starting | Run::Replayed) && !task.wants_commit {
-                task.run = Run::Running;
+            if matches!(task.run, ReplayState::Starting | ReplayState::Replayed) && !task.wants_commit {
+                task.run = ReplayState::Running;
             }
-            let is_replayed = task.run == Run::Replaying && follow_replay(task, &self.consumer);
+            let is_replayed =
+                task.run == ReplayState::Replaying && poll_replay_finished(task, &self.consumer);
             let stays = self.member.target.get(&task.id) == Some(&Role::Active);
             task.run = match task.run {
-                Run::Stopped if stays && has_position(task, &self.consumer) => Run::Starting,
-                Run::Replaying if is_replayed => Run::Replayed,
-                Run::Running if !stays && may_unmark => Run::Stopped,
+                ReplayState::Stopped if stays && has_position(task, &self.consumer) => ReplayState::Starting,
+                ReplayState::Replaying if is_replayed => ReplayState::Replayed,
+                ReplayState::Running if !stays && may_unmark => ReplayState::Stopped,
                 _ => continue,
             };
             task.has_new_marks = true;
@@ -105,7 +107,7 @@ pub(super) fn has_position(task: &Task, consumer: &Consumer) -> bool {
 
 /// Tells whether a task has finished reprocessing its input after a crash. Each partition's end
 /// offset is remembered as the target when first seen, so newer records do not extend the replay.
-fn follow_replay(task: &mut Task, consumer: &Consumer) -> bool {
+fn poll_replay_finished(task: &mut Task, consumer: &Consumer) -> bool {
     let mut is_replayed = true;
     for queue in &mut task.inputs.queues {
         let Some(end) = end_offset(consumer, queue) else {

@@ -109,7 +109,7 @@ impl StreamThread {
 
     /// Returns when to next ask how far the upstream tasks have processed their input. Returns
     /// `None` while such a poll is under way, or if no task needs it.
-    pub(super) fn next_round(&self) -> Option<Instant> {
+    pub(super) fn next_progress_poll(&self) -> Option<Instant> {
         let pause_ms = self.stalls_ms().min().map(|ms| (ms / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX));
         let pause_ms =
             pause_ms.or_else(|| self.running_tasks().any(needs_progress_polling).then_some(PAUSE_MS_MAX))?;
@@ -140,7 +140,7 @@ impl StreamThread {
         let (now, stages) = (self.now.monotonic, &self.watermarks.stages);
         let mut round = match self.watermarks.round.take() {
             Some(round) => round,
-            None if self.next_round().is_some_and(|at| at <= now) => Round {
+            None if self.next_progress_poll().is_some_and(|at| at <= now) => Round {
                 began_at: now,
                 metadata_epoch: (!stages.is_empty()).then(|| self.admin.refresh()),
                 groups: stages.iter().map(|stage| (stage.group.clone(), Call::default())).collect(),
@@ -165,12 +165,12 @@ impl StreamThread {
                 round.asks = Some(by_leader.map(|(_, partitions)| (Call::default(), partitions)).collect());
             }
         }
-        if !round.poll_ends(&mut self.admin)? {
+        if !round.poll_high_watermarks(&mut self.admin)? {
             self.watermarks.round = Some(round);
             return Ok(());
         }
         self.watermarks.update(&self.plan, &mut self.admin, &round);
-        self.watermarks.find_combined_times(&self.plan, &self.admin, &round);
+        self.watermarks.update_combined_times(&self.plan, &self.admin, &round);
         self.tasks
             .values_mut()
             .for_each(|assigned| self.watermarks.assign_watermarks(assigned, &mut self.admin, &round));
@@ -248,10 +248,10 @@ impl Watermarks {
                     ))
                 };
                 match inputs.iter().map(span).collect::<Option<Vec<_>>>() {
-                    Some(spans) => task.update(of_inputs, &spans, round.output_time(stage, &inputs)),
+                    Some(spans) => task.update(of_inputs, &spans, round.output_watermark(stage, &inputs)),
                     None => admin.refresh_after_backoff(),
                 }
-                if let Some(sources) = shared_sources(plan, stage) {
+                if let Some(sources) = watermark_sources(plan, stage) {
                     let time = round.committed_stream_time(plan, stage, &inputs, sources, admin.wall);
                     task.reached = task.reached.filter(|moment| moment.time >= time);
                     task.reached.get_or_insert(ObservedTime { time, since: round.began_at });
@@ -271,7 +271,7 @@ impl Watermarks {
     /// because an upstream cache merged successive updates. Writers report this time in their
     /// commits. For a writer that has ended or is too old to report it, the wall-clock time of the
     /// first call is assumed.
-    fn find_combined_times(&mut self, plan: &Plan, admin: &Admin, round: &Round) {
+    fn update_combined_times(&mut self, plan: &Plan, admin: &Admin, round: &Round) {
         let unknown = *self.first_wall.get_or_insert(admin.wall);
         let mut times = BTreeMap::<Str, i64>::new();
         for (topic, source) in plan.subtopologies.values().flat_map(|subtopology| &subtopology.sources) {
@@ -318,8 +318,8 @@ impl Watermarks {
                 continue;
             };
             let writer = plan.order.writers.get(topic);
-            let Some((writer, (stage, tasks))) =
-                writer.and_then(|writer| Some((writer, self.own_stage(plan, writer.subtopology)?)))
+            let Some((writer, (stage, tasks))) = writer
+                .and_then(|writer| Some((writer, self.subtopology_progress(plan, writer.subtopology)?)))
             else {
                 let progress = self.topics.get(topic).copied().unwrap_or(Progress::complete(since));
                 lanes.offer(
@@ -344,8 +344,10 @@ impl Watermarks {
                 );
             }
         }
-        if let Some((merge, (_, tasks))) = merge.as_mut().zip(self.own_stage(plan, task.id.subtopology)) {
-            let time = shared_time(tasks, plan.settings.watermark_idle_ms);
+        if let Some((merge, (_, tasks))) =
+            merge.as_mut().zip(self.subtopology_progress(plan, task.id.subtopology))
+        {
+            let time = combined_watermark(tasks, plan.settings.watermark_idle_ms);
             merge.shared = merge
                 .shared
                 .filter(|moment| Some(moment.time) >= time)
@@ -356,7 +358,7 @@ impl Watermarks {
     /// Looks up the watermark tracking for a subtopology of this application, as opposed to an
     /// upstream application. Returns its topics and consumer group, and each task's progress, or
     /// `None` if it is not tracked.
-    fn own_stage(&self, plan: &Plan, subtopology: u32) -> Option<(&Stage, &[Upstream])> {
+    fn subtopology_progress(&self, plan: &Plan, subtopology: u32) -> Option<(&Stage, &[Upstream])> {
         let is_it =
             |stage: &Stage| stage.subtopology == subtopology && stage.group == plan.settings.application_id;
         let index = self.stages.iter().position(is_it)?;
@@ -367,7 +369,7 @@ impl Watermarks {
 /// Combines the event times that a subtopology's tasks have reached into one watermark. It is the
 /// minimum over the tasks that have not been idle for `idle_ms`. If all are idle, it is the
 /// maximum.
-fn shared_time(tasks: &[Upstream], idle_ms: i64) -> Option<i64> {
+fn combined_watermark(tasks: &[Upstream], idle_ms: i64) -> Option<i64> {
     let all = || tasks.iter().filter_map(|task| Some((task.reached?, task.inputs)));
     let busy = all().filter(|(reached, inputs)| !inputs.has_waited(reached.since, idle_ms));
     busy.map(|(reached, _)| reached.time).min().or_else(|| all().map(|(reached, _)| reached.time).max())
@@ -376,7 +378,7 @@ fn shared_time(tasks: &[Upstream], idle_ms: i64) -> Option<i64> {
 /// Returns the source nodes of the subtopology `stage` whose committed stream times serve
 /// downstream tasks as watermarks. Returns `None` if there are none, or if `stage` belongs to
 /// another application.
-fn shared_sources<'a>(plan: &'a Plan, stage: &Stage) -> Option<&'a [NodeId]> {
+fn watermark_sources<'a>(plan: &'a Plan, stage: &Stage) -> Option<&'a [NodeId]> {
     let sources = plan.order.sharing.get(&stage.subtopology)?;
     (stage.group == plan.settings.application_id).then_some(sources)
 }
@@ -399,7 +401,7 @@ impl Round {
     /// Polls the pending requests for the partitions' high watermarks. Returns true once every
     /// leader has responded or failed. A failed lookup is repeated in the next round, and delays
     /// only the tasks downstream of its partition.
-    fn poll_ends(&mut self, admin: &mut Admin) -> Result<bool> {
+    fn poll_high_watermarks(&mut self, admin: &mut Admin) -> Result<bool> {
         let Some(asks) = &mut self.asks else { return Ok(false) };
         for (mut ask, partitions) in std::mem::take(asks) {
             self.ends.extend(admin.high_watermarks(&mut ask, &partitions)?);
@@ -434,7 +436,7 @@ impl Round {
     /// Returns the oldest timestamp that an upstream task may still emit from its buffered records,
     /// as of its last commit. `stage` and the partitions `inputs` identify the task. Returns
     /// `i64::MAX` if the stage never buffers records.
-    fn output_time(&self, stage: &Stage, inputs: &[Partition]) -> i64 {
+    fn output_watermark(&self, stage: &Stage, inputs: &[Partition]) -> i64 {
         let times = inputs.iter().filter_map(|partition| self.committed(stage, partition)?.output_time());
         if stage.holds_records { times.fold(-1, i64::max) } else { i64::MAX }
     }

@@ -211,7 +211,7 @@ impl Writer {
                     };
                     record.partition = Some((number % count).cast_signed());
                 }
-                self.hand_over_one(now, record);
+                self.send_record(now, record);
             }
         }
         Ok(())
@@ -220,7 +220,7 @@ impl Writer {
     /// Passes a record to the producer. If the broker would refuse its timestamp, the current time
     /// is used instead, so that the record is not lost. This applies only to internal, dead letter
     /// and table topics. Internal topics keep the original timestamp in a header.
-    fn hand_over_one(&mut self, now: Now, record: BorrowedRecord<'_>) {
+    fn send_record(&mut self, now: Now, record: BorrowedRecord<'_>) {
         let timestamp = record.timestamp.unwrap_or(now.wall);
         let is_refused = match self.strict_topics.get(record.topic).copied().unwrap_or_default() {
             AcceptedTimestamps::Usual => timestamp > now.wall.saturating_add(FUTURE_MS_MAX),
@@ -231,7 +231,7 @@ impl Writer {
         if (is_refused || carried_time::read(record.headers).is_some()) && self.is_internal(record.topic) {
             let headers = [record.headers, &[carried_time::header(timestamp)]].concat();
             self.producer.send_borrowed(now, BorrowedRecord { timestamp: None, headers: &headers, ..record });
-        } else if is_refused && self.takes_any_time(record.topic) {
+        } else if is_refused && self.may_replace_timestamp(record.topic) {
             self.producer.send_borrowed(now, BorrowedRecord { timestamp: None, ..record });
         } else {
             self.producer.send_borrowed(now, record);
@@ -246,7 +246,7 @@ impl Writer {
 
     /// Tells whether a timestamp that `topic` would reject may be replaced by the current time,
     /// instead of failing the record. That is allowed for internal, dead letter and table topics.
-    fn takes_any_time(&self, topic: &Str) -> bool {
+    fn may_replace_timestamp(&self, topic: &Str) -> bool {
         self.is_internal(topic)
             || self.plan.settings.dead_letter_topic.as_ref() == Some(topic)
             || self.plan.topology.table_topics.iter().any(|name| **name == **topic)
@@ -282,7 +282,8 @@ impl Writer {
         error: &DeliveryError,
         events: &mut Vec<Event>,
     ) -> Result<(), ThreadError> {
-        if *error == DeliveryError::Refused(ErrorCode::InvalidTimestamp) && self.takes_any_time(topic) {
+        if *error == DeliveryError::Refused(ErrorCode::InvalidTimestamp) && self.may_replace_timestamp(topic)
+        {
             let taken = self.strict_topics.entry(topic.clone()).or_default();
             let narrower = if *taken == AcceptedTimestamps::Usual {
                 AcceptedTimestamps::Past

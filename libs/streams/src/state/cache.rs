@@ -66,8 +66,9 @@ impl Cache {
         value: Option<&[u8]>,
         context: WriteContext<&Headers, &RecordMetadata>,
     ) {
-        let (input, offset) =
-            context.metadata.map_or((NO_INPUT, 0), |metadata| (self.input_index(metadata), metadata.offset));
+        let (input, offset) = context
+            .metadata
+            .map_or((NO_INPUT, 0), |metadata| (self.intern_partition(metadata), metadata.offset));
         let bytes = &mut self.buffer;
         bytes.clear();
         put_sized(bytes, value);
@@ -92,7 +93,7 @@ impl Cache {
 
     /// Returns a small number that stands for a record's input topic and partition in this cache. A
     /// partition not seen before gets a new number.
-    fn input_index(&mut self, RecordMetadata { topic, partition, .. }: &RecordMetadata) -> u32 {
+    fn intern_partition(&mut self, RecordMetadata { topic, partition, .. }: &RecordMetadata) -> u32 {
         let known = self.inputs.iter().position(|input| input.1 == *partition && input.0 == *topic);
         known.unwrap_or_else(|| {
             self.inputs.push((topic.clone(), *partition));

@@ -71,7 +71,7 @@ impl Layout {
     pub fn local(self, logged: &[u8], local: &mut Vec<u8>) -> Result {
         self.begin_key(local);
         local.extend_from_slice(logged);
-        self.complete_key(local)
+        self.fill_key_prefix(local)
     }
 
     /// Encodes a plain, windowed or session key into `local`, as the local state store keeps it. In
@@ -85,7 +85,7 @@ impl Layout {
         if matches!(self, Self::Window { .. }) {
             local.extend_from_slice(&sequence.to_be_bytes());
         }
-        self.complete_key(local).map(|()| true)
+        self.fill_key_prefix(local).map(|()| true)
     }
 
     /// Returns the size of the prefix that window and session stores put before each stored key, or
@@ -96,7 +96,7 @@ impl Layout {
     }
 
     /// Resets the buffer `local` for building a state store key. For a window or session store, it
-    /// reserves a prefix for the time segment and key length, which `complete_key` fills in.
+    /// reserves a prefix for the time segment and key length, which `fill_key_prefix` fills in.
     fn begin_key(self, local: &mut Vec<u8>) {
         local.clear();
         local.resize(self.prefix_bytes(), 0);
@@ -105,7 +105,7 @@ impl Layout {
     /// Writes the prefix of `local`, an encoded window or session key that begins with room for it.
     /// The prefix holds the window's segment number (its time bucket) and the length of the
     /// record's key.
-    fn complete_key(self, local: &mut [u8]) -> Result {
+    fn fill_key_prefix(self, local: &mut [u8]) -> Result {
         if self.prefix_bytes() > 0 {
             let (prefix, logged) = local.split_at_mut(PREFIX_BYTES);
             let time = self.time(logged).ok_or_else(|| Error::state("a key has no window"))?;

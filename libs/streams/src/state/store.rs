@@ -167,7 +167,7 @@ impl Store {
             && let Some(value) = self.cache.get(key)
         {
             value.map(Cow::from)
-        } else if time.is_some_and(|time| time < self.live_from()) {
+        } else if time.is_some_and(|time| time < self.retention_start()) {
             None
         } else if depth >= ReadDepth::Pending
             && let Some(value) = self.pending.get(key)
@@ -223,7 +223,7 @@ impl Store {
         to: i64,
         depth: ReadDepth,
     ) -> Result<Vec<(Bytes, TimestampedValue)>> {
-        let (layout, from) = (self.layout, from.max(self.live_from()));
+        let (layout, from) = (self.layout, from.max(self.retention_start()));
         if from > to {
             return Ok(Vec::new());
         }
@@ -263,7 +263,7 @@ impl Store {
         (from, to): (i64, i64),
         depth: ReadDepth,
     ) -> Entries<'_, Bytes, TimestampedValue> {
-        let (layout, from) = (self.layout, from.max(self.live_from()));
+        let (layout, from) = (self.layout, from.max(self.retention_start()));
         let start = after.cloned().map_or(Included(Layout::first_key(layout.segment(from))), Excluded);
         let end = Excluded(Layout::first_key(layout.segment(to) + 1));
         let is_outside = move |key: &[u8]| layout.time(key).is_some_and(|time| time < from || time > to);
@@ -273,7 +273,7 @@ impl Store {
 
     /// Returns the earliest window timestamp that is still within the store's retention period, or
     /// 0 if the store has no such period.
-    fn live_from(&self) -> i64 {
+    fn retention_start(&self) -> i64 {
         let time = self.checkpoint.observed_time.min(self.stream_time);
         self.layout.retention_ms().map_or(0, |ms| time.saturating_sub(ms).saturating_add(1).max(0))
     }
@@ -327,7 +327,7 @@ impl Store {
     /// Buffers an uncommitted write of `key`, or a deletion if `value` is `None`. The matching
     /// changelog record is sent separately.
     pub fn put(&mut self, key: &[u8], value: Option<TimestampedValue<&[u8]>>) {
-        if self.observe(key, value.is_some()) {
+        if self.admit_write(key, value.is_some()) {
             self.pending.insert(key, value.map(|value| value.0));
         }
     }
@@ -335,7 +335,7 @@ impl Store {
     /// Tells whether a write of `key` should be applied. Writes to expired windows are dropped, as
     /// are deletions in a store that retains duplicates. Either way, the store's checkpoint is
     /// updated with the window time and any sequence number that `key` encodes.
-    fn observe(&mut self, key: &[u8], has_value: bool) -> bool {
+    fn admit_write(&mut self, key: &[u8], has_value: bool) -> bool {
         if let (Layout::Window { has_duplicates: true, .. }, Some(sequence)) = (self.layout, key.last_chunk())
         {
             self.checkpoint.sequence = u32::from_be_bytes(*sequence);
@@ -345,7 +345,7 @@ impl Store {
         }
         let Some(time) = self.layout.time(key) else { return true };
         self.checkpoint.observed_time = self.checkpoint.observed_time.max(time);
-        time >= self.live_from()
+        time >= self.retention_start()
     }
 
     /// Applies a changelog record while the store is being restored. Reads see it only after the
@@ -359,7 +359,7 @@ impl Store {
         bytes.extend_from_slice(&record.timestamp.to_be_bytes());
         bytes.extend_from_slice(value.unwrap_or_default());
         let (key, stamped) = bytes.split_at(key_len);
-        if self.observe(key, value.is_some()) {
+        if self.admit_write(key, value.is_some()) {
             self.restored.push((key, value.map(|_| stamped)));
         }
         self.buffer = bytes;
@@ -375,7 +375,7 @@ impl Store {
             self.pending.shrink();
             return Ok(());
         }
-        let (layout, live_from) = (self.layout, self.live_from());
+        let (layout, live_from) = (self.layout, self.retention_start());
         let is_live = |key: &[u8]| layout.time(key).is_none_or(|time| time >= live_from);
         let is_restoring = !self.restored.is_empty();
         // While a store is restored, one batch is about as large as the next.
@@ -403,7 +403,7 @@ impl Store {
     /// Deletes from the backend the entries of all time segments that are past the store's
     /// retention, in batches of bounded size.
     fn delete_expired(&mut self) -> Result {
-        let (live, mut from) = (self.layout.segment(self.live_from()), Unbounded);
+        let (live, mut from) = (self.layout.segment(self.retention_start()), Unbounded);
         while self.first_segment < live {
             let mut expired = self.backend.range((from.clone(), Excluded(Layout::first_key(live))));
             let (mut keys, mut bytes) = (Vec::new(), 0);

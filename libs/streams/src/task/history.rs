@@ -91,7 +91,7 @@ impl Task {
         if let Err(error) = self.check_logged_size(id, &key, TimestampedValue(&row[..])) {
             return self.apply_error_handler(Err(error));
         }
-        self.log(id, &key, Some(TimestampedValue(&row[..])), time, Headers::new());
+        self.put_and_log(id, &key, Some(TimestampedValue(&row[..])), time, Headers::new());
         self.sweep_history(id, from)
     }
 
@@ -113,7 +113,7 @@ impl Task {
     /// joins with earlier stream records. Returns `None` if it keeps no old versions.
     fn history_cutoff(&self, id: StoreId) -> Option<i64> {
         let join = self.plan.topology.stores[id].history_reader?;
-        let from = self.held_time(join).into_iter().chain(self.out_of_order_cutoff()).min();
+        let from = self.oldest_held_timestamp(join).into_iter().chain(self.out_of_order_cutoff()).min();
         from.filter(|_| !self.plan.settings.joins_current_rows)
     }
 
@@ -170,7 +170,7 @@ impl Task {
         let times: Vec<_> = times.take(4 * SWEEP_INTERVAL).collect::<Result<_>>()?;
         self.notes::<Sweep>(id).after = times.get(4 * SWEEP_INTERVAL - 1).map(|(key, _)| key.clone());
         for (key, _) in times.iter().filter(|(key, time)| *time <= from && key.starts_with(PREFIX)) {
-            self.log(id, key, None, self.timestamp, Headers::new());
+            self.put_and_log(id, key, None, self.timestamp, Headers::new());
         }
         Ok(())
     }

@@ -267,7 +267,7 @@ impl Lanes {
             if lane.bytes > self.bytes_max / lanes {
                 (lane.next, lane.is_following) = (record.offset, false);
                 if let Some(time) = time.filter(|_| !is_future && lane.unplaced.is_empty()) {
-                    self.place_future_records(index, time);
+                    self.retime_future_records(index, time);
                 }
                 return;
             }
@@ -299,7 +299,7 @@ impl Lanes {
     /// the partition, so that all lanes can be merged in timestamp order.
     fn append_to_lane(&mut self, index: usize, Arrival { moment, is_future, record }: Arrival) {
         if !is_future && moment.time >= 0 {
-            self.place_future_records(index, moment.time);
+            self.retime_future_records(index, moment.time);
         }
         let lane = &mut self.lanes[index];
         if is_future || lane.future_count > 0 {
@@ -319,7 +319,7 @@ impl Lanes {
     /// not block the records behind them. Applies only to the trailing future-dated records of
     /// queue `index`. There is one queue for each upstream task, and the queues are merged by
     /// timestamp.
-    fn place_future_records(&mut self, index: usize, time: i64) {
+    fn retime_future_records(&mut self, index: usize, time: i64) {
         let lane = &mut self.lanes[index];
         if lane.future_count == 0 {
             return;
@@ -420,7 +420,7 @@ impl Lanes {
     /// to the partition. An upstream progress report counts only once the records written before it
     /// are processed.
     pub fn processed(&mut self) -> Option<Progress> {
-        self.lanes.iter_mut().for_each(Lane::update_processed);
+        self.lanes.iter_mut().for_each(Lane::apply_pending_watermark);
         self.lanes.iter().map(|lane| lane.processed).reduce(Progress::min)
     }
 
@@ -459,7 +459,7 @@ impl Lanes {
     /// stalled.
     pub fn unblock(&mut self, time: i64) -> bool {
         let blocked = self.empty.iter().copied().find(|index| self.lanes[*index].is_blocked());
-        blocked.inspect(|index| self.place_future_records(*index, time)).is_some()
+        blocked.inspect(|index| self.retime_future_records(*index, time)).is_some()
     }
 
     /// Stops idle upstream tasks from holding up the time-ordered merge of their records, by
@@ -622,14 +622,14 @@ impl Lane {
         if let Some(watermark) = self.watermark.take_if(|watermark| watermark.end <= next) {
             self.fetched = watermark.progress;
             self.advance_to_watermark(watermark, trusted_from);
-            self.update_processed();
+            self.apply_pending_watermark();
             self.queued.get_or_insert((watermark.end, watermark.progress));
         }
     }
 
     /// Applies an upstream task's pending watermark (its report of event-time progress), once all
     /// earlier records have left this queue.
-    fn update_processed(&mut self) {
+    fn apply_pending_watermark(&mut self) {
         let next = self.first_offset().unwrap_or(i64::MAX);
         if let Some((_, progress)) = self.queued.take_if(|(end, _)| *end <= next) {
             self.processed = progress;

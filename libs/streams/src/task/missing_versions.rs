@@ -40,7 +40,7 @@ impl Task {
     /// Records the current stream time if the store caches may have merged several updates of a
     /// row. Downstream joins then know that the table's topic may lack row versions before that
     /// time. Call it before flushing the caches.
-    pub(super) fn note_flush(&mut self) {
+    pub(super) fn note_cache_flush(&mut self) {
         let before = std::mem::replace(&mut self.flushed_records, self.counts.processed_records);
         if self.flushed_records > before + 1
             && self.stores.values().any(|store| store.cache_bytes() > 0)

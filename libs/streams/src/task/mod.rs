@@ -31,7 +31,7 @@ pub(crate) use self::lanes::{Disorder, Lane, Lanes, ObservedTime, Progress, Wate
 pub use self::lookahead::Lookahead;
 pub use self::metrics::TaskMetrics;
 pub(crate) use self::output::{OutgoingRecord, Output, Route};
-pub(crate) use self::replay::Run;
+pub(crate) use self::replay::ReplayState;
 use self::schedule::Schedule;
 pub use self::schedule::{Punctuation, PunctuationType};
 use self::time::StreamTimeBounds;
@@ -90,7 +90,7 @@ pub(crate) struct Task {
     /// Whether the metadata of its offsets has to be committed, even if no offset has moved.
     pub has_new_marks: bool,
     pub wants_commit: bool,
-    pub run: Run,
+    pub run: ReplayState,
     /// Whether the caches may hold the changes of several input records.
     pub batches_changes: bool,
     /// The writes that a read of a table sees.
@@ -132,7 +132,7 @@ impl Task {
             flushed_records: 0,
             has_new_marks: false,
             wants_commit: false,
-            run: Run::Untracked,
+            run: ReplayState::Untracked,
             batches_changes: false,
             table_depth: ReadDepth::Cache,
             obstacle: None,

@@ -1,4 +1,4 @@
-//! [`Run`]: whether a task may be repeating input whose output was already written.
+//! [`ReplayState`]: whether a task may be repeating input whose output was already written.
 //!
 //! Caches, filters and joins omit the deletion of a row that their stores say was never emitted.
 //! After a crash the stores are behind the output, so that row would stay there for ever. A task
@@ -10,7 +10,7 @@ use super::Task;
 /// The state that tracks whether a task is reprocessing input after a crash, and so may repeat
 /// output that it has already written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Run {
+pub(crate) enum ReplayState {
     /// The task has no tables, or the application has asked for exactly-once.
     Untracked,
     Stopped,
@@ -22,7 +22,7 @@ pub(crate) enum Run {
     Running,
 }
 
-impl Run {
+impl ReplayState {
     /// Decides whether a starting task must assume that it repeats input whose output was already
     /// written. `is_marked` means that the task's last offset commit flags it as still running,
     /// which indicates a crash.

@@ -206,7 +206,7 @@ impl Task {
     /// Returns the oldest timestamp that may still reach the stream-table join `join` from upstream
     /// operators that delay records, such as `suppress`. Returns `None` if there are no such
     /// operators.
-    pub(super) fn held_time(&self, join: NodeId) -> Option<i64> {
+    pub(super) fn oldest_held_timestamp(&self, join: NodeId) -> Option<i64> {
         let holders = self.bounds.holders.get(&join).into_iter().flatten();
         holders.map(|holder| self.output_time_of(holder)).chain(self.bounds.held_time).min()
     }

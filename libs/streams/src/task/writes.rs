@@ -64,7 +64,7 @@ impl Task {
         let declared = &self.plan.topology.stores[id];
         if !declared.is_cached {
             let headers = if declared.table.is_some() { Headers::new() } else { headers.clone() };
-            self.log(id, key, value, self.timestamp, headers);
+            self.put_and_log(id, key, value, self.timestamp, headers);
             return Ok(());
         }
         let context = WriteContext { timestamp: self.timestamp, headers, metadata: self.metadata.as_ref() };
@@ -110,7 +110,7 @@ impl Task {
         &mut self,
         mut take: impl FnMut(&mut Output) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.note_flush();
+        self.note_cache_flush();
         let mut buffer = Vec::new();
         // A processor may write to a store that it shares with one upstream.
         while let Some(&id) = self.flush_order.iter().find(|id| self.stores[*id].cache_bytes() > 0) {
@@ -145,7 +145,7 @@ impl Task {
         let declared = &self.plan.topology.stores[id];
         let (layout, window_size_ms) = (declared.layout, declared.window_size_ms);
         let Some((node, listener)) = declared.table else {
-            self.log(id, key, value, timestamp, headers);
+            self.put_and_log(id, key, value, timestamp, headers);
             return Ok(());
         };
         let sends_old = self.plan.topology.nodes[node].sends_old_values;
@@ -155,7 +155,7 @@ impl Task {
         if value.is_none() && old.is_none() && !self.run.is_replay() {
             return Ok(());
         }
-        self.log(id, key, value, timestamp, Headers::new());
+        self.put_and_log(id, key, value, timestamp, Headers::new());
         let own_time = match layout {
             Layout::Session { .. } => layout.time(key),
             _ => value.as_ref().map(TimestampedValue::timestamp),
@@ -175,7 +175,7 @@ impl Task {
 
     /// Buffers a write to the state store `id`, where a `value` of `None` deletes the key. Also
     /// queues the changelog record, if the store has a changelog.
-    pub(super) fn log(
+    pub(super) fn put_and_log(
         &mut self,
         id: StoreId,
         key: &[u8],

@@ -22,7 +22,7 @@ impl Topology {
             Description { topology: self, sizes: vec![1; sets.len()], parents: sets.clone(), children: sets };
         let mut text = "Topologies:\n ".to_owned();
         for (id, mut nodes) in self.node_groups().into_iter().enumerate() {
-            description.link(&nodes);
+            description.add_edges(&nodes);
             nodes.sort_by(|a, b| self.compare_nodes(&description.sizes, *a, *b));
             let lines: String = nodes.iter().map(|node| description.format_node(*node)).collect();
             text += &match nodes.iter().any(|node| matches!(self.nodes[*node].kind, NodeKind::Global(_))) {
@@ -44,14 +44,14 @@ impl Description<'_> {
     /// Adds the edges between `nodes` and their parents to the topology's description. So that the
     /// output is ordered like Java's, it visits nodes in `HashSet` order, and updates their sort
     /// key: the count of downstream paths.
-    fn link(&mut self, nodes: &[NodeId]) {
+    fn add_edges(&mut self, nodes: &[NodeId]) {
         let topology = self.topology;
         for node in hashed(nodes.iter().copied(), |node| hash(&topology.nodes[*node].name)) {
             for &parent in &topology.nodes[node].parents {
                 let order = |a, b| topology.compare_nodes(&self.sizes, a, b);
                 self.parents[node].insert(parent, &order);
                 self.children[parent].insert(node, &order);
-                self.add_paths(parent, self.sizes[node]);
+                self.add_downstream_paths(parent, self.sizes[node]);
             }
         }
     }
@@ -59,9 +59,9 @@ impl Description<'_> {
     /// Increases the sort weight of `node` and its ancestors by `paths`. The printed topology
     /// description orders nodes by this weight, which counts the paths that lead downstream from a
     /// node.
-    fn add_paths(&mut self, node: NodeId, paths: u64) {
+    fn add_downstream_paths(&mut self, node: NodeId, paths: u64) {
         self.sizes[node] += paths;
-        self.parents[node].elements().into_iter().for_each(|parent| self.add_paths(parent, paths));
+        self.parents[node].elements().into_iter().for_each(|parent| self.add_downstream_paths(parent, paths));
     }
 
     /// Formats one node with its edges.

@@ -49,7 +49,9 @@ impl<S: Durable> Work for Alarm<S> {
     fn is_needed(&self) -> bool {
         match &self.target {
             Target::Client(_) | Target::Storage(_) | Target::Help(_) => true,
-            Target::Leftovers => self.driver.upgrade().is_some_and(|driver| driver.are_leftovers_stuck()),
+            Target::Leftovers => {
+                self.driver.upgrade().is_some_and(|driver| driver.check_for_stalled_backlog())
+            }
         }
     }
 
@@ -61,7 +63,7 @@ impl<S: Durable> Work for Alarm<S> {
                     driver.client_alarm(&client);
                 }
             }
-            Target::Storage(storage) => driver.machine_alarm(*storage),
+            Target::Storage(storage) => driver.handle_machine_timer(*storage),
             Target::Leftovers => driver.run(ReadyQueue::default()),
             Target::Help(first) => {
                 let mut ready = ReadyQueue::default();
@@ -87,7 +89,7 @@ impl<S: Durable> Driver<S> {
 
     /// Ticks a client's connection if its deadline has passed.
     fn client_alarm(&self, client: &Arc<Client<S>>) {
-        if self.is_due(&client.slot.timer, || Target::Client(Arc::downgrade(client)))
+        if self.handle_timer_alarm(&client.slot.timer, || Target::Client(Arc::downgrade(client)))
             && client.slot.mailbox.post(ConnectionEvent::Tick)
         {
             let mut ready = ReadyQueue::default();
@@ -98,8 +100,11 @@ impl<S: Durable> Driver<S> {
 
     /// Handles a timer wake-up for one of the node's state machines, such as a shard, whose id is
     /// `storage`. Sends that machine a tick if its deadline has passed.
-    fn machine_alarm(&self, storage: MachineId) {
-        if self.timer(storage).is_some_and(|timer| self.is_due(timer, || Target::Storage(storage))) {
+    fn handle_machine_timer(&self, storage: MachineId) {
+        if self
+            .timer(storage)
+            .is_some_and(|timer| self.handle_timer_alarm(timer, || Target::Storage(storage)))
+        {
             let mut ready = ReadyQueue::default();
             ready.ticks_until = Some(self.clock.monotonic().plus_ms(TICKING_MS));
             self.tick(storage, &mut ready);
@@ -118,16 +123,16 @@ impl<S: Durable> Driver<S> {
         });
         if is_due_again {
             self.tick(storage, ready);
-        } else if let Some(at) = timer.to_arm() {
+        } else if let Some(at) = timer.claim_wake_up() {
             self.set_alarm(at, Target::Storage(storage));
         }
     }
 
     /// Handles the wake-up that was scheduled for `timer`, and returns whether its deadline has
     /// passed. If the deadline has moved meanwhile, it schedules another wake-up for `target`.
-    fn is_due(&self, timer: &Timer, target: impl FnOnce() -> Target<S>) -> bool {
+    fn handle_timer_alarm(&self, timer: &Timer, target: impl FnOnce() -> Target<S>) -> bool {
         let is_due = timer.on_alarm(self.clock.monotonic());
-        if let Some(at) = timer.to_arm() {
+        if let Some(at) = timer.claim_wake_up() {
             self.set_alarm(at, target());
         }
         is_due
@@ -214,7 +219,7 @@ impl<S: Durable> Driver<S> {
 
     /// Checks whether one of the node's state machines has waited at least `PATIENCE` for a thread
     /// to run it. Also schedules the next check, for as long as state machines keep having to wait.
-    fn are_leftovers_stuck(&self) -> bool {
+    fn check_for_stalled_backlog(&self) -> bool {
         let (left, oldest) = self.leftovers.look();
         if left {
             self.set_alarm_at(Instant::now() + PATIENCE, Target::Leftovers);

@@ -148,7 +148,7 @@ impl<S: Durable> Client<S> {
 
     /// Unpauses the client's connection. Returns whether it was paused, in which case the caller
     /// must wake the transport.
-    pub(super) fn is_paused_no_more(&self) -> bool {
+    pub(super) fn unpause(&self) -> bool {
         self.is_paused.load(Ordering::SeqCst) && self.is_paused.swap(false, Ordering::SeqCst)
     }
 }

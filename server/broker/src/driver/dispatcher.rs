@@ -103,7 +103,7 @@ impl Dispatcher {
     /// Wakes another runtime thread, so that sockets are still polled while the current thread does
     /// long work. Call it before such work: this thread may be the only one polling, and the async
     /// runtime would not wake a replacement.
-    pub(crate) fn watch_sockets(&self) {
+    pub(crate) fn wake_socket_poller(&self) {
         struct NoopWork;
         impl Work for NoopWork {
             fn run(self: Arc<Self>) {}

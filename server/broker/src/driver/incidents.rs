@@ -26,7 +26,7 @@ impl<S: Durable> Driver<S> {
     /// Logs notable cluster events, found by comparing the current metadata with `after`. Call it
     /// before publishing `after`. It logs nothing on a starting broker, which replays old changes,
     /// or in a single-node cluster, whose only events are its own restarts.
-    pub(super) fn log_changes(&self, after: &Published) {
+    pub(super) fn log_metadata_incidents(&self, after: &Published) {
         let before = self.published();
         let node_id = self.config.node_id;
         let is_current = !self.config.process_roles.broker

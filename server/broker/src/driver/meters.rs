@@ -79,7 +79,7 @@ impl Meters {
     }
 
     /// Locks and returns the telemetry that Kafka clients have pushed to this broker (KIP-714).
-    pub(super) fn clients(&self) -> MutexGuard<'_, ClientMeters> {
+    pub(super) fn lock_client_metrics(&self) -> MutexGuard<'_, ClientMeters> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -211,7 +211,7 @@ impl<S: Durable> Metered for Driver<S> {
             node_id: self.config.node_id,
             published: &published,
             requests: &requests,
-            clients: &self.meters.clients(),
+            clients: &self.meters.lock_client_metrics(),
             connections: self.connected(),
             cpu_seconds: process.cpu_seconds,
             resident_bytes: process.resident_bytes,

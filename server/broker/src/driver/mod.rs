@@ -165,7 +165,7 @@ impl<S: Durable> Driver<S> {
         let security = Security::open(Arc::clone(&config))?;
         let remote = RemoteStore::open(&config)?;
         let mut node = Node::open(&mut cx, config, seed)?;
-        security.publish(&node.published);
+        security.update_metadata(&node.published);
         security.watch();
         node.published.config_warnings(&node.config).iter().for_each(|sentence| logging::warn_once(sentence));
         if node.config.serves_zookeeper() {
@@ -264,7 +264,7 @@ impl<S: Durable> Driver<S> {
     /// Delivers a message to the broker component that it addresses, such as a shard or a
     /// connection. Then runs every component that has work as a result.
     pub fn tell(&self, message: Message<S>) {
-        let mut ready = ReadyQueue::with_own_work();
+        let mut ready = ReadyQueue::for_io_thread();
         self.post(message, &mut ready);
         self.run(ready);
     }
@@ -346,7 +346,7 @@ impl<S: Durable> Driver<S> {
             if std::mem::take(&mut calls_helpers) {
                 self.wake_helpers();
             }
-            if self.turn_machine(storage, &mut ready) {
+            if self.run_machine(storage, &mut ready) {
                 ready.push_machine(storage);
             }
         }
@@ -356,7 +356,7 @@ impl<S: Durable> Driver<S> {
     /// its responses. Returns `true` if more events are queued.
     fn turn_client(&self, client: &Arc<Client<S>>, ready: &mut ReadyQueue<S>) -> bool {
         let began = self.clock.monotonic();
-        let more = self.turn(&client.slot, Some(client), ready, |machine| {
+        let more = self.run_turn(&client.slot, Some(client), ready, |machine| {
             client.is_logged_in.store(machine.is_logged_in(), Ordering::Release);
             client.set_wants_more(machine.wants_more());
         });
@@ -365,10 +365,10 @@ impl<S: Durable> Driver<S> {
             let took_us = self.clock.monotonic().0.saturating_sub(began.0);
             self.meters.requests_of(client.id.0).passed(ProduceStage::Answered, took_us);
         }
-        if client.is_paused_no_more() {
+        if client.unpause() {
             self.dispatcher.wake(Arc::clone(&client.resumed));
         }
-        if let Some(at) = client.slot.timer.to_arm() {
+        if let Some(at) = client.slot.timer.claim_wake_up() {
             self.set_alarm(at, Target::Client(Arc::downgrade(client)));
         }
         more == Some(true)
@@ -376,19 +376,19 @@ impl<S: Durable> Driver<S> {
 
     /// Lets one of the node's state machines, such as a shard or the controller, process its queued
     /// events. `storage` is that machine's id. Returns `true` if it still has events queued.
-    fn turn_machine(&self, storage: MachineId, ready: &mut ReadyQueue<S>) -> bool {
+    fn run_machine(&self, storage: MachineId, ready: &mut ReadyQueue<S>) -> bool {
         let more = match storage {
             MachineId::Shard(shard) => match self.shards.get(shard) {
-                Some(slot) => self.turn(slot, None, ready, |_| ()),
+                Some(slot) => self.run_turn(slot, None, ready, |_| ()),
                 None => None,
             },
-            MachineId::Journal(log_dir) => self.turn(&self.journals[log_dir], None, ready, |_| ()),
-            MachineId::Controller => self.turn(&self.controller, None, ready, |_| ()),
-            MachineId::LogDirs => self.turn(&self.log_dirs, None, ready, |_| ()),
-            MachineId::Lifecycle => self.turn(&self.lifecycle, None, ready, |_| ()),
-            MachineId::Quotas => self.turn(&self.quotas, None, ready, |_| ()),
+            MachineId::Journal(log_dir) => self.run_turn(&self.journals[log_dir], None, ready, |_| ()),
+            MachineId::Controller => self.run_turn(&self.controller, None, ready, |_| ()),
+            MachineId::LogDirs => self.run_turn(&self.log_dirs, None, ready, |_| ()),
+            MachineId::Lifecycle => self.run_turn(&self.lifecycle, None, ready, |_| ()),
+            MachineId::Quotas => self.run_turn(&self.quotas, None, ready, |_| ()),
             MachineId::ZooKeeper => {
-                let more = self.zookeeper.as_ref().and_then(|slot| self.turn(slot, None, ready, |_| ()));
+                let more = self.zookeeper.as_ref().and_then(|slot| self.run_turn(slot, None, ready, |_| ()));
                 self.zookeeper_clients.flush(&self.dispatcher);
                 more
             }
@@ -401,14 +401,14 @@ impl<S: Durable> Driver<S> {
     /// carrying out their effects. `at_the_end` may inspect the machine before it is released.
     /// Returns whether events remain, or `None` if the machine had no events or is running on
     /// another thread.
-    fn turn<M: Machine<S>>(
+    fn run_turn<M: Machine<S>>(
         &self,
         slot: &Slot<S, M>,
         client: Option<&Arc<Client<S>>>,
         ready: &mut ReadyQueue<S>,
         at_the_end: impl FnOnce(&M),
     ) -> Option<bool> {
-        let mut turn = slot.mailbox.claim_with(|events| slot::turn_len(events, slot.is_long))?;
+        let mut turn = slot.mailbox.claim_with(|events| slot::next_batch_len(events, slot.is_long))?;
         let mut now = self.clock.now();
         let until = now.monotonic.0 + TURN_US_MAX;
         while now.monotonic.0 < until
@@ -514,12 +514,12 @@ impl<S: Durable> Driver<S> {
                 self.post(Message::Connection(connection, event), ready);
             }
             Effect::OldClient(old) => {
-                if self.meters.clients().old.meet(&old) {
+                if self.meters.lock_client_metrics().old.meet(&old) {
                     logging::old_client(&old);
                 }
             }
             Effect::Pushed(pushed) => {
-                self.meters.clients().push(client.map_or(0, |client| client.id.0), *pushed);
+                self.meters.lock_client_metrics().push(client.map_or(0, |client| client.id.0), *pushed);
             }
             Effect::Measured(measured) => self.meters.add_measurement(*measured),
             Effect::Publish(published) => self.publish(&published, ready),
@@ -539,10 +539,10 @@ impl<S: Durable> Driver<S> {
     /// Sends new cluster metadata to the node's state machines and connections, and wakes the tasks
     /// that wait for it.
     fn publish(&self, published: &Arc<Published>, ready: &mut ReadyQueue<S>) {
-        self.security.publish(published);
+        self.security.update_metadata(published);
         published.config_warnings(&self.config).iter().for_each(|sentence| logging::warn_once(sentence));
         self.count_changes(published);
-        self.log_changes(published);
+        self.log_metadata_incidents(published);
         for message in router::announcements(self.shards.len(), [].iter(), published) {
             self.post(message, ready);
         }

@@ -144,7 +144,7 @@ impl TcpOutbox {
     /// memory budget: at least `COUNTED_MIN` bytes. Data to be sent straight from files is not
     /// counted.
     fn holds_memory(&self) -> bool {
-        let sending = self.sending();
+        let sending = self.lock_sending();
         let bytes = |chunk: &Chunk<Slice>| if let Chunk::Bytes(bytes) = chunk { bytes.len() } else { 0 };
         sending.iter().chain(self.queue().iter()).map(bytes).sum::<usize>() >= COUNTED_MIN
     }
@@ -173,7 +173,7 @@ impl TcpOutbox {
             // The caller shuts the socket down next, so the last frame must have left: one that was
             // queued just before the close, or that another thread is still writing.
             let is_closing = self.closing.load(Ordering::Acquire);
-            match self.flush_with_lock(|| Some(self.sending())) {
+            match self.flush_with_lock(|| Some(self.lock_sending())) {
                 Flushed::All => return !is_closing,
                 Flushed::Broken => return false,
                 Flushed::SocketFull => {
@@ -223,7 +223,7 @@ impl TcpOutbox {
     /// Resumes sending after a pause to load log data into the page cache. That data is sent even
     /// if it has been evicted again, so that sending always makes progress.
     fn send_warmed(&self) -> Flushed {
-        self.send_all(&mut self.sending(), true)
+        self.send_all(&mut self.lock_sending(), true)
     }
 
     /// Writes the queued responses to the socket without blocking. Stops if the socket is full or
@@ -311,11 +311,11 @@ impl TcpOutbox {
     fn send_slice(&self, sending: &mut VecDeque<Chunk<Slice>>) -> io::Result<()> {
         let Some(Chunk::Slice(slice)) = sending.front_mut() else { return Ok(()) };
         if slice.len() > SENDFILE_MAX / 2 {
-            self.dispatcher.watch_sockets();
+            self.dispatcher.wake_socket_poller();
         }
         let socket = self.writer.socket();
         let sent = match self.writer.is_encrypted() {
-            true => self.encrypt(slice)?,
+            true => self.write_slice_over_tls(slice)?,
             false => socket.try_io(Interest::WRITABLE, || slice.send_to(socket, SENDFILE_MAX))?,
         };
         if sent == 0 && !slice.is_empty() {
@@ -333,7 +333,7 @@ impl TcpOutbox {
 
     /// Sends the start of a file slice over the TLS connection, and returns the number of bytes
     /// accepted. Each call reads at most `SEALED_MAX` bytes into memory.
-    fn encrypt(&self, slice: &Slice) -> io::Result<usize> {
+    fn write_slice_over_tls(&self, slice: &Slice) -> io::Result<usize> {
         thread_local!(static PLAIN: RefCell<Vec<u8>> = RefCell::new(vec![0; SEALED_MAX]));
         self.writer.try_flush()?;
         PLAIN.with_borrow_mut(|plain| {
@@ -351,7 +351,7 @@ impl TcpOutbox {
 
     /// Returns the next chunk to be sent, if it is a file slice.
     fn first_slice(&self) -> Option<Slice> {
-        let sending = self.sending();
+        let sending = self.lock_sending();
         match sending.front() {
             Some(Chunk::Slice(slice)) => Some(slice.clone()),
             _ => None,
@@ -360,7 +360,7 @@ impl TcpOutbox {
 
     /// Locks the outgoing chunks that have left the queue but are not yet written to the socket.
     /// Only the holder of this lock may write them.
-    fn sending(&self) -> MutexGuard<'_, VecDeque<Chunk<Slice>>> {
+    fn lock_sending(&self) -> MutexGuard<'_, VecDeque<Chunk<Slice>>> {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -459,7 +459,7 @@ mod tests {
         let (held, is_held) = std::sync::mpsc::channel();
         let other = Arc::clone(&outbox);
         std::thread::spawn(move || {
-            let _writing = other.sending();
+            let _writing = other.lock_sending();
             held.send(()).unwrap();
             std::thread::sleep(Duration::from_millis(100));
         });

@@ -62,7 +62,7 @@ struct BacklogState {
 impl<S: Durable> ReadyQueue<S> {
     /// Creates an empty queue of runnable state machines, for a thread that must soon return to its
     /// own work of reading a socket or syncing files.
-    pub(super) fn with_own_work() -> Self {
+    pub(super) fn for_io_thread() -> Self {
         Self { has_own_work: true, ..Self::default() }
     }
 

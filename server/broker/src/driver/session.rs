@@ -118,7 +118,7 @@ impl<S: Durable> Session for ClientSession<S> {
     }
 
     fn received_all(&self, frames: &mut dyn Iterator<Item = Bytes>) {
-        let (mut ready, mut bytes) = (ReadyQueue::with_own_work(), 0);
+        let (mut ready, mut bytes) = (ReadyQueue::for_io_thread(), 0);
         for frame in frames {
             bytes += frame.len();
             if self.client.slot.mailbox.post(ConnectionEvent::Received(frame)) {
@@ -128,7 +128,7 @@ impl<S: Durable> Session for ClientSession<S> {
         if bytes < LONG_BYTES {
             return self.driver.run(ready);
         }
-        self.driver.dispatcher.watch_sockets();
+        self.driver.dispatcher.wake_socket_poller();
         self.driver.busy.fetch_add(1, Ordering::Relaxed);
         self.driver.run_long(ready);
     }
@@ -154,7 +154,7 @@ impl<S: Durable> Drop for ClientSession<S> {
     fn drop(&mut self) {
         let id = self.client.id;
         self.driver.connections.remove(id);
-        self.driver.meters.clients().forget(id.0);
+        self.driver.meters.lock_client_metrics().forget(id.0);
         let mut ready = ReadyQueue::default();
         for message in router::closed(self.driver.shards.len(), id) {
             self.driver.post(message, &mut ready);

@@ -49,7 +49,7 @@ impl<S: LogStore + Clone, M: Machine<S>> Slot<S, M> {
 /// Returns how many events a state machine should dequeue as its next batch: a run of quick events,
 /// or a single slow event. Slow events are taken singly so that newer events can still overtake
 /// those left in the queue.
-pub(super) fn turn_len<E>(events: &VecDeque<E>, is_long: fn(&E) -> bool) -> usize {
+pub(super) fn next_batch_len<E>(events: &VecDeque<E>, is_long: fn(&E) -> bool) -> usize {
     events.iter().take(EVENTS_MAX).take_while(|event| !is_long(event)).count().max(1)
 }
 
@@ -81,14 +81,14 @@ impl Timer {
     /// Returns the timer's deadline if a wake-up must be scheduled for it, which the caller must
     /// then do. Returns `None` if there is no deadline, or a wake-up is already scheduled by that
     /// time.
-    pub(super) fn to_arm(&self) -> Option<Instant> {
+    pub(super) fn claim_wake_up(&self) -> Option<Instant> {
         let deadline = self.deadline.load(Ordering::SeqCst);
         (deadline < self.armed.fetch_min(deadline, Ordering::SeqCst)).then_some(Instant(deadline))
     }
 
     /// Records that the wake-up scheduled for this timer has fired. Returns `true` if the state
-    /// machine's deadline has passed. Otherwise the caller must call [`to_arm`](Self::to_arm) to
-    /// schedule another wake-up.
+    /// machine's deadline has passed. Otherwise the caller must call
+    /// [`to_arm`](Self::claim_wake_up) to schedule another wake-up.
     pub(super) fn on_alarm(&self, now: Instant) -> bool {
         self.armed.store(NEVER, Ordering::SeqCst);
         let deadline = self.deadline.load(Ordering::SeqCst);
@@ -114,18 +114,18 @@ mod tests {
     #[test]
     fn an_alarm_serves_later_deadlines_too() {
         let timer = Timer::default();
-        assert_eq!(timer.to_arm(), None);
+        assert_eq!(timer.claim_wake_up(), None);
         timer.set(Some(Instant(500)));
-        assert_eq!(timer.to_arm(), Some(Instant(500)));
-        assert_eq!(timer.to_arm(), None);
+        assert_eq!(timer.claim_wake_up(), Some(Instant(500)));
+        assert_eq!(timer.claim_wake_up(), None);
         timer.set(Some(Instant(900)));
-        assert_eq!(timer.to_arm(), None);
+        assert_eq!(timer.claim_wake_up(), None);
         assert!(!timer.on_alarm(Instant(500)));
-        assert_eq!(timer.to_arm(), Some(Instant(900)));
+        assert_eq!(timer.claim_wake_up(), Some(Instant(900)));
         timer.set(Some(Instant(600)));
-        assert_eq!(timer.to_arm(), Some(Instant(600)));
+        assert_eq!(timer.claim_wake_up(), Some(Instant(600)));
         assert!(timer.on_alarm(Instant(600)));
-        assert_eq!(timer.to_arm(), None);
+        assert_eq!(timer.claim_wake_up(), None);
         timer.set(None);
         assert!(!timer.on_alarm(Instant(900)));
     }

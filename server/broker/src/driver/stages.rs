@@ -17,7 +17,7 @@ use ottla_node::metrics::ProduceStage;
 
 use super::Clock;
 use super::meters::Meters;
-use super::validations::{Job, ValidationQueue};
+use super::validations::{ValidationJob, ValidationQueue};
 use crate::store::Durable;
 
 /// The size from which a Produce request or a Fetch response is overtaken by shorter events.
@@ -56,7 +56,7 @@ pub(super) struct QueuedEvent {
     /// The Produce requests in the event, and when each was posted.
     produces: Vec<(Token, Instant)>,
     /// The validation jobs of the event's batches, each with the index of its batch.
-    validations: Vec<(usize, Arc<Job>)>,
+    validations: Vec<(usize, Arc<ValidationJob>)>,
     /// The total size of the event's batches, in bytes.
     bytes: usize,
     /// Whether one of the batches is small enough to share a write with others.
@@ -78,7 +78,7 @@ impl<S: Durable> TimedShard<S> {
 
     /// Passes an event with Produce requests to the shard, after finishing the validation of their
     /// batches. Records how long each request spent queued, in validation and in appending.
-    fn produce(
+    fn handle_produce_event(
         &mut self,
         cx: &mut Cx<'_, S>,
         QueuedEvent { mut event, produces, validations, .. }: QueuedEvent,
@@ -111,7 +111,7 @@ impl<S: Durable> Machine<S> for TimedShard<S> {
         if posted.produces.is_empty() {
             self.shard.handle(cx, posted.event);
         } else {
-            self.produce(cx, posted);
+            self.handle_produce_event(cx, posted);
         }
         let paused_ms = self.clock.monotonic().ms_since(cx.now.monotonic);
         if paused_ms >= PAUSE_MIN_MS {
@@ -163,7 +163,7 @@ impl QueuedEvent {
     /// Inserts the event into the shard's queue `waiting`. A small event may overtake large events
     /// from other senders. A Produce request may be merged with the Produce request ahead of it.
     pub(super) fn enqueue(self, waiting: &mut VecDeque<Self>) {
-        let at = self.place_in(waiting);
+        let at = self.insertion_index(waiting);
         if let Some(first) = waiting.get_mut(at) {
             first.overtaken += 1;
         }
@@ -179,7 +179,7 @@ impl QueuedEvent {
     /// Chooses where to insert this event in the shard's queue, so that one producer's flood does
     /// not hold up other clients. A small event goes ahead of large events. A large event passes
     /// only large events whose sender has more bytes queued. `may_overtake` limits both cases.
-    fn place_in(&self, waiting: &VecDeque<Self>) -> usize {
+    fn insertion_index(&self, waiting: &VecDeque<Self>) -> usize {
         let before = |end: usize| waiting.range(..end).rev().take(SEARCHED_EVENTS_MAX);
         let queued_bytes = |event: &Self, at: usize| {
             let earlier = before(at).filter(|other| other.source() == event.source());
@@ -282,7 +282,7 @@ mod tests {
 
     use super::*;
     use crate::driver::mailbox::Mailbox;
-    use crate::driver::slot::turn_len;
+    use crate::driver::slot::next_batch_len;
 
     fn produce(connection: u64, bytes: usize) -> ShardEvent {
         let partition = TopicIdPartition { topic_id: Default::default(), partition: 0 };
@@ -320,7 +320,7 @@ mod tests {
             let event = QueuedEvent::new(event, &Clock::start(), &ValidationQueue::default());
             mailbox.post_with(|waiting| event.enqueue(waiting));
         };
-        let claim = || mailbox.claim_with(|events| turn_len(events, QueuedEvent::is_long)).unwrap();
+        let claim = || mailbox.claim_with(|events| next_batch_len(events, QueuedEvent::is_long)).unwrap();
         (0..3).for_each(|_| post(produce(1, 100_000)));
         let mut turn = claim();
         turn.next_event();

@@ -51,7 +51,7 @@ fn run_sync_thread<S: Durable>(jobs: &Receiver<Job<S>>, own: DiskGroup, store: &
     while let Ok((first, driver)) = jobs.recv() {
         let group: Vec<_> = std::iter::once(first).chain(jobs.try_iter().map(|(sync, _)| sync)).collect();
         let outcomes = sync_all(store, &group);
-        let mut ready = ReadyQueue::with_own_work();
+        let mut ready = ReadyQueue::for_io_thread();
         ready.group = Some(own);
         for ((_, then), outcome) in group.iter().zip(outcomes) {
             driver.post(router::synced(*then, outcome), &mut ready);

@@ -17,7 +17,7 @@ const BYTES_MIN: usize = 4 << 10;
 /// A queue of compressed batches that any free thread may validate before their shard gets to them.
 #[derive(Debug, Default)]
 pub(super) struct ValidationQueue {
-    queue: Mutex<VecDeque<Weak<Job>>>,
+    queue: Mutex<VecDeque<Weak<ValidationJob>>>,
     /// The length of the queue, so that other requests take no lock.
     waiting: AtomicUsize,
     /// The number of threads that are validating. Each holds a decompressed batch.
@@ -26,7 +26,7 @@ pub(super) struct ValidationQueue {
 
 /// A compressed record batch to be validated, and the result once a thread has done so.
 #[derive(Debug)]
-pub(super) struct Job {
+pub(super) struct ValidationJob {
     records: Bytes,
     is_taken: AtomicBool,
     walk: OnceLock<Option<Walk>>,
@@ -36,13 +36,13 @@ impl ValidationQueue {
     /// Queues a compressed batch, so that any free thread can decompress and validate it before its
     /// shard needs it. Returns `None`, leaving the work to the shard, if the batch is uncompressed,
     /// smaller than `BYTES_MIN` or has an unreadable header.
-    pub(super) fn try_enqueue(&self, records: &Bytes) -> Option<Arc<Job>> {
+    pub(super) fn try_enqueue(&self, records: &Bytes) -> Option<Arc<ValidationJob>> {
         if records.len() < BYTES_MIN
             || BatchHeader::read(records).ok()?.compression()? == CompressionType::None
         {
             return None;
         }
-        let job = Arc::new(Job {
+        let job = Arc::new(ValidationJob {
             records: records.clone(),
             is_taken: AtomicBool::new(false),
             walk: OnceLock::new(),
@@ -76,7 +76,7 @@ impl ValidationQueue {
     /// Returns the result of `job`, a validation of produced records, running it on this thread if
     /// no other has started it. If another thread is running it, this thread uses the wait to run
     /// the oldest queued job.
-    pub(super) fn finish(&self, job: &Job, compressors: &Compressors) -> Option<Walk> {
+    pub(super) fn finish(&self, job: &ValidationJob, compressors: &Compressors) -> Option<Walk> {
         if !job.take() && job.walk.get().is_none() {
             self.try_run_oldest(usize::MAX, compressors);
         }
@@ -86,7 +86,7 @@ impl ValidationQueue {
     /// Decompresses and checks a produced batch ahead of its append, and returns a summary such as
     /// its timestamp range. Returns `None` on any problem, which is left for the append to
     /// diagnose. Only the first caller does the work; others wait for its result or reuse it.
-    fn validate_once(&self, job: &Job, compressors: &Compressors) -> Option<Walk> {
+    fn validate_once(&self, job: &ValidationJob, compressors: &Compressors) -> Option<Walk> {
         *job.walk.get_or_init(|| {
             self.working.fetch_add(1, Ordering::Relaxed);
             let walk = Walk::ahead(&job.records, compressors);
@@ -96,12 +96,12 @@ impl ValidationQueue {
     }
 
     /// Locks the queue of pending validation jobs, even if the lock is poisoned.
-    fn queue(&self) -> MutexGuard<'_, VecDeque<Weak<Job>>> {
+    fn queue(&self) -> MutexGuard<'_, VecDeque<Weak<ValidationJob>>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Job {
+impl ValidationJob {
     /// Claims this validation job for the calling thread. Returns `false` if it was claimed
     /// already.
     fn take(&self) -> bool {

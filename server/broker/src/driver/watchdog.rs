@@ -12,7 +12,7 @@ use std::time::Duration;
 use ottla_node::broker::stall::REPEAT_MS;
 
 use super::Driver;
-use crate::store::{Calls, Durable, Observer};
+use crate::store::{Calls, Durable, WatchdogHandle};
 
 const CHECK_MS: i64 = 50;
 /// An operation is slow after so long. Many slow ones add up to a stall.
@@ -38,7 +38,7 @@ pub(super) struct Watchdog<S: Durable> {
     disks: usize,
     /// The shards come first, in their order.
     callers: Vec<(Caller, Arc<Calls>)>,
-    observer: Arc<Observer>,
+    observer: Arc<WatchdogHandle>,
     start: Sender<Weak<Driver<S>>>,
     is_controller_stuck: AtomicBool,
 }
@@ -103,7 +103,7 @@ impl<S: Durable> Watchdog<S> {
         let spawned =
             Builder::new().name("ottla-watchdog".into()).spawn(move || started.recv().iter().for_each(watch));
         let thread = spawned.map_err(|error| format!("no threads: {error}"))?.thread().clone();
-        let observer = Arc::new(Observer { thread, is_parked: AtomicBool::new(false) });
+        let observer = Arc::new(WatchdogHandle { thread, is_parked: AtomicBool::new(false) });
         Ok(Self { disks, callers: Vec::new(), observer, start, is_controller_stuck: AtomicBool::new(false) })
     }
 
@@ -148,7 +148,7 @@ impl<S: Durable> Watchdog<S> {
             is_active |= is_waiting || ended != seen.ended || seen.slow_ms > 0;
             let waited_ms = seen.advance(ended, is_waiting, matches!(caller, Caller::Shard(_)));
             if waited_ms == CHECK_MS {
-                driver.dispatcher.watch_sockets();
+                driver.dispatcher.wake_socket_poller();
             }
             is_controller_stuck |= *caller == Caller::Controller && waited_ms >= CONTROLLER_STUCK_MS;
             let is_in_background = *caller == Caller::Syncer && !driver.config.syncs_batches();

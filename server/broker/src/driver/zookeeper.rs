@@ -159,7 +159,7 @@ impl<S: Durable> ProtocolDetectingSession<S> {
     fn open_detected_session(&self, frame: &Bytes) -> Box<dyn Session> {
         if frame.len() == 4 || frame.starts_with(&[0; 4]) {
             self.zookeeper_session()
-        } else if self.is_trusted && is_of_tool(frame) {
+        } else if self.is_trusted && is_from_zookeeper_tool(frame) {
             let peer = Peer { listener: TOOLS_LISTENER.into(), host: self.host };
             Arc::clone(&self.driver).open_kafka_session(peer, self.proof.clone(), Arc::clone(&self.outbox))
         } else {
@@ -227,7 +227,7 @@ impl<S: Durable> ProtocolDetectingSession<S> {
 
 /// Tells by its client id whether a Kafka request comes from one of Ottla's command-line tools run
 /// with `--zookeeper`.
-fn is_of_tool(frame: &Bytes) -> bool {
+fn is_from_zookeeper_tool(frame: &Bytes) -> bool {
     let header = decode_request_header(&mut Decoder::new(frame.clone()));
     header.is_ok_and(|(_, header)| header.client_id.as_deref() == Some(TOOLS_CLIENT_ID))
 }

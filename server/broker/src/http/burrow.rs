@@ -13,7 +13,7 @@ use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::console::{Console, Error, json};
+use super::console::{ConsoleState, Error, json};
 use super::rights::Rights;
 use crate::lag::CLUSTER;
 
@@ -56,7 +56,7 @@ struct ConsumerStatus {
 }
 
 /// Builds the routes of the consumer lag API that is compatible with Burrow, such as `/v3/kafka`.
-pub(super) fn routes() -> Router<Arc<Console>> {
+pub(super) fn routes() -> Router<Arc<ConsoleState>> {
     Router::new()
         .route("/burrow/admin", get(async || "GOOD"))
         .route("/v3/kafka", get(respond))
@@ -66,7 +66,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// Answers an HTTP request under `/v3/kafka`, imitating the API of the Burrow consumer lag monitor.
 async fn respond(
-    State(console): State<Arc<Console>>,
+    State(console): State<Arc<ConsoleState>>,
     rights: Rights,
     uri: Uri,
     headers: HeaderMap,
@@ -92,7 +92,11 @@ async fn respond(
 
 /// Looks up the resource at `path`, below `/v3/kafka` in the API of the lag monitor Burrow. Returns
 /// the response's `message` text and its content.
-async fn find(console: &Console, rights: &Rights, path: &[&str]) -> Result<(&'static str, Content), Error> {
+async fn find(
+    console: &ConsoleState,
+    rights: &Rights,
+    path: &[&str],
+) -> Result<(&'static str, Content), Error> {
     let report = async |cluster: &str, only_group| match cluster {
         CLUSTER => console.report(rights, only_group).await,
         _ => Ok(Arc::default()),

@@ -26,7 +26,7 @@ const ERROR_HEADER: &str = "ottla-error";
 /// The state shared by the HTTP handlers of the web console and of the Burrow-compatible consumer
 /// lag API. The handlers run either in a node or in a separate console process.
 #[derive(Debug)]
-pub(crate) struct Console {
+pub(crate) struct ConsoleState {
     pub(crate) lag: Arc<Lag>,
     pub(crate) parts: Parts,
     /// The value of `--bootstrap-server` in the commands that the console shows.
@@ -44,9 +44,9 @@ pub(super) struct Error {
 
 /// Returns the HTTP routes of the console's API and of the Burrow-compatible consumer lag API. The
 /// caller must guard them with checks of the `Host` header and the login.
-pub(crate) fn routes<S>(console: Arc<Console>) -> Router<S> {
+pub(crate) fn routes<S>(console: Arc<ConsoleState>) -> Router<S> {
     Router::new()
-        .route("/console/api/server", get(server))
+        .route("/console/api/server", get(server_info))
         .route("/console/api/groups", get(groups))
         .route("/console/api/group", get(group))
         .route("/console/api/demo", post(demo::respond).delete(demo::respond))
@@ -69,7 +69,10 @@ async fn check_origin(request: Request, next: Next) -> Result<Response<Body>, Er
 
 /// Responds with what the web console needs to know about its server: the version, whether it runs
 /// inside a node, the services such as Connect, and the current user.
-async fn server(State(console): State<Arc<Console>>, rights: Rights) -> Result<Response<Body>, Error> {
+async fn server_info(
+    State(console): State<Arc<ConsoleState>>,
+    rights: Rights,
+) -> Result<Response<Body>, Error> {
     let own = console.lag.node();
     let node = match own {
         Some(node) => node,
@@ -100,13 +103,13 @@ async fn server(State(console): State<Arc<Console>>, rights: Rights) -> Result<R
 }
 
 /// Responds with the lag overview of the consumer groups that the user may see.
-async fn groups(State(console): State<Arc<Console>>, rights: Rights) -> Result<Response<Body>, Error> {
+async fn groups(State(console): State<Arc<ConsoleState>>, rights: Rights) -> Result<Response<Body>, Error> {
     Ok(json(StatusCode::OK, &console.report(&rights, None).await?.overview()))
 }
 
 /// Responds with the lag report of the group given by `?name=`.
 async fn group(
-    State(console): State<Arc<Console>>,
+    State(console): State<Arc<ConsoleState>>,
     rights: Rights,
     RawQuery(query): RawQuery,
 ) -> Result<Response<Body>, Error> {
@@ -122,7 +125,7 @@ async fn group(
     Ok(json(StatusCode::OK, group))
 }
 
-impl Console {
+impl ConsoleState {
     /// Returns the last lag report, reduced to what the user may see.
     pub(super) async fn report(
         &self,

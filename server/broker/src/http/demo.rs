@@ -11,7 +11,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, Response, StatusCode};
 use serde_json::{Value, json};
 
-use super::console::{Console, Error, json};
+use super::console::{ConsoleState, Error, json};
 use super::parts;
 use super::rights::Rights;
 
@@ -24,7 +24,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// A client that sets up or removes the demo with the requesting user's credentials.
 struct Demo {
-    console: Arc<Console>,
+    console: Arc<ConsoleState>,
     rights: Rights,
     headers: HeaderMap,
 }
@@ -49,7 +49,7 @@ impl DemoResources {
 /// Handles `/console/api/demo`, which controls the demo pipeline of sample orders. `DELETE` removes
 /// the demo, and any other request starts it.
 pub(super) async fn respond(
-    State(console): State<Arc<Console>>,
+    State(console): State<Arc<ConsoleState>>,
     rights: Rights,
     method: Method,
     headers: HeaderMap,

@@ -62,7 +62,7 @@ fn parse_credentials(headers: &HeaderMap) -> Option<UnverifiedCredentials> {
 /// Runs the WebSocket handler `serving`, and cancels it if the logged-in client `pass` loses
 /// access. That happens when its login ends or the permission check `holds` fails. Without a
 /// `pass`, the handler is never cancelled.
-pub(super) async fn as_long_as(
+pub(super) async fn while_authorized(
     pass: Option<AdmittedClient>,
     holds: fn(&AdmittedClient) -> bool,
     serving: impl Future<Output = ()>,

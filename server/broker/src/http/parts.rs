@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use super::console::{Console, Error};
+use super::console::{ConsoleState, Error};
 use super::rights::Rights;
 use crate::lag::Endpoint;
 
@@ -134,7 +134,7 @@ impl Parts {
 
 /// Handles `/console/api/{*path}` by proxying the request to the service that the path names.
 pub(super) async fn forward(
-    State(console): State<Arc<Console>>,
+    State(console): State<Arc<ConsoleState>>,
     rights: Rights,
     request: Request,
 ) -> Result<Response<Body>, Error> {
@@ -143,7 +143,7 @@ pub(super) async fn forward(
 
 /// Checks a request and the user's permission, and proxies it to the service that its path names.
 pub(super) async fn proxy_request(
-    console: &Console,
+    console: &ConsoleState,
     rights: &Rights,
     request: Request,
 ) -> Result<Response<Body>, Error> {

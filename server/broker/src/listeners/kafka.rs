@@ -202,7 +202,7 @@ async fn serve_connection(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(target: "kafka.network", %error, "TCP_NODELAY");
     }
-    if never_leaves_the_machine(&stream) {
+    if is_local_peer(&stream) {
         // There is no network to be gentle with, and an algorithm that paces its packets spends a
         // quarter of the CPU on timers.
         crate::system::stop_pacing(stream.as_fd());
@@ -264,7 +264,7 @@ async fn login_timeout_or_eviction(pending: Option<&(PendingLogin, usize)>, sess
 }
 
 /// Tells whether the peer is on this machine: its IP address is loopback or the socket's own.
-fn never_leaves_the_machine(stream: &TcpStream) -> bool {
+fn is_local_peer(stream: &TcpStream) -> bool {
     let (peer, own) = (stream.peer_addr(), stream.local_addr());
     matches!((peer, own), (Ok(peer), Ok(own)) if peer.ip() == own.ip() || peer.ip().to_canonical().is_loopback())
 }
@@ -352,7 +352,7 @@ async fn read_requests(
                     break;
                 }
             },
-            () = frames_wanted_back(since, memory) => {
+            () = wait_for_memory_pressure(since, memory) => {
                 tracing::info!(target: "kafka.network", %host, "closing the connection of a client whose request does not end");
                 return;
             }
@@ -421,7 +421,7 @@ impl GracefulClose<'_> {
 
 /// Waits until other clients need the memory that this connection holds for a partly read request.
 /// `since` is when the memory was reserved. With `None`, nothing is held and the wait never ends.
-async fn frames_wanted_back(since: Option<Instant>, memory: &Memory) {
+async fn wait_for_memory_pressure(since: Option<Instant>, memory: &Memory) {
     match since {
         Some(since) => memory.wanted_back(since).await,
         None => std::future::pending().await,

@@ -7,7 +7,7 @@ use ottla_node::config::{BrokerConfig, Value};
 use ottla_node::security::{Keys, User};
 
 use crate::driver::Driver;
-use crate::http::console::Console;
+use crate::http::console::ConsoleState;
 use crate::http::parts::Parts;
 use crate::lag::{self, Connection, Lag, OwnNode};
 use crate::store::FileStore;
@@ -34,9 +34,9 @@ impl Settings {
 
     /// Creates the node's web console and its consumer lag monitor. The monitor's start is deferred
     /// unless it has a webhook to notify.
-    pub(super) fn open(self, config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Arc<Console> {
+    pub(super) fn open(self, config: &BrokerConfig, driver: &Arc<Driver<FileStore>>) -> Arc<ConsoleState> {
         let security = driver.security.settings();
-        Arc::new(Console {
+        Arc::new(ConsoleState {
             lag: Lag::new(self.lag, Some(config.node_id), connection(config, driver)),
             parts: self.parts,
             bootstrap: advertised_address(config, &security.front)

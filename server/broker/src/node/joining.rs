@@ -189,7 +189,7 @@ fn check_identity(
         return Ok(IdentityCheck::Admitted(None));
     }
     let (host, port) = endpoints.into_iter().next().unwrap_or_default();
-    let is_alive = is_listened_at(&host, port);
+    let is_alive = accepts_connections(&host, port);
     Ok(IdentityCheck::Taken { address: format!("{host}:{port}"), is_alive })
 }
 
@@ -207,7 +207,7 @@ fn endpoints(registered: &str) -> Vec<(String, u16)> {
 
 /// Tells whether a TCP connection to `host` and `port` succeeds. This distinguishes a running
 /// broker from one that has exited.
-pub(super) fn is_listened_at(host: &str, port: u16) -> bool {
+pub(super) fn accepts_connections(host: &str, port: u16) -> bool {
     use std::net::{TcpStream, ToSocketAddrs as _};
     let addresses = (host, port).to_socket_addrs().into_iter().flatten();
     let mut connected = addresses.map(|address| TcpStream::connect_timeout(&address, Duration::from_secs(1)));
@@ -308,7 +308,7 @@ pub fn check_standalone(config: &BrokerConfig) -> Result<(), String> {
     if Path::new(&config.metadata_log_dir).join(META_PROPERTIES).exists() {
         return Ok(());
     }
-    running_cluster(config).map_or(Ok(()), |(id, address)| {
+    find_running_cluster(config).map_or(Ok(()), |(id, address)| {
         Err(format!(
             "The controller at {address} belongs to the running cluster {id}, and a sole voter would begin a \
              second one. To join it, format with --cluster-id {id} --no-initial-controllers."
@@ -318,13 +318,13 @@ pub fn check_standalone(config: &BrokerConfig) -> Result<(), String> {
 
 /// Looks for a running cluster that this node can join. Returns the cluster id and `host:port` of
 /// the first other configured controller whose quorum has a leader.
-pub(super) fn running_cluster(config: &BrokerConfig) -> Option<(String, String)> {
+pub(super) fn find_running_cluster(config: &BrokerConfig) -> Option<(String, String)> {
     let mut listening =
-        other_controllers(config).into_iter().filter(|(host, port)| is_listened_at(host, *port));
+        other_controllers(config).into_iter().filter(|(host, port)| accepts_connections(host, *port));
     listening.find_map(|(host, port)| {
         let began = Instant::now();
         let (id, has_leader) =
-            describe(config, vec![(host.clone(), port)], |_| began.elapsed() < COMPLAINT).ok()??;
+            describe_cluster(config, vec![(host.clone(), port)], |_| began.elapsed() < COMPLAINT).ok()??;
         has_leader.then(|| (id, format!("{host}:{port}")))
     })
 }
@@ -333,7 +333,7 @@ pub(super) fn running_cluster(config: &BrokerConfig) -> Option<(String, String)>
 fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
     let (servers, mut said) = (bootstrap_servers(config), None);
     let addresses = servers.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",");
-    let found = describe(config, servers, |session| {
+    let found = describe_cluster(config, servers, |session| {
         if session.trouble().is_some() && said.is_none_or(|said: Instant| said.elapsed() >= COMPLAINT) {
             said = Some(Instant::now());
             tracing::warn!(target: "kafka.server", trouble = ?session.trouble(), "waiting for the cluster at {addresses}: zookeeper-server-start.sh starts one");
@@ -345,7 +345,7 @@ fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
 
 /// Asks the controllers at `servers` for the cluster id, and whether their quorum has a leader.
 /// Retries while `waits` returns `true`, and then gives up with `None`.
-fn describe(
+fn describe_cluster(
     config: &BrokerConfig,
     servers: Vec<(Str, u16)>,
     mut waits: impl FnMut(&Session) -> bool,

@@ -65,7 +65,7 @@ impl Network {
     /// bound from the static configuration. If the dynamic configuration changes or removes a
     /// listener, its old socket is closed unused.
     pub async fn start(&mut self, bound: Vec<KafkaListener>) {
-        self.read_settings().await;
+        self.refresh_settings().await;
         let config = Arc::clone(self.driver.config());
         let mut outdated = Vec::new();
         for socket in bound {
@@ -79,7 +79,7 @@ impl Network {
                 outdated.push(listener.clone());
             }
         }
-        self.replace(outdated).await;
+        self.rebind_listeners(outdated).await;
         self.open_missing().await;
     }
 
@@ -109,7 +109,7 @@ impl Network {
             };
             if has_changed {
                 let never_opened = self.missing_listeners();
-                self.read_settings().await;
+                self.refresh_settings().await;
                 for listener in
                     never_opened.iter().filter(|old| self.wanted.iter().all(|new| new.name != old.name))
                 {
@@ -119,7 +119,7 @@ impl Network {
                     self.open.extract_if(.., |open| !self.wanted.contains(&open.listener)).collect();
                 let outdated = closing.iter().map(|open| open.listener.clone()).collect();
                 close(closing).await;
-                self.replace(outdated).await;
+                self.rebind_listeners(outdated).await;
             }
             self.open_missing().await;
         }
@@ -127,7 +127,7 @@ impl Network {
 
     /// Picks up changes to the dynamic network settings in the cluster metadata. Connection limits
     /// apply at once. The wanted listeners are only recorded, not yet opened or closed.
-    async fn read_settings(&mut self) {
+    async fn refresh_settings(&mut self) {
         let at_start = self.driver.config();
         let limits_before = self.settings.limits(at_start);
         self.settings = self.driver.published().image.network_settings(at_start.node_id);
@@ -162,7 +162,7 @@ impl Network {
     /// Reopens the `closed` listeners that are still configured, each at its new address. If that
     /// cannot be bound, the old address is used again, since the listener may be the only way to
     /// correct the setting.
-    async fn replace(&mut self, closed: Vec<Listener>) {
+    async fn rebind_listeners(&mut self, closed: Vec<Listener>) {
         for old in closed {
             tracing::info!(target: "kafka.server", "the listener {}://{}:{} is closed", old.name, old.host, old.port);
             let is_moved =

@@ -46,7 +46,7 @@ struct Recovery<'a> {
 /// Runs `ottla recover`, and passes its output to `say` line by line.
 pub fn run(mut config: BrokerConfig, options: &Options, say: &(dyn Fn(&str) + Sync)) -> Result<(), String> {
     super::localize(&mut config);
-    super::advertise(&mut config, &[]);
+    super::complete_advertised_listeners(&mut config, &[]);
     membership::advertise_implied_listener(&mut config);
     let directories = quorum::log_dirs(&config);
     let existing =
@@ -106,7 +106,8 @@ impl Recovery<'_> {
         let mut addresses = survey.addresses();
         addresses.sort_by_key(|peer| (peer.id, peer.port));
         addresses.dedup();
-        if let Some(peer) = addresses.iter().find(|peer| joining::is_listened_at(&peer.host, peer.port)) {
+        if let Some(peer) = addresses.iter().find(|peer| joining::accepts_connections(&peer.host, peer.port))
+        {
             let plan = survey.give_up_replicas();
             return match plan.gives_up_replicas && !changes_voters && peer.id != self.config.node_id {
                 true => Ok(plan),
@@ -226,7 +227,7 @@ impl Recovery<'_> {
     /// Plans the recovery of a node whose disk was replaced, so that it has no metadata. The node
     /// rejoins its running cluster, and its former replicas are treated as lost.
     fn plan_new_disk(&mut self, survey: &Survey<'_>) -> Result<Plan, String> {
-        let (cluster_id, address) = joining::running_cluster(self.config).ok_or(
+        let (cluster_id, address) = joining::find_running_cluster(self.config).ok_or(
             "this node has no metadata, and its other controllers have no leader. Start them, or recover one of them. \
              If all are gone, take them out of controller.quorum.bootstrap.servers or controller.quorum.voters",
         )?;

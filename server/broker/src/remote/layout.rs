@@ -50,7 +50,7 @@ impl Layout {
 
     /// Returns the prefix shared by the object store keys of a remote segment's log and index
     /// files.
-    pub(super) fn stem(&self, segment: &RemoteSegment) -> Result<String, StoreFailure> {
+    pub(super) fn object_key_prefix(&self, segment: &RemoteSegment) -> Result<String, StoreFailure> {
         let (topic, topic_id, partition) =
             (&segment.topic, segment.partition.topic_id, segment.partition.partition);
         let stem = match self {
@@ -169,7 +169,8 @@ impl Layout {
             .and_then(segment_of)
             .filter(|_| transformation_error(&name, &manifest).is_none());
         let segment = segment.filter(|segment| {
-            self.stem(segment).is_ok_and(|own| own.trim_start_matches('/') == stem.trim_start_matches('/'))
+            self.object_key_prefix(segment)
+                .is_ok_and(|own| own.trim_start_matches('/') == stem.trim_start_matches('/'))
         });
         let metadata = &manifest["remoteLogSegmentMetadata"];
         Ok(segment.map(|mut segment| {

@@ -83,7 +83,7 @@ impl Ownership {
 
     /// Checks that this cluster owns the tiered storage object store, and so may write to it. While
     /// ownership is still undecided after startup, blocks for a limited time.
-    pub(super) fn permit_write(&self) -> Result<(), StoreFailure> {
+    pub(super) fn check_may_write(&self) -> Result<(), StoreFailure> {
         let standing = self.standing.lock().unwrap_or_else(PoisonError::into_inner);
         let waited =
             self.changed.wait_timeout_while(standing, 4 * PERIOD_MAX, |now| *now == OwnerStatus::Watching);
@@ -97,7 +97,7 @@ impl Ownership {
     /// Checks that this cluster may delete from the remote store. Writes must be permitted, and the
     /// store's ownership marker is read again to confirm that this cluster owns it.
     pub(super) fn permit_deletion(&self, store: &SegmentStore) -> Result<(), StoreFailure> {
-        self.permit_write()?;
+        self.check_may_write()?;
         let published = self.metadata().ok_or_else(unconfirmed_owner_error)?;
         self.check(
             store,

@@ -153,7 +153,7 @@ impl RemoteStore {
     /// Marks a remote segment as obsolete, because the cluster has reused its offsets for other
     /// records. Later recovery scans of the store skip the segment, but its data is not deleted.
     pub(crate) fn abandon(&self, segment: &RemoteSegment) -> Result<(), StoreFailure> {
-        let key = format!("{}{ABANDONED}", self.segments.layout.stem(segment)?);
+        let key = format!("{}{ABANDONED}", self.segments.layout.object_key_prefix(segment)?);
         let reason = "The cluster has used this segment's offsets for other records.\n";
         with_retries(|| self.segments.objects.put(&key, &mut std::iter::once(Ok(reason.into()))))
     }
@@ -164,7 +164,8 @@ impl RemoteStore {
         segment: &RemoteSegment,
         positions: Range<u64>,
     ) -> Result<Vec<u8>, StoreFailure> {
-        let (key, mut bytes) = (format!("{}.log", self.segments.layout.stem(segment)?), Vec::new());
+        let (key, mut bytes) =
+            (format!("{}.log", self.segments.layout.object_key_prefix(segment)?), Vec::new());
         self.segments.objects.get(&key, Some(positions), &mut bytes).map(|()| bytes)
     }
 }

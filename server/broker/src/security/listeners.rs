@@ -74,7 +74,7 @@ impl SecuritySettings {
             let tls = protocol.has_tls().then(|| Acceptor::new(&keys)).transpose().map_err(named)?;
             let realm = protocol
                 .has_sasl()
-                .then(|| settings.realm(&keys, name, before))
+                .then(|| settings.build_sasl_realm(&keys, name, before))
                 .transpose()
                 .map_err(named)?;
             settings.listeners.insert(name.clone(), ListenerSecurity { tls, realm });
@@ -136,7 +136,7 @@ impl SecuritySettings {
     /// Builds a listener's `Realm`, which verifies SASL logins, from the configuration in `keys`.
     /// OAuth signing keys (JWKS) are reused if `self` or the previous settings, `before`, have
     /// loaded them.
-    fn realm(&mut self, keys: &Keys, listener: &str, before: &Self) -> Result<Arc<Realm>, String> {
+    fn build_sasl_realm(&mut self, keys: &Keys, listener: &str, before: &Self) -> Result<Arc<Realm>, String> {
         let file = jaas_file()?;
         let section = file.of_listener(listener);
         let realm = Realm::new(keys, section, |keys| {

@@ -35,7 +35,7 @@ pub struct Security {
     watcher: Once,
     settings: RwLock<Arc<SecuritySettings>>,
     /// The settings and files that `settings` were read from.
-    sources: Mutex<Sources>,
+    sources: Mutex<ConfigFingerprint>,
     published: RwLock<Arc<Published>>,
     pub strangers: PendingLogins,
     /// A single permit, so that passwords outside of SASL are hashed one at a time.
@@ -45,13 +45,13 @@ pub struct Security {
 /// A fingerprint for detecting changes in the node's security configuration. It holds the settings,
 /// and the size and modification time of each file that they name, such as a key store.
 #[derive(Debug, PartialEq)]
-struct Sources(Keys, Vec<Option<(u64, SystemTime)>>);
+struct ConfigFingerprint(Keys, Vec<Option<(u64, SystemTime)>>);
 
 impl Security {
     /// Builds the node's TLS and SASL setup from its configuration. The error is a message for the
     /// user.
     pub fn open(config: Arc<BrokerConfig>) -> Result<Arc<Self>, String> {
-        let sources = Sources::of(&config);
+        let sources = ConfigFingerprint::of(&config);
         Ok(Arc::new(Self {
             settings: RwLock::new(Arc::new(SecuritySettings::new(
                 &config,
@@ -93,7 +93,7 @@ impl Security {
         listening.listeners.retain(|open| open.name != listener.name);
         listening.listeners.push(listener.clone());
         listening.security_protocols.insert(listener.name.clone(), listener.security_protocol);
-        let sources = Sources::of(&self.published().image.in_force(&self.config));
+        let sources = ConfigFingerprint::of(&self.published().image.in_force(&self.config));
         let settings = SecuritySettings::new(&listening, &sources.0, &self.settings())?;
         *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(settings);
         *self.listening.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(listening);
@@ -111,7 +111,7 @@ impl Security {
     }
 
     /// Replaces the cluster metadata in which security checks look up users, ACLs and settings.
-    pub(crate) fn publish(&self, published: &Arc<Published>) {
+    pub(crate) fn update_metadata(&self, published: &Arc<Published>) {
         *self.published.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(published);
     }
 
@@ -151,7 +151,7 @@ impl Security {
             return;
         }
         let mut known = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
-        let sources = Sources::of(&self.published().image.in_force(&self.config));
+        let sources = ConfigFingerprint::of(&self.published().image.in_force(&self.config));
         if *known == sources {
             return;
         }
@@ -192,7 +192,7 @@ impl Security {
     }
 }
 
-impl Sources {
+impl ConfigFingerprint {
     /// Takes a fingerprint of the node's security configuration, to detect later changes. It
     /// consists of the settings, and the size and modification time of the key store, trust store
     /// and JAAS files.

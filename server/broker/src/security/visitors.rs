@@ -174,7 +174,7 @@ impl AdmittedClient {
     /// `connections.max.reauth.ms` fails.
     pub async fn lapsed(mut self, holds: fn(&Self) -> bool) {
         while holds(&self) {
-            let due = self.checked_again_at().or(self.user.expires);
+            let due = self.next_credential_check().or(self.user.expires);
             let left_ms = due.map_or(i64::MAX, |due| due.saturating_sub(now_ms()));
             if left_ms > 0 {
                 tokio::time::sleep(LOOK_AGAIN.min(Duration::from_millis(left_ms.unsigned_abs()))).await;
@@ -195,7 +195,7 @@ impl AdmittedClient {
 
     /// Returns when the client's credentials must be checked again, or `None` if the login has no
     /// time limit.
-    fn checked_again_at(&self) -> Option<Timestamp> {
+    fn next_credential_check(&self) -> Option<Timestamp> {
         let (doors, checked_at) = (self.security.doors(), self.login.as_ref()?.checked_at);
         let realm = doors.of(&doors.front).realm.as_ref()?;
         let lifetime_ms = realm.lifetime_ms(self.credentials.as_ref()?.mechanism, &self.user, checked_at)?;

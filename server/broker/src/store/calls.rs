@@ -11,13 +11,13 @@ use std::thread::Thread;
 #[non_exhaustive]
 pub struct Calls {
     disks: Box<[Counters]>,
-    observer: Arc<Observer>,
+    observer: Arc<WatchdogHandle>,
 }
 
 /// A handle on the watchdog thread that detects hung file operations. The thread parks while no
 /// disk is in use.
 #[derive(Debug)]
-pub(crate) struct Observer {
+pub(crate) struct WatchdogHandle {
     pub thread: Thread,
     pub is_parked: AtomicBool,
 }
@@ -35,7 +35,7 @@ struct Counters {
 impl Calls {
     /// Creates counters of file operations for each of `disks` disks. Another thread reads them to
     /// detect an operation that hangs.
-    pub(crate) fn new(disks: usize, observer: Arc<Observer>) -> Self {
+    pub(crate) fn new(disks: usize, observer: Arc<WatchdogHandle>) -> Self {
         Self { disks: (0..disks).map(|_| Counters::default()).collect(), observer }
     }
 

@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 #[doc(hidden)]
 pub use calls::Calls;
-pub(crate) use calls::Observer;
+pub(crate) use calls::WatchdogHandle;
 use error::store_error;
 pub use file::File;
 use file::{FileDescriptor, Inner};

@@ -154,13 +154,13 @@ impl OpenFiles {
 
     /// Locks the queue of open files from which the CLOCK (second-chance) algorithm picks one to
     /// close.
-    fn clock(&self) -> MutexGuard<'_, VecDeque<Weak<Inner>>> {
+    fn eviction_queue(&self) -> MutexGuard<'_, VecDeque<Weak<Inner>>> {
         self.clock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a newly opened file to the eviction queue, and shrinks the cache to its limit.
     fn track_opened(&self, file: &Arc<Inner>) {
-        let mut clock = self.clock();
+        let mut clock = self.eviction_queue();
         // The hand moves only in a full cache, and an entry keeps its dropped file's allocation.
         if clock.len() == clock.capacity() {
             clock.retain(|entry| entry.strong_count() > 0);
@@ -174,7 +174,7 @@ impl OpenFiles {
 
     /// Closes half of the cached descriptors. Returns `false` if it could close none.
     fn close_half(&self) -> bool {
-        let mut clock = self.clock();
+        let mut clock = self.eviction_queue();
         let before = clock.len();
         shrink_to(&mut clock, before / 2);
         clock.len() < before
@@ -225,7 +225,7 @@ mod tests {
         for _ in 0..1_000 {
             files.track_opened(&Arc::new(Inner::new("checkpoint".to_owned(), 0)));
         }
-        assert!(files.clock().len() < 20);
+        assert!(files.eviction_queue().len() < 20);
         assert_eq!(Arc::weak_count(&segment), 1);
     }
 }

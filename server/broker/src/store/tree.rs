@@ -13,7 +13,7 @@ use crate::system;
 /// `path` and those of its subdirectories. This saves an fsync for each file, but also waits for
 /// other programs' writes.
 pub(super) fn sync(files: &OpenFiles, path: &Path) -> io::Result<()> {
-    let Some(sync_file_system) = system::file_system_sync() else { return sync_each(files, path) };
+    let Some(sync_file_system) = system::file_system_sync() else { return sync_recursively(files, path) };
     let mut file_systems =
         BTreeMap::from([(files.retry_on_shortage(|| fs::metadata(path))?.dev(), path.to_owned())]);
     for (path, metadata) in files.retry_on_shortage(|| entries(path))? {
@@ -28,10 +28,10 @@ pub(super) fn sync(files: &OpenFiles, path: &Path) -> io::Result<()> {
 
 /// Flushes the directory `path` and everything below it to disk, one file at a time. Each directory
 /// is synced after its contents.
-fn sync_each(files: &OpenFiles, path: &Path) -> io::Result<()> {
+fn sync_recursively(files: &OpenFiles, path: &Path) -> io::Result<()> {
     for (path, metadata) in files.retry_on_shortage(|| entries(path))? {
         let synced = match metadata.is_dir() {
-            true => sync_each(files, &path),
+            true => sync_recursively(files, &path),
             false => files.retry_on_shortage(|| File::open(&path)).and_then(|file| file.sync_data()),
         };
         // What was removed meanwhile needs no durability any more.
@@ -66,7 +66,7 @@ mod tests {
         std::os::unix::fs::symlink("nowhere", directory.path().join("a/link")).expect("linked");
         let files = OpenFiles::new(1, true);
         sync(&files, directory.path()).expect("synced");
-        sync_each(&files, directory.path()).expect("synced");
+        sync_recursively(&files, directory.path()).expect("synced");
         let gone = directory.path().join("gone");
         assert_eq!(sync(&files, &gone).map_err(|error| error.kind()), Err(ErrorKind::NotFound));
     }

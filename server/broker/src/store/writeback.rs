@@ -71,7 +71,7 @@ impl Writeback {
     /// Syncs a file's data, and also fails if the writeback thread has seen a failed write.
     pub(super) fn sync(&self, open: &FileDescriptor) -> io::Result<()> {
         open.file().sync_data()?;
-        let _awaiting = open.awaiting();
+        let _awaiting = open.lock_for_flush();
         self.check()
     }
 
@@ -117,7 +117,7 @@ impl Backlog {
             match jobs.recv_timeout(if self.waiting.is_empty() { Duration::MAX } else { Duration::ZERO }) {
                 Ok(Job::Write(open, bytes)) => self.add(open, bytes),
                 Ok(Job::Close(file)) => drop(file),
-                Err(RecvTimeoutError::Timeout) => self.start_step(failure),
+                Err(RecvTimeoutError::Timeout) => self.start_next_writeback(failure),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
@@ -134,12 +134,12 @@ impl Backlog {
 
     /// Asks the kernel to start writing the next queued file range to disk. If too many such writes
     /// are in flight, it first waits for the oldest, whose error is stored in `failure`.
-    fn start_step(&mut self, failure: &OnceLock<String>) {
+    fn start_next_writeback(&mut self, failure: &OnceLock<String>) {
         if self.in_flight.len() >= STEPS_IN_FLIGHT_MAX
             && let Some((open, step)) = self.in_flight.pop_front()
             && let Some(open) = open.upgrade()
         {
-            let _awaiting = open.awaiting();
+            let _awaiting = open.lock_for_flush();
             if let Err(error) = system::await_writing(open.file().as_fd(), step) {
                 failure.get_or_init(|| format!("an earlier write to this disk has failed: {error}"));
             }

@@ -170,12 +170,12 @@ pub(crate) async fn coordinator(group_id: &str) -> Outcome<Destination> {
 /// Fetches each partition's first offset at or after `timestamp`, or -1 if it has none. Partitions
 /// whose leader does not answer are left out.
 pub(crate) async fn offsets(topics: &[Topic], timestamp: i64) -> BTreeMap<(String, i32), i64> {
-    isolated_offsets(topics, timestamp, false).await
+    list_offsets_with_isolation(topics, timestamp, false).await
 }
 
 /// Fetches each partition's first offset at or after `timestamp`. `is_committed` selects
 /// `read_committed` isolation, under which the timestamp [`LATEST`] gives the last stable offset.
-pub(super) async fn isolated_offsets(
+pub(super) async fn list_offsets_with_isolation(
     topics: &[Topic],
     timestamp: i64,
     is_committed: bool,

@@ -51,7 +51,7 @@ pub(crate) struct Search {
 impl Search {
     /// Prepares a search by fetching the offset ranges that the query has to scan.
     pub(crate) async fn begin(query: Query, limit: Limit) -> Outcome<Self> {
-        schemas::forget_failures();
+        schemas::prune_cache();
         let mut bounds = Bounds::for_query(&query).await?;
         // A new topic, a new leader or a new ACL reaches the brokers one by one.
         for _ in 1..ATTEMPTS {
@@ -61,7 +61,7 @@ impl Search {
             }
         }
         Ok(Self {
-            gaps: bounds.gaps(),
+            gaps: bounds.missing_record_warnings(),
             scan: Scan::new(bounds.ranges, query.order(), limit),
             bytes: 0,
             reading: schemas::decode_options(query.formats),
@@ -232,7 +232,9 @@ impl Bounds {
         let time = if let Start::Time(ms) = query.start { ms } else { LATEST };
         // The high watermark is asked for first, so only an open transaction ends below it.
         let asked = [(EARLIEST, false), (time, false), (LATEST, query.is_committed)];
-        let ask = |(at, is_committed)| kafka::isolated_offsets(slice::from_ref(&topic), at, is_committed);
+        let ask = |(at, is_committed)| {
+            kafka::list_offsets_with_isolation(slice::from_ref(&topic), at, is_committed)
+        };
         let offsets = join_all(asked.map(ask)).await;
         let mut bounds = Self { topic, ranges: Vec::new(), silent: Vec::new(), has_open_transaction: false };
         for Partition { index, .. } in &bounds.topic.partitions {
@@ -250,7 +252,7 @@ impl Bounds {
 
     /// Returns warnings that the record browser cannot show some records, because a partition's
     /// leader does not answer or a transaction is still open.
-    fn gaps(&self) -> Vec<String> {
+    fn missing_record_warnings(&self) -> Vec<String> {
         let silent = self.silent.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
         let silence = (!silent.is_empty()).then(|| {
             t!(

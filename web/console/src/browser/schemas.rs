@@ -87,7 +87,7 @@ pub(crate) fn decode_options(formats: Formats) -> DecodeOptions {
 
 /// Drops failed lookups from the schema cache, so that the next record search retries them. Drops
 /// everything if the cache has reached its size limit.
-pub(crate) fn forget_failures() {
+pub(crate) fn prune_cache() {
     SCHEMAS.with_borrow_mut(|schemas| {
         let is_crowded = schemas.len() >= SCHEMAS_MAX;
         schemas.retain(|_, schema| schema.is_ok() && !is_crowded);

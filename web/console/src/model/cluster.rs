@@ -74,7 +74,7 @@ impl From<MetadataResponse> for Cluster {
 impl Topic {
     /// Tells whether the topic is internal, judging by its name: it begins with `_`, or is one of
     /// Connect's default topics.
-    pub(crate) fn is_of_the_system(&self) -> bool {
+    pub(crate) fn is_system_topic(&self) -> bool {
         self.name.starts_with('_')
             || ["connect-configs", "connect-offsets", "connect-status"].contains(&&*self.name)
     }

@@ -57,7 +57,7 @@ impl Results {
         }
         let json = Json::parse(line).map_err(|error| error.to_string())?;
         if let Some(cells) = json.as_array().or(json["tombstone"].as_array()) {
-            let cells = self.without_envelope(cells);
+            let cells = self.unwrap_envelope(cells);
             self.add(kind, Row { cells, is_tombstone: json.as_array().is_none(), bytes: line.len() });
         } else if let Some(names) = json["columnNames"].as_array() {
             let types = items(&json["columnTypes"]).iter().map(display_text);
@@ -77,7 +77,7 @@ impl Results {
     /// Flattens a query result row that holds Connect's JSON envelope: the payload's fields replace
     /// the `schema` and `payload` cells. The first row decides for the whole result, so if it is
     /// not an envelope, every row is returned unchanged.
-    fn without_envelope(&mut self, cells: &[Json]) -> Vec<Json> {
+    fn unwrap_envelope(&mut self, cells: &[Json]) -> Vec<Json> {
         let [others @ .., schema, payload] = cells else { return cells.to_vec() };
         if let ([.., (a, _), (b, _)], 0) = (&self.columns[..], self.count)
             && is_envelope_row([a, b], [schema, payload])

@@ -66,7 +66,7 @@ impl<T: 'static> Table<T> {
     /// Adds a column with this title. `cell` renders its content for each row.
     pub(crate) fn column(mut self, title: impl AsRef<str>, cell: impl Fn(&T) -> Html + 'static) -> Self {
         let cell = self.by_index(Box::new(cell));
-        self.layout.add(title.as_ref(), cell);
+        self.layout.add_column(title.as_ref(), cell);
         self
     }
 
@@ -102,14 +102,14 @@ impl<T: 'static> Table<T> {
     /// Makes the last added column sortable by a text key.
     pub(crate) fn by_text(mut self, key: impl Fn(&T) -> String + 'static) -> Self {
         let key = self.by_index(Box::new(key));
-        self.layout.order(Box::new(move |row| Key::Text(key(row))));
+        self.layout.set_sort_key(Box::new(move |row| Key::Text(key(row))));
         self
     }
 
     /// Makes the last added column sortable by a number, largest first.
     pub(crate) fn by_number(mut self, key: impl Fn(&T) -> Option<i64> + 'static) -> Self {
         let key = self.by_index(Box::new(key));
-        self.layout.order(Box::new(move |row| Key::Number(std::cmp::Reverse(key(row)))));
+        self.layout.set_sort_key(Box::new(move |row| Key::Number(std::cmp::Reverse(key(row)))));
         self
     }
 
@@ -173,15 +173,15 @@ impl<T: 'static> Table<T> {
 impl Layout {
     /// Adds a column by which the table cannot be sorted. `cell` renders the column's cell for a
     /// row index.
-    fn add(&mut self, title: &str, cell: Box<dyn Fn(usize) -> Html>) {
+    fn add_column(&mut self, title: &str, cell: Box<dyn Fn(usize) -> Html>) {
         self.columns.push(Column { title: title.to_owned(), class: Classes::new(), cell, key: None });
     }
 
     /// Adds a sortable text column. `value` gives the text for a row's index.
     fn add_text(&mut self, title: &str, value: Rc<dyn Fn(usize) -> String>) {
         let key = Rc::clone(&value);
-        self.add(title, Box::new(move |row| text(value(row))));
-        self.order(Box::new(move |row| Key::Text(key(row))));
+        self.add_column(title, Box::new(move |row| text(value(row))));
+        self.set_sort_key(Box::new(move |row| Key::Text(key(row))));
     }
 
     /// Adds a sortable numeric column. `value` returns the number for a row index, and `None` is
@@ -193,16 +193,16 @@ impl Layout {
         format: fn(i64) -> String,
     ) {
         let key = Rc::clone(&value);
-        self.add(
+        self.add_column(
             title,
             Box::new(move |row| value(row).map_or_else(|| muted("–"), |n| trusted_text(&format(n)))),
         );
-        self.order(Box::new(move |row| Key::Number(std::cmp::Reverse(key(row)))));
+        self.set_sort_key(Box::new(move |row| Key::Number(std::cmp::Reverse(key(row)))));
         self.class("number");
     }
 
     /// Makes the last added column sortable. `key` maps a row's index to the value to sort by.
-    fn order(&mut self, key: Box<dyn Fn(usize) -> Key>) {
+    fn set_sort_key(&mut self, key: Box<dyn Fn(usize) -> Key>) {
         if let Some(column) = self.columns.last_mut() {
             column.key = Some(key);
         }

@@ -16,11 +16,14 @@ pub(super) fn Access() -> Html {
     let names = [("", t("ACL", "ACLs")), ("users", t("사용자", "Users")), ("quotas", t("쿼터", "Quotas"))];
     let (add, list) = match route.get("tab") {
         "users" => (
-            primary_button(t("사용자 추가", "Add a user"), users::opens(&dialogs, "", Scram::Sha512)),
+            primary_button(
+                t("사용자 추가", "Add a user"),
+                users::password_dialog_opener(&dialogs, "", Scram::Sha512),
+            ),
             html! { <users::Users/> },
         ),
         "quotas" => (
-            primary_button(t("쿼터 추가", "Add a quota"), quotas::opens(&dialogs, None)),
+            primary_button(t("쿼터 추가", "Add a quota"), quotas::dialog_opener(&dialogs, None)),
             html! { <quotas::Quotas/> },
         ),
         _ => (

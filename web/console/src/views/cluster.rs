@@ -40,7 +40,7 @@ pub(super) fn ClusterPage() -> Html {
     let was_empty = use_mut_ref(|| false);
     let body = cluster.show(|cluster| {
         let overview = groups.value();
-        let is_empty = cluster.topics.iter().all(|topic| topic.is_of_the_system());
+        let is_empty = cluster.topics.iter().all(|topic| topic.is_system_topic());
         *was_empty.borrow_mut() |= is_empty;
         let found = [
             findings::partition_findings(cluster, balance.is_some_and(balance::is_only_moving)),
@@ -80,7 +80,7 @@ pub(super) fn ClusterPage() -> Html {
 /// the cluster id.
 fn cluster_summary(cluster: &Cluster, overview: Option<&Overview>) -> Html {
     let count = |count: usize| trusted_text(&format::count(count as i64));
-    let (internal, own): (Vec<_>, Vec<_>) = cluster.topics.iter().partition(|topic| topic.is_of_the_system());
+    let (internal, own): (Vec<_>, Vec<_>) = cluster.topics.iter().partition(|topic| topic.is_system_topic());
     let mut numbers = vec![
         (t("브로커", "Brokers"), count(cluster.brokers.len())),
         (t("토픽", "Topics"), link(&Route::to("topics"), count(own.len()))),

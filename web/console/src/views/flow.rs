@@ -37,7 +37,11 @@ pub(super) fn FlowPage() -> Html {
                         "",
                         [
                             badge(tone(node.health), ""),
-                            el("p", "", [el("b", "", [name(node)]), el("span", "", [text(&node.reason)])]),
+                            el(
+                                "p",
+                                "",
+                                [el("b", "", [node_title(node)]), el("span", "", [text(&node.reason)])],
+                            ),
                         ],
                     )
                 },
@@ -94,7 +98,9 @@ pub(super) fn Neighbours(NeighboursProps { topic }: &NeighboursProps) -> Html {
         el(
             "div",
             "row",
-            Vec::from_iter(near.iter().take(NAMED_MAX).map(|index| name(&flow.nodes[*index])).chain([rest])),
+            Vec::from_iter(
+                near.iter().take(NAMED_MAX).map(|index| node_title(&flow.nodes[*index])).chain([rest]),
+            ),
         )
     };
     let mut known = vec![(t("쓰는 쪽", "Written by"), side(false)), (t("읽는 쪽", "Read by"), side(true))];
@@ -103,7 +109,7 @@ pub(super) fn Neighbours(NeighboursProps { topic }: &NeighboursProps) -> Html {
 }
 
 /// Renders the kind and label of a node in the data flow diagram, linked to its page if it has one.
-fn name(node: &Node) -> Html {
+fn node_title(node: &Node) -> Html {
     let name = route_of(node).map_or_else(|| text(node.label()), |route| link(&route, text(node.label())));
     el("span", "", [muted(kind_label(node.kind)), trusted_text(" "), name])
 }

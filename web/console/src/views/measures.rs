@@ -106,7 +106,7 @@ pub(super) fn use_throughput(topic: &str) -> Html {
 /// topics.
 async fn sample(topic: &str) -> Outcome<()> {
     let mut topics = kafka::metadata((!topic.is_empty()).then_some(&[topic])).await?.topics;
-    topics.retain(|own| !own.is_of_the_system() || own.name == topic);
+    topics.retain(|own| !own.is_system_topic() || own.name == topic);
     let ends = kafka::offsets(&topics, kafka::LATEST).await;
     with_throughput(topic, |throughput| throughput.sample(clock::now_ms(), ends));
     Ok(())

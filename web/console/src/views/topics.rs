@@ -82,7 +82,7 @@ fn rows(
             own.insert(own.partition_point(|other| *other > entry), entry);
         }
     }
-    let shown = cluster.topics.iter().filter(|topic| has_internal || !topic.is_of_the_system());
+    let shown = cluster.topics.iter().filter(|topic| has_internal || !topic.is_system_topic());
     let rows = shown.map(|topic| TopicRow {
         name: topic.name.clone(),
         partitions: topic.partitions.len() as i64,

@@ -10,7 +10,7 @@ use ottla_sim::ProcessId;
 use super::history::{Connector, History, Job, ObservedWorker};
 use super::process::{address, free_port};
 use super::{WORKERS_MAX, Workers, running_workers};
-use crate::cards::{count_with_noun, logs, newest, records, row_card, truncate};
+use crate::cards::{count_with_noun, leader_replicas, newest, records, row_card, truncate};
 
 /// The lines of a file, and the records of a topic, that are shown.
 const LINES_MAX: usize = 5;
@@ -35,7 +35,8 @@ impl Workers {
         let picture = ConnectTab { history: &self.history, sight, cluster };
         let mut workers: Vec<_> = self.history.workers.iter().collect();
         workers.sort_by_key(|(_, known)| known.port);
-        let workers = Card::group("boxes", workers.into_iter().map(|(id, known)| picture.worker(*id, known)));
+        let workers =
+            Card::group("boxes", workers.into_iter().map(|(id, known)| picture.worker_card(*id, known)));
         let topics: BTreeSet<_> = picture.connectors().flat_map(|(_, connector)| &connector.topics).collect();
         let routes = topics.into_iter().take(ROUTES_MAX).map(|topic| picture.route(topic));
         board.cards = [workers].into_iter().chain(routes).collect();
@@ -79,7 +80,7 @@ impl<'a> ConnectTab<'a> {
 
     /// Builds the UI card that shows a Connect worker with its connectors and tasks. If the worker
     /// has exited, the card lists its connectors and tasks that still await reassignment.
-    fn worker(&self, id: ProcessId, known: &ObservedWorker) -> Card {
+    fn worker_card(&self, id: ProcessId, known: &ObservedWorker) -> Card {
         let title = noun_with_name("워커", "worker", &address(known.port));
         let Some((_, process)) = running_workers(self.sight).find(|(other, _)| *other == id) else {
             let note = if known.was_stopped {
@@ -163,8 +164,10 @@ impl<'a> ConnectTab<'a> {
 
     /// Draws the card of a topic, with its newest records.
     fn topic(&self, name: &str) -> Card {
-        let count = logs(self.cluster, name).map(|(_, log)| log.high_watermark).sum::<i64>() as usize;
-        let mut cells: Vec<_> = logs(self.cluster, name).flat_map(|(_, log)| records(log)).collect();
+        let count =
+            leader_replicas(self.cluster, name).map(|(_, log)| log.high_watermark).sum::<i64>() as usize;
+        let mut cells: Vec<_> =
+            leader_replicas(self.cluster, name).flat_map(|(_, log)| records(log)).collect();
         cells.sort_by_key(|cell| cell.timestamp);
         // With its schema in front, a value would show nothing of its own.
         let shown = |value: &'_ str| {
@@ -187,7 +190,7 @@ impl<'a> ConnectTab<'a> {
     /// number of workers.
     fn caption(&self) -> (Phrase, Phrase) {
         self.failure_caption()
-            .or_else(|| self.orphans_caption())
+            .or_else(|| self.orphaned_tasks_caption())
             .or_else(|| self.takeover_caption())
             .unwrap_or_else(|| self.workers_caption())
     }
@@ -207,7 +210,7 @@ impl<'a> ConnectTab<'a> {
 
     /// Returns the Connect tab's caption if a worker has gone and no other has taken over its
     /// tasks. The first phrase says what has happened, and the second what will happen next.
-    fn orphans_caption(&self) -> Option<(Phrase, Phrase)> {
+    fn orphaned_tasks_caption(&self) -> Option<(Phrase, Phrase)> {
         let (_, gone) = self.history.workers.iter().rfind(|(id, _)| self.orphans(**id).next().is_some())?;
         let port = gone.port;
         let sentence = Phrase::new(

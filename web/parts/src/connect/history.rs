@@ -88,7 +88,7 @@ impl History {
             if known.jobs != process.jobs {
                 known.jobs.clone_from(&process.jobs);
                 let known = known.clone();
-                let moved = self.place_jobs(id, &known, process);
+                let moved = self.record_job_placements(id, &known, process);
                 moments.extend(moved.into_iter().map(|what| (MomentKind::Rebalance, what)));
             }
         }
@@ -132,7 +132,12 @@ impl History {
 
     /// Records which connectors and tasks now run on the Connect worker `id`. Returns a line for
     /// the playground's timeline for each task that has moved there from another worker.
-    fn place_jobs(&mut self, id: ProcessId, known: &ObservedWorker, process: &WorkerProcess) -> Vec<String> {
+    fn record_job_placements(
+        &mut self,
+        id: ProcessId,
+        known: &ObservedWorker,
+        process: &WorkerProcess,
+    ) -> Vec<String> {
         let (group, port, mut moved) = (&known.group, known.port, Vec::new());
         let connectors = connectors_of(process);
         self.places.retain(|job, _| {

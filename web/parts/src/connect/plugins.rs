@@ -1,4 +1,4 @@
-//! [`Plugins`]: a worker's connectors and tasks, on a copy of the playground's files.
+//! [`PluginHost`]: a worker's connectors and tasks, on a copy of the playground's files.
 //!
 //! Changes of files are inputs like commands, so that a replay reads what the first run has read.
 
@@ -16,7 +16,7 @@ use crate::replayed::Deterministic;
 
 /// The runtime for a simulated Connect worker's connectors and tasks. It gives them a copy of the
 /// playground's files as their file system.
-pub(super) struct Plugins {
+pub(super) struct PluginHost {
     host: InlineHost,
     disk: Disk,
 }
@@ -80,7 +80,7 @@ impl Snapshot {
     }
 }
 
-impl Plugins {
+impl PluginHost {
     /// Creates a host for the catalogue's plugins, with its own copy of `files`. Relative paths
     /// begin in `directory`.
     pub(super) fn new(
@@ -96,7 +96,7 @@ impl Plugins {
     }
 }
 
-impl Deterministic for Plugins {
+impl Deterministic for PluginHost {
     type Input = Input;
     type Output = Output;
 
@@ -154,7 +154,7 @@ impl DiskState {
 impl Disk {
     /// Opens a file of the playground's simulated disk at byte `position`. Opens standard output
     /// instead if `path` is `None`.
-    fn file(&self, path: Option<&str>, position: u64) -> Box<OpenFile> {
+    fn open_at(&self, path: Option<&str>, position: u64) -> Box<OpenFile> {
         let path = path.map(|path| absolute(&self.directory, path));
         Box::new(OpenFile {
             state: self.state.clone(),
@@ -167,19 +167,19 @@ impl Disk {
 impl ottla_connect::Files for Disk {
     fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>> {
         match locked(&self.state).files.contains_key(&absolute(&self.directory, path)) {
-            true => Ok(self.file(Some(path), position)),
+            true => Ok(self.open_at(Some(path), position)),
             false => Err(io::ErrorKind::NotFound.into()),
         }
     }
 
     fn append(&self, path: &str) -> io::Result<Box<dyn Write>> {
-        let file = self.file(Some(path), 0);
+        let file = self.open_at(Some(path), 0);
         locked(&self.state).written.push((file.path.clone(), String::new()));
         Ok(file)
     }
 
     fn standard_output(&self) -> io::Result<Box<dyn Write>> {
-        Ok(self.file(None, 0))
+        Ok(self.open_at(None, 0))
     }
 }
 

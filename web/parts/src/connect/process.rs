@@ -15,7 +15,7 @@ use ottla_playground::parts::{Command, Process, absolute};
 use ottla_tools::{Exit, ToolCx, ToolEvent};
 
 use super::log;
-use super::plugins::{self, Change, Plugins, Snapshot};
+use super::plugins::{self, Change, PluginHost, Snapshot};
 use crate::replayed::Replayed;
 use crate::{DAEMON, earliest, failure_exit, success_exit};
 
@@ -37,7 +37,7 @@ pub(super) struct WorkerProcess {
     pub(super) jobs: Vec<JobOverview>,
     pub(super) inbox: Vec<Incoming>,
     pub(super) outbox: Vec<Outgoing>,
-    plugins: Replayed<Plugins>,
+    plugins: Replayed<PluginHost>,
     plugins_due_ms: Option<i64>,
     offset_file: String,
     links: Vec<LinkEffect>,
@@ -121,7 +121,7 @@ impl WorkerProcess {
             inbox: Vec::new(),
             outbox: Vec::new(),
             plugins: Replayed::new(move || {
-                Plugins::new(catalogue.clone(), properties.clone(), &files, &directory)
+                PluginHost::new(catalogue.clone(), properties.clone(), &files, &directory)
             }),
             plugins_due_ms: None,
             offset_file,

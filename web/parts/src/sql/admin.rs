@@ -187,8 +187,8 @@ impl Admin {
                     )
                 }));
             }
-            AdminRequest::ListEnd(partition) => return self.list_end(now, partition),
-            AdminRequest::ListCommitted(group) => return self.list_committed(now, group),
+            AdminRequest::ListEnd(partition) => return self.poll_end_offset(now, partition),
+            AdminRequest::ListCommitted(group) => return self.poll_committed_offsets(now, group),
             AdminRequest::DeleteTopic(name) => vec![name.into()],
             AdminRequest::DeleteTopicsOf(prefix) => requests
                 .session()
@@ -207,7 +207,7 @@ impl Admin {
     /// Advances the lookup of a partition's end offset, and remembers the offset if the response
     /// has one. Returns `None` while waiting. Any response gives `(ErrorCode::None, None)`, the
     /// error code and message by which admin requests report success.
-    fn list_end(
+    fn poll_end_offset(
         &mut self,
         now: Instant,
         partition: &TopicPartition,
@@ -234,7 +234,7 @@ impl Admin {
     /// Polls an OffsetFetch request for `group`, and stores the committed offsets that it yields.
     /// Returns `None` until the response arrives, and then its error code. The message beside the
     /// code is always `None`, since OffsetFetch has none.
-    fn list_committed(
+    fn poll_committed_offsets(
         &mut self,
         now: Instant,
         group: &str,

@@ -13,7 +13,7 @@ use super::prompt::Prompt;
 use super::select::{Kind, QueryResult, Table};
 use super::views::{ProcessedOffsets, QueryView, has_read, unread_count};
 use super::{Queries, server};
-use crate::cards::{count_with_noun, logs, newest, records, row_card, truncate};
+use crate::cards::{count_with_noun, leader_replicas, newest, records, row_card, truncate};
 
 /// The most items of each kind that the board shows.
 const TOPICS_MAX: usize = 3;
@@ -75,7 +75,7 @@ impl SqlTab<'_> {
     /// Builds a display row for each of the topic's first `PARTITIONS_MAX` partitions, showing its
     /// newest records. `card` draws one record from its partition, offset and value.
     fn partition_lines(&self, topic: &str, card: impl Fn(i32, i64, &str) -> Card) -> Vec<Card> {
-        let strips = logs(self.cluster, topic).take(PARTITIONS_MAX).map(|(index, log)| {
+        let strips = leader_replicas(self.cluster, topic).take(PARTITIONS_MAX).map(|(index, log)| {
             let cells = newest(records(log), RECORDS_MAX)
                 .into_iter()
                 .map(|record| card(index, record.offset, &record.value));
@@ -93,7 +93,7 @@ impl SqlTab<'_> {
 
     /// Finds a persistent query whose table holds the same rows as the user's latest one-off
     /// `SELECT` returned. If several do, returns the last.
-    fn query_matching_batch(&self) -> Option<&QueryView<'_>> {
+    fn query_matching_last_select(&self) -> Option<&QueryView<'_>> {
         self.views.iter().rfind(|view| self.queries.matches_batch(self.cluster, view))
     }
 
@@ -109,7 +109,7 @@ impl SqlTab<'_> {
         let (name, topic) = &answer.source;
         let missed = unread_count(self.cluster, topic, &answer.read);
         let (class, title, note) = match answer.kind {
-            Kind::Batch if self.query_matching_batch().is_some() => {
+            Kind::Batch if self.query_matching_last_select().is_some() => {
                 ("agreed", "batch", Phrase::new("테이블과 같음", "equals the table"))
             }
             Kind::Batch if missed > 0 => (
@@ -180,7 +180,7 @@ impl SqlTab<'_> {
         }
         let last = self.queries.last.and_then(|kind| self.queries.latest_result(kind));
         if let Some(view) =
-            self.query_matching_batch().filter(|_| last.is_none_or(|answer| answer.kind == Kind::Batch))
+            self.query_matching_last_select().filter(|_| last.is_none_or(|answer| answer.kind == Kind::Batch))
         {
             let name = &view.query.sink.name;
             return Some((

@@ -48,7 +48,7 @@ enum LiveQueryKind {
 /// A running push query, with its printer and its result so far.
 #[derive(Clone, Debug)]
 struct Push {
-    task: Replayed<Task>,
+    task: Replayed<PushQueryTask>,
     gate: Gate,
     printer: Printer<Vec<u8>>,
     incidents: usize,
@@ -57,7 +57,7 @@ struct Push {
 
 /// A push query running in the playground, with its simulated clock and its log of record errors.
 /// The playground can rebuild it by replaying its inputs.
-struct Task {
+struct PushQueryTask {
     query: PushQuery,
     outside: Arc<SimulatedEnvironment>,
 }
@@ -159,7 +159,8 @@ impl Push {
             (query.clone(), cx.session.settings.clone(), cx.now.wall, cx.rng.next_u64());
         let plan = move || {
             let (outside, environment) = SimulatedEnvironment::environment(now_ms, seed);
-            PushQuery::new(&catalog, &own, &settings, &environment).map(|query| Task { query, outside })
+            PushQuery::new(&catalog, &own, &settings, &environment)
+                .map(|query| PushQueryTask { query, outside })
         };
         let planned = plan()?.query;
         let names: Vec<_> = planned.columns().iter().map(|(name, _)| name.clone()).collect();
@@ -221,7 +222,7 @@ impl Push {
     }
 }
 
-impl Deterministic for Task {
+impl Deterministic for PushQueryTask {
     type Input = (i64, Vec<ConsumerRecord>);
     type Output = PushOutput;
 

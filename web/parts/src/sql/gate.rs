@@ -31,7 +31,7 @@ pub(super) struct Gate {
     held: Vec<ConsumerRecord>,
     /// The records that have come since this round began.
     later: Vec<ConsumerRecord>,
-    waits: VecDeque<Wait>,
+    waits: VecDeque<CatchUpWait>,
     began: Instant,
     poll_at: Instant,
     /// The last notice of this round, which is not repeated.
@@ -42,7 +42,7 @@ pub(super) struct Gate {
 /// up-to-date table. The awaited query is an upstream persistent query, or the push query itself.
 /// Its target is the topics' end offsets when the wait began.
 #[derive(Clone, Debug)]
-struct Wait {
+struct CatchUpWait {
     /// The id and the group of the persistent query that reads, or `None` for the push query.
     query: Option<(String, String)>,
     topics: Vec<Str>,
@@ -80,9 +80,9 @@ impl Gate {
             records.into_iter().partition(|record| self.tables.iter().any(|topic| record.topic == **topic));
         self.later.extend(events);
         if self.held.is_empty() && !self.later.is_empty() {
-            self.begin_round(cx);
+            self.begin_catch_up(cx);
         }
-        while self.has_ended_wait(cx, out) {
+        while self.poll_oldest_wait(cx, out) {
             self.waits.pop_front();
             self.poll_at = cx.now.monotonic;
         }
@@ -95,24 +95,24 @@ impl Gate {
     /// Holds back the stream records received so far, until the tables that the push query joins
     /// them with are up to date. That takes two steps: the queries that write the tables commit
     /// their input, and then the tables are read to their ends.
-    fn begin_round(&mut self, cx: &Context) {
+    fn begin_catch_up(&mut self, cx: &Context) {
         self.held = merge_by_time(take(&mut self.later));
         self.began = cx.now.monotonic;
         self.notice.clear();
         for table in &self.tables {
             for (id, stage) in cx.catalog.stages_before(table, SERVICE_ID_DEFAULT) {
                 let query = Some((id, stage.group.to_string()));
-                self.waits.push_back(Wait { query, topics: stage.inputs, ends: None });
+                self.waits.push_back(CatchUpWait { query, topics: stage.inputs, ends: None });
             }
         }
         let topics = self.tables.iter().map(Str::from).collect();
-        self.waits.push_back(Wait { query: None, topics, ends: None });
+        self.waits.push_back(CatchUpWait { query: None, topics, ends: None });
     }
 
     /// Checks whether a stream-table join's oldest pending wait is over. The join holds back stream
     /// records until its tables, or a query that writes them, have caught up. Returns `false` if
     /// that wait continues or no wait is pending.
-    fn has_ended_wait(&mut self, cx: &mut Context, out: &mut Output) -> bool {
+    fn poll_oldest_wait(&mut self, cx: &mut Context, out: &mut Output) -> bool {
         let now = cx.now.monotonic;
         let Some(wait) = self.waits.front_mut() else { return false };
         if let Some((id, _)) = &wait.query {
@@ -139,7 +139,7 @@ impl Gate {
     }
 }
 
-impl Wait {
+impl CatchUpWait {
     /// Tells whether a push query can stop waiting for a joined table to catch up. The targets are
     /// the awaited topics' end offsets, looked up once. They must be reached by the commits of the
     /// persistent query that writes the table or, if none is awaited, by the push query's own

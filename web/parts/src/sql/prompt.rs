@@ -62,7 +62,7 @@ impl Prompt {
             has_begun: false,
             exit_code: None,
         };
-        prompt.take_statements();
+        prompt.queue_typed_statements();
         prompt
     }
 
@@ -73,7 +73,7 @@ impl Prompt {
 
     /// Splits the typed SQL into statements, and queues them for execution. At an interactive
     /// prompt, but not in a script, nothing is queued until the last statement is complete.
-    fn take_statements(&mut self) {
+    fn queue_typed_statements(&mut self) {
         let pieces = syntax::split(&self.typed);
         if self.is_script || pieces.iter().all(|piece| piece.complete) {
             self.statements.extend(pieces.iter().map(|piece| (piece.text.to_owned(), piece.line)));
@@ -101,7 +101,7 @@ impl Prompt {
             }
             _ => self.typed.extend([line, "\n"]),
         }
-        self.take_statements();
+        self.queue_typed_statements();
     }
 
     /// Handles Ctrl-C at the SQL prompt: stops the running statement and discards pending input. A
@@ -164,7 +164,7 @@ impl Process for Prompt {
             ToolEvent::Interrupt => self.interrupt(tool),
             ToolEvent::EndOfInput => {
                 self.is_script = true;
-                self.take_statements();
+                self.queue_typed_statements();
             }
             ToolEvent::Line(_) | ToolEvent::Tick => {}
         }

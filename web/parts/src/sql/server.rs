@@ -37,7 +37,7 @@ pub(super) struct Server {
     loaded: Barrier,
     admin: Admin,
     /// The state of each query, by its id.
-    slots: BTreeMap<String, Slot>,
+    slots: BTreeMap<String, QuerySlot>,
     runs: u32,
     links: Links,
     rng: Rng,
@@ -60,7 +60,7 @@ pub(super) struct ServerState {
 /// The playground SQL server's state for one persistent query: its running instance, if any, and
 /// the earliest time to restart it.
 #[derive(Clone, Debug)]
-struct Slot {
+struct QuerySlot {
     application_id: String,
     run: Option<Run>,
     not_before: Instant,
@@ -197,7 +197,7 @@ impl Server {
     fn tick_queries(&mut self, cx: &mut ToolCx<'_>) {
         let (catalog, mut slots) = (self.catalog.clone(), std::mem::take(&mut self.slots));
         for query in catalog.queries() {
-            slots.entry(query.id.clone()).or_insert_with(|| Slot {
+            slots.entry(query.id.clone()).or_insert_with(|| QuerySlot {
                 application_id: query.application_id(SERVICE_ID_DEFAULT),
                 run: None,
                 not_before: Instant(0),
@@ -205,7 +205,7 @@ impl Server {
         }
         slots.retain(|id, slot| {
             let wanted = catalog.query(id).filter(|query| !query.is_paused && !self.is_stopping);
-            if let Err(cause) = self.tick_slot(cx, id, slot, wanted) {
+            if let Err(cause) = self.tick_query(cx, id, slot, wanted) {
                 cx.output.stderr += &format!("ERROR {id} has failed: {cause}\n");
                 self.state.failures.insert(id.clone(), cause);
                 slot.not_before = cx.now.monotonic.plus_ms(BACKOFF_MS);
@@ -220,14 +220,15 @@ impl Server {
             stays
         });
         self.slots = slots;
-        if self.threads().all(|thread| thread.state() != State::Closing) && self.is_in_line() {
+        if self.threads().all(|thread| thread.state() != State::Closing) && self.are_removed_queries_stopped()
+        {
             self.state.settled = self.commands.version();
         }
     }
 
     /// Tells whether the server has finished stopping all queries that were removed from the
     /// catalogue.
-    fn is_in_line(&self) -> bool {
+    fn are_removed_queries_stopped(&self) -> bool {
         self.slots.keys().all(|id| self.catalog.query(id).is_some())
     }
 
@@ -239,11 +240,11 @@ impl Server {
     /// Drives the persistent query `id`, whose stream thread `slot` holds, starting the thread when
     /// due. `wanted` is the query's current definition. The thread is closed if the definition has
     /// changed or is `None`.
-    fn tick_slot(
+    fn tick_query(
         &mut self,
         cx: &mut ToolCx<'_>,
         id: &str,
-        slot: &mut Slot,
+        slot: &mut QuerySlot,
         wanted: Option<&PersistentQuery>,
     ) -> Result<(), String> {
         if let Some(query) = wanted.filter(|_| slot.run.is_none() && slot.not_before <= cx.now.monotonic) {

@@ -14,7 +14,7 @@ use ottla_sql::syntax::{self, CustomTypes, SourceKind, Statement};
 use super::select::{self, Kind, QueryResult, Table};
 use super::server::Server;
 use super::{Queries, server};
-use crate::cards::{logs, records};
+use crate::cards::{leader_replicas, records};
 
 /// A table is looked at up to so many rows.
 const ALL_ROWS: &str = "SELECT * FROM t LIMIT 200";
@@ -136,8 +136,8 @@ pub(super) fn has_read(read: &ProcessedOffsets, topic: &str, partition: i32, off
 /// ranges that it has processed. `cluster` contains only each partition's newest records, so older
 /// records are not counted.
 pub(super) fn unread_count(cluster: &View, topic: &str, read: &ProcessedOffsets) -> usize {
-    let offsets =
-        logs(cluster, topic).flat_map(|(index, log)| records(log).map(move |cell| (index, cell.offset)));
+    let offsets = leader_replicas(cluster, topic)
+        .flat_map(|(index, log)| records(log).map(move |cell| (index, cell.offset)));
     offsets.filter(|(index, offset)| !has_read(read, topic, *index, *offset)).count()
 }
 

@@ -36,7 +36,7 @@ impl App {
     /// Returns the diagram's default caption for a real cluster: an overview of consumer lag, since
     /// the clients themselves cannot be shown. Returns `None` for a simulation, or while there is a
     /// fault to describe instead.
-    pub(super) fn attached_caption(&self, event: Option<&Event>) -> Option<Caption> {
+    pub(super) fn real_cluster_caption(&self, event: Option<&Event>) -> Option<Caption> {
         let is_calm = event.is_none_or(|event| matches!(event, Event::Rebalanced { .. }))
             && quorum::lost(&self.view).is_none();
         (self.settings.is_attached && !self.is_awaited && is_calm)

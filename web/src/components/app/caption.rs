@@ -48,7 +48,7 @@ impl App {
             _ if is_welcome => plain(Text::Alive, Text::Dare),
             _ => Caption::about(lang, view, event, self.last_topic()),
         };
-        let mut caption = self.attached_caption(event).unwrap_or(caption);
+        let mut caption = self.real_cluster_caption(event).unwrap_or(caption);
         if let Some(lesson) = self.lesson.as_ref().filter(|_| self.is_solved()) {
             return self.lesson_summary(lesson, caption.sentence);
         }

@@ -100,7 +100,7 @@ impl App {
 
     /// Shows a notice that lists the files included in a share link, so that the user knows before
     /// sending it to anybody.
-    pub(super) fn name_shared_files(&mut self) {
+    pub(super) fn warn_of_shared_files(&mut self) {
         let paths = &self.annotations.shared_files;
         if !paths.is_empty() {
             let warning = self.settings.lang.pick(

@@ -118,7 +118,7 @@ impl App {
             (Theme::Dark, Text::Dark)
         };
         let shows_all = html! { <input type="checkbox" checked={self.room.shows_all} onclick={self.click(Msg::ShowAll)} /> };
-        let details = html! { <input type="checkbox" checked={self.has_details()} onclick={self.click(Msg::ShowDetails)} /> };
+        let details = html! { <input type="checkbox" checked={self.shows_replication_details()} onclick={self.click(Msg::ShowDetails)} /> };
         let legend = vec![
             legend(lang),
             element("label", "", vec![shows_all, lang.text(Text::ShowsAll).into()]),

@@ -78,7 +78,7 @@ impl App {
         ];
 
         let is_free = self.settings.lesson == 0 && !self.settings.is_attached;
-        let types_own = is_free && (self.settings.setup == Setup::Nothing || self.types_own_commands());
+        let types_own = is_free && (self.settings.setup == Setup::Nothing || self.has_typed_command());
         let is_first = self.is_first_screen() && !types_own;
         let states = [
             ("app", true),
@@ -87,7 +87,7 @@ impl App {
             ("runs", is_drawn),
             ("awaited", self.is_awaited),
             ("attached", self.settings.is_attached),
-            ("plain", !self.has_details()),
+            ("plain", !self.shows_replication_details()),
             ("first", is_first),
             ("welcome", is_first && !self.has_acted() && !self.has_paused),
             ("types-own", types_own),

@@ -25,17 +25,18 @@ impl App {
     /// Tells whether the user has typed a shell command in the playground's default scenario, which
     /// affects the page's layout. Commands from the buttons that kill and start brokers do not
     /// count, since their output needs little room.
-    pub(super) fn types_own_commands(&self) -> bool {
+    pub(super) fn has_typed_command(&self) -> bool {
         let mut inputs = self.kept.iter().flat_map(|kept| kept.inputs.iter().skip(self.setup_inputs));
         self.is_first_screen()
-            && inputs
-                .any(|entry| matches!(&entry.input, Input::ShellLine { text, .. } if !is_of_button(text)))
+            && inputs.any(
+                |entry| matches!(&entry.input, Input::ShellLine { text, .. } if !is_button_command(text)),
+            )
     }
 
     /// Tells whether the cluster diagram shows log end offsets, high watermarks and leader epochs.
     /// Unless the visitor has toggled them, they appear for a real cluster, in lessons and
     /// scenarios that need them, and after a fault.
-    pub(super) fn has_details(&self) -> bool {
+    pub(super) fn shows_replication_details(&self) -> bool {
         let names_them = |text: &String| ["LEO", "HW", "epoch"].iter().any(|term| text.contains(term));
         let text = self.lesson.as_ref().and_then(|lesson| lessons::spoken(lesson, self.settings.lang));
         let mut moments = self.timeline.moments.iter();
@@ -96,6 +97,6 @@ impl App {
 
 /// Tells whether a terminal line is a command that the page's buttons enter: a `docker kill` or
 /// `docker start` of a broker.
-fn is_of_button(line: &str) -> bool {
+fn is_button_command(line: &str) -> bool {
     line.starts_with("docker kill kafka-") || line.starts_with("docker start kafka-")
 }

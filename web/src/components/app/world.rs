@@ -217,7 +217,7 @@ impl App {
             }
             Arrival::Report(Report::Recorded(recording)) => {
                 address::bring(&recording, self.own_lesson.as_deref());
-                self.name_shared_files();
+                self.warn_of_shared_files();
                 let has_copied = ctx.link().callback(Msg::Copied);
                 spawn_local(async move { has_copied.emit(address::copy().await) });
             }

@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Response, Str};
 
-use super::{DeliveryError, GroupOffsets, Identity, Producer, TransactionOutcome, Transactions};
+use super::{DeliveryError, GroupOffsets, Producer, ProducerIdState, TransactionOutcome, Transactions};
 use crate::Destination;
 use crate::network::{Failure, Reply, RequestId, Target, introduction};
 
@@ -84,7 +84,7 @@ impl Producer {
         }
         open.commits.filter(|_| self.is_idle())?;
         if open.added.is_empty() && open.added_groups.is_empty() {
-            it.close();
+            it.finish_transaction();
             return self.next_request(it);
         }
         Some(TransactionRequest::End { is_commit: !open.must_abort() })
@@ -99,7 +99,7 @@ impl Producer {
         asked: &TransactionRequest,
     ) -> Option<RequestId> {
         let (producer_id, producer_epoch) = match self.identity {
-            Identity::Known { producer_id, epoch } => (producer_id, epoch),
+            ProducerIdState::Known { producer_id, epoch } => (producer_id, epoch),
             _ => (-1, -1),
         };
         let (session, transactional_id) = (&mut self.session, it.config.transactional_id.clone());
@@ -196,9 +196,10 @@ impl Transactions {
         &mut self,
         asked: &TransactionRequest,
         reply: &Reply,
-    ) -> Result<Option<Identity>, ErrorCode> {
-        let known =
-            |producer_id, epoch| Ok((producer_id >= 0).then_some(Identity::Known { producer_id, epoch }));
+    ) -> Result<Option<ProducerIdState>, ErrorCode> {
+        let known = |producer_id, epoch| {
+            Ok((producer_id >= 0).then_some(ProducerIdState::Known { producer_id, epoch }))
+        };
         match (asked, &mut self.open) {
             (TransactionRequest::Features, _) => {
                 let features = decode::<ApiVersionsResponse>(reply)?.finalized_features;
@@ -247,7 +248,7 @@ impl Transactions {
             (TransactionRequest::End { .. }, Some(_)) => {
                 let answer: EndTxnResponse = decode(reply)?;
                 check_error_codes([answer.error_code])?;
-                self.close();
+                self.finish_transaction();
                 return known(answer.producer_id, answer.producer_epoch);
             }
         }
@@ -293,7 +294,7 @@ impl Transactions {
 
     /// Records the open transaction as committed or aborted. If a request that the producer gave up
     /// on may still reach a broker, a new producer epoch keeps it out of the next transaction.
-    fn close(&mut self) {
+    fn finish_transaction(&mut self) {
         let Some(open) = self.open.take() else { return };
         self.needs_epoch = open.has_strays && self.is_implicit != Some(true);
         self.last = Some(match open.must_abort() {

@@ -117,12 +117,12 @@ pub(in crate::record) fn with_valid_header(frame: &Bytes) -> Bytes {
 /// Tells whether all of Kafka's clients can read this lz4 data. It must be a single frame with no
 /// reserved bit set, whose blocks are independent and neither empty nor too long.
 pub(in crate::record) fn is_portable(input: &[u8]) -> bool {
-    after_portable_frame(&mut Cursor::new(input)).is_some_and(|rest| !begins_frame(rest))
+    skip_java_compatible_frame(&mut Cursor::new(input)).is_some_and(|rest| !begins_frame(rest))
 }
 
 /// Skips one LZ4 frame, and returns the bytes after it. Returns `None` if the frame is malformed,
 /// or uses options that Java clients cannot read.
-fn after_portable_frame<'a>(cursor: &mut Cursor<'a>) -> Option<&'a [u8]> {
+fn skip_java_compatible_frame<'a>(cursor: &mut Cursor<'a>) -> Option<&'a [u8]> {
     let (magic, [flags, descriptor]) = (read_u32(cursor).ok()?, cursor.array()?);
     let optional = FLAG_BLOCK_CHECKSUM | FLAG_CONTENT_SIZE | FLAG_CONTENT_CHECKSUM;
     if magic != MAGIC || flags & !optional != FLAG_VERSION | FLAG_INDEPENDENT || descriptor & !(7 << 4) != 0 {

@@ -92,7 +92,7 @@ impl Window<'_> {
     /// Appends the first `length` bytes of the fixed-size chunk `step` to the decompressed output.
     /// Copying the whole chunk and then truncating is faster than a variable-length copy.
     #[inline]
-    fn part_of_step(&mut self, step: &[u8; STEP_BYTES], length: usize) -> Result<(), BlockError> {
+    fn append_prefix(&mut self, step: &[u8; STEP_BYTES], length: usize) -> Result<(), BlockError> {
         self.check_capacity(length)?;
         let end = self.output.len().saturating_add(length);
         self.output.extend_from_slice(step);
@@ -131,7 +131,7 @@ impl Window<'_> {
         if let Some(&step) = self.output.get(from..).and_then(<[u8]>::first_chunk)
             && length <= STEP_BYTES
         {
-            return self.part_of_step(&step, length);
+            return self.append_prefix(&step, length);
         }
         self.check_capacity(length)?;
         let mut left = length;

@@ -287,7 +287,8 @@ impl Validation<'_> {
         let key = walk.has_all_keys.then_some([].as_slice());
         self.fits_record_limit(header, walk)
             && [walk.min_timestamp, walk.max_timestamp].into_iter().all(|timestamp| {
-                timestamp >= 0 && self.rejection(key, None, timestamp, header.timestamp_type()).is_none()
+                timestamp >= 0
+                    && self.rejection_reason(key, None, timestamp, header.timestamp_type()).is_none()
             })
     }
 
@@ -311,7 +312,8 @@ impl Validation<'_> {
                 walk.max_timestamp = timestamp;
                 walk.max_timestamp_offset_delta = index;
             }
-            if let Some(reason) = self.rejection(record.key, record.value, timestamp, header.timestamp_type())
+            if let Some(reason) =
+                self.rejection_reason(record.key, record.value, timestamp, header.timestamp_type())
                 && rejected.len() < REJECTED_RECORDS_MAX
             {
                 rejected.push(RejectedRecord { batch_index: index, reason });
@@ -327,7 +329,7 @@ impl Validation<'_> {
     /// in a compacted topic, or have an unacceptable timestamp. `sent` is the timestamp type that
     /// the producer gave.
     #[inline]
-    fn rejection(
+    fn rejection_reason(
         &self,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
@@ -379,7 +381,7 @@ impl Validation<'_> {
             let offset = builder.next_offset();
             builder.append_at(offset, record.timestamp(header), record.key, record.value, record.headers());
         }
-        self.finish(&builder, walk)
+        self.finish_rebuilt_batch(&builder, walk)
     }
 
     /// Validates a legacy message set (Produce 0 to 2), and converts it to a batch.
@@ -419,7 +421,7 @@ impl Validation<'_> {
             if set.compression != CompressionType::None && size > self.record_bytes_max as usize {
                 return Err(RECORD_TOO_LARGE);
             }
-            if let Some(reason) = self.rejection(key, value, record.timestamp, set.timestamp_type)
+            if let Some(reason) = self.rejection_reason(key, value, record.timestamp, set.timestamp_type)
                 && rejected.len() < REJECTED_RECORDS_MAX
             {
                 rejected.push(RejectedRecord { batch_index: index, reason });
@@ -427,7 +429,7 @@ impl Validation<'_> {
             builder.append(record.timestamp, key, value, &[]);
         }
         if rejected.is_empty() {
-            self.finish(&builder, &walk)
+            self.finish_rebuilt_batch(&builder, &walk)
         } else {
             Err(ValidationError::Rejected(rejected))
         }
@@ -435,7 +437,11 @@ impl Validation<'_> {
 
     /// Encodes a produced batch that validation had to rebuild, and fails if it now exceeds the
     /// size limit.
-    fn finish(&self, builder: &BatchBuilder, walk: &Walk) -> Result<ValidatedBatch, ValidationError> {
+    fn finish_rebuilt_batch(
+        &self,
+        builder: &BatchBuilder,
+        walk: &Walk,
+    ) -> Result<ValidatedBatch, ValidationError> {
         let batch = Batch::read(&builder.build(self.compressors))?;
         let size_in_bytes = batch.size_in_bytes();
         if size_in_bytes > self.rules.batch_bytes_max {

@@ -56,7 +56,7 @@ impl Access<'_> {
     }
 
     /// Fails unless the client is allowed `operation` on either `topic` or the cluster.
-    pub(super) fn need_here_or_everywhere(self, operation: Operation, topic: &str) -> PermissionResult {
+    pub(super) fn require_on_topic_or_cluster(self, operation: Operation, topic: &str) -> PermissionResult {
         match self.allows(operation, Resource::Cluster) {
             true => Ok(()),
             false => self.require(operation, Resource::Topic(topic)),
@@ -128,7 +128,7 @@ impl Denied {
                 (Mut::Int16(code), _) if ERRORS.contains(&field) => *code = self.error.code(),
                 (Mut::Int32(number), _) if UNKNOWN.contains(&field) => *number = -1,
                 (Mut::Int64(number), _) if UNKNOWN.contains(&field) => *number = -1,
-                (place, Some(message)) if field == MESSAGE => _ = copy(place, Value::get(message)),
+                (place, Some(message)) if field == MESSAGE => _ = copy_field(place, Value::get(message)),
                 (Mut::List(answers), _) => {
                     let Some(parts) = parts.take() else { continue };
                     for part in (0..parts.len()).map(|at| parts.get(at)) {
@@ -163,9 +163,9 @@ fn copy_identifying_fields(answer: &mut dyn Struct, asked: Ref<'_>, version: i16
         if let Ref::Struct(asked) = asked {
             let same = NAMES.into_iter().find(|names| names.contains(&field)).unwrap_or_default();
             if let Some((from, _)) = fields(asked, version).find(|(_, name)| same.contains(name)) {
-                copy(answer.get_mut(at), asked.get(from));
+                copy_field(answer.get_mut(at), asked.get(from));
             }
-        } else if copy(answer.get_mut(at), asked) {
+        } else if copy_field(answer.get_mut(at), asked) {
             return;
         }
     }
@@ -179,10 +179,10 @@ fn fields(of: &dyn Struct, version: i16) -> impl Iterator<Item = (usize, &'stati
 
 /// Copies a string, UUID or integer from one Kafka message field to another. Returns false if the
 /// fields' types differ or are not supported.
-fn copy(to: Mut<'_>, from: Ref<'_>) -> bool {
+fn copy_field(to: Mut<'_>, from: Ref<'_>) -> bool {
     match (to, from) {
         (Mut::Optional(to), Ref::Null) => to.clear(),
-        (Mut::Optional(to), Ref::Str(_)) => return copy(to.fill(), from),
+        (Mut::Optional(to), Ref::Str(_)) => return copy_field(to.fill(), from),
         (Mut::Str(to), Ref::Str(from)) => to.clone_from(from),
         (Mut::Uuid(to), Ref::Uuid(from)) => *to = *from,
         (Mut::Int8(to), Ref::Int8(from)) => *to = from,

@@ -97,7 +97,7 @@ fn a_request_is_never_shown_under_the_name_of_another_api() {
         let (api, _) = ApiKey::on_wire(key).unwrap();
         let context = RequestContext::anonymous("PLAINTEXT", "/h");
         let request = Request { id: 0, api, key, version: 0, correlation_id: 0, context, amendment: None };
-        assert_eq!(request.own_api().map(|api| format!("{api:?}")).as_deref(), is_traced.then_some(name));
+        assert_eq!(request.traced_api().map(|api| format!("{api:?}")).as_deref(), is_traced.then_some(name));
 
         let event = denial_event(&request.context, &request, "ALTER on it".to_owned());
         assert!(format!("{event:?}").contains(name), "{event:?}");

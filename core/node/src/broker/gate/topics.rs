@@ -101,7 +101,7 @@ pub fn metadata(
             let name = topic.name.as_deref().unwrap_or_default();
             access.require_topic(Describe, name, topic.topic_id)?;
             match creates && topic.topic_id == Uuid::ZERO && access.image.topic(name).is_none() {
-                true => access.need_here_or_everywhere(Create, name),
+                true => access.require_on_topic_or_cluster(Create, name),
                 false => Ok(()),
             }
         });
@@ -135,7 +135,7 @@ pub fn create_topics(
         |response| &mut response.topics,
         |access, topic| {
             access
-                .need_here_or_everywhere(Create, &topic.name)
+                .require_on_topic_or_cluster(Create, &topic.name)
                 .map_err(|denied| denied.saying("Authorization failed."))
         },
     );

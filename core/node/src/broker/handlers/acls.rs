@@ -40,7 +40,7 @@ pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
         ApiKey::DescribeAcls => {
             let asked: DescribeAclsRequest = request.decode(body)?;
             let (resource, pattern) = (asked.resource_type_filter, asked.pattern_type_filter);
-            if is_unknown(resource, pattern, asked.operation, asked.permission_type) {
+            if has_unknown_code(resource, pattern, asked.operation, asked.permission_type) {
                 return close_as_malformed(request);
             }
             let answer = DescribeAclsResponse {
@@ -53,7 +53,12 @@ pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
         ApiKey::CreateAcls => {
             let asked: CreateAclsRequest = request.decode(body)?;
             if asked.creations.iter().any(|one| {
-                is_unknown(one.resource_type, one.resource_pattern_type, one.operation, one.permission_type)
+                has_unknown_code(
+                    one.resource_type,
+                    one.resource_pattern_type,
+                    one.operation,
+                    one.permission_type,
+                )
             }) {
                 return close_as_malformed(request);
             }
@@ -65,7 +70,7 @@ pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
             let asked: DeleteAclsRequest = request.decode(body)?;
             if asked.filters.iter().any(|one| {
                 let (resource, pattern) = (one.resource_type_filter, one.pattern_type_filter);
-                is_unknown(resource, pattern, one.operation, one.permission_type)
+                has_unknown_code(resource, pattern, one.operation, one.permission_type)
             }) {
                 return close_as_malformed(request);
             }
@@ -82,7 +87,7 @@ pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
 
 /// Tells whether any of an ACL's codes is exactly `UNKNOWN` (0), which makes the whole request
 /// malformed. Codes that are merely out of range do not count.
-fn is_unknown(resource_type: i8, pattern_type: i8, operation: i8, permission_type: i8) -> bool {
+fn has_unknown_code(resource_type: i8, pattern_type: i8, operation: i8, permission_type: i8) -> bool {
     [resource_type, pattern_type, operation, permission_type].contains(&0)
 }
 

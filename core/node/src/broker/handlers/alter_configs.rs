@@ -51,8 +51,14 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
                 .or_else(|| {
                     let altered =
                         ConfigResource { kind: resource.resource_type, name: resource.resource_name.clone() };
-                    alter_configs::check_network(env.image(), env.config, &altered, &resource.configs, false)
-                        .err()
+                    alter_configs::check_network_settings(
+                        env.image(),
+                        env.config,
+                        &altered,
+                        &resource.configs,
+                        false,
+                    )
+                    .err()
                 });
             return foreign.filter(|_| alter_configs::parse(&resource.configs).is_ok()).map(Err);
         }
@@ -83,7 +89,8 @@ pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body
         let operations = alter_configs::as_operations(resource);
         wrong_broker_error(env, request, altered.kind, &altered.name)
             .or_else(|| {
-                alter_configs::check_network(env.image(), env.config, &altered, &operations, true).err()
+                alter_configs::check_network_settings(env.image(), env.config, &altered, &operations, true)
+                    .err()
             })
             .map(Err)
     });

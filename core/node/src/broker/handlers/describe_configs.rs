@@ -161,7 +161,7 @@ pub fn answer<S: LogStore>(
 ) -> Outcome<S> {
     let (broker, mut defaults) = (env.image().in_force(env.config), 0);
     let results = asked.resources.iter().map(|resource| {
-        let described = as_in_znode(env, request, resource)
+        let described = describe_for_zookeeper_tool(env, request, resource)
             .map_or_else(|| describe(env, &broker, resource, levels, &mut defaults), Ok);
         let (error, message, configs) = match described {
             Ok(configs) => (ErrorCode::None, Some(String::new()), configs),
@@ -262,7 +262,7 @@ fn describe<S: LogStore>(
 /// For a broker, even a stopped one, that is its dynamic settings. For groups, loggers and client
 /// metrics it is nothing. Returns `None` if the normal result applies, as for topics and for other
 /// clients.
-fn as_in_znode<S: LogStore>(
+fn describe_for_zookeeper_tool<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     asked: &DescribeConfigsResource,

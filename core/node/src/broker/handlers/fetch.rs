@@ -104,7 +104,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             ));
         }
     };
-    let reader = reader(env, request, &asked, isolation);
+    let reader = classify_reader(env, request, &asked, isolation);
     let valid_ms =
         if asked.max_bytes < 0 { 0 } else { env.config.replica_lag_time_max_ms / RENEWALS_PER_LAG_TIME };
     let watching = Watching {
@@ -254,7 +254,7 @@ fn bytes_max<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> i32 {
 /// Works out who sent a Fetch, and so what it may read. The sender is a follower, a consumer, or
 /// another replica that reads outside normal replication, as for a repair. From version 11 on,
 /// consumers may read from followers (KIP-392).
-fn reader<S: LogStore>(
+fn classify_reader<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     asked: &FetchRequest,
@@ -403,7 +403,7 @@ impl<S: LogStore> PendingFetch<S> {
         let is_oversized = |part: &PartState<S>| part.available_bytes() > part.allowed_bytes();
         if self.allowed_bytes() > self.max_bytes || self.parts.iter().any(is_oversized) {
             self.phase = FetchStage::ReadingInOrder { next: 0, left: self.max_bytes };
-            return self.go_on_in_order(env, request);
+            return self.read_next_in_order(env, request);
         }
         let mut unread = 0;
         for (shard, parts) in self.add_pending_reads(FanOut::over(env.config, env.shards)).into_parts() {
@@ -434,7 +434,7 @@ impl<S: LogStore> PendingFetch<S> {
     /// Continues a fetch whose partitions are read in request order. The next consecutive
     /// partitions that belong to one shard are read together, within the remaining byte limit.
     /// Responds once no partition is left.
-    fn go_on_in_order(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
+    fn read_next_in_order(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
         let FetchStage::ReadingInOrder { next, left } = self.phase else { return self.finish(env, request) };
         let mut run: Vec<WatchPart> = Vec::new();
         let mut after = next;
@@ -484,7 +484,7 @@ impl<S: LogStore> PendingFetch<S> {
             }
             FetchStage::ReadingInOrder { left, .. } => {
                 *left = left.saturating_sub(bytes);
-                self.go_on_in_order(env, request)
+                self.read_next_in_order(env, request)
             }
             FetchStage::Watching { .. } => Outcome::Wait(Box::new(Pending::Fetch(self))),
         }

@@ -21,7 +21,7 @@ const SHARE: i8 = 2;
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: FindCoordinatorRequest = request.decode(body)?;
     let mut missing = None;
-    let mut find = |key| find(env, request, asked.key_type, key, &mut missing);
+    let mut find = |key| find_coordinator(env, request, asked.key_type, key, &mut missing);
     let response = if request.version >= 4 {
         let coordinators = asked.coordinator_keys.iter().map(find);
         FindCoordinatorResponse { coordinators: coordinators.collect(), ..FindCoordinatorResponse::default() }
@@ -47,7 +47,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Finds the coordinator for a FindCoordinator key, such as a group id. If the internal topic for
 /// `key_type`, such as `__consumer_offsets`, has yet to be created, stores its name in `missing`.
-fn find<S: LogStore>(
+fn find_coordinator<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     key_type: i8,

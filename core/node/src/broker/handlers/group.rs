@@ -23,7 +23,7 @@ use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
 use crate::coordinator::group::{
-    GroupRequest, GroupResponse, offset_fetch, partition_for, with_short_filters,
+    GroupRequest, GroupResponse, normalize_filters, offset_fetch, partition_for,
 };
 use crate::request::repeats::{Mentions, drop_repeats};
 
@@ -137,7 +137,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             ))
         }
         _ => {
-            let asked = with_short_filters(request.decode(body)?);
+            let asked = normalize_filters(request.decode(body)?);
             let parts: SmallMap<i32, Vec<Str>> =
                 (0..offsets_partition_count(env)).map(|partition| (partition, Vec::new())).collect();
             let partial =
@@ -196,7 +196,7 @@ pub(super) fn send_to_coordinator<S: LogStore>(
 
 /// Returns the partition of `__consumer_offsets` that stores `group`. Its leader is the group's
 /// coordinator.
-pub(super) fn coordinator_of<S: LogStore>(env: &Env<'_, '_, S>, group: &str) -> i32 {
+pub(super) fn offsets_partition_of<S: LogStore>(env: &Env<'_, '_, S>, group: &str) -> i32 {
     partition_for(group, offsets_partition_count(env).max(1))
 }
 
@@ -208,7 +208,7 @@ pub(super) fn route_single_group<S: LogStore>(
     group: &str,
     asked: GroupRequest,
 ) -> Handled<S> {
-    let partition = coordinator_of(env, group);
+    let partition = offsets_partition_of(env, group);
     match send_to_coordinator(env, request, partition, asked) {
         Some(refused) => resume(env, request, PendingGroupAnswer::Whole, refused),
         None => Ok(Outcome::Wait(Box::new(Pending::Group(PendingGroupAnswer::Whole)))),
@@ -258,7 +258,7 @@ fn fetch_offsets<S: LogStore>(
         waiting: groups.len(),
     };
     for group in groups {
-        let partition = coordinator_of(env, &group.group_id);
+        let partition = offsets_partition_of(env, &group.group_id);
         if let Some(refused) =
             send_to_coordinator(env, request, partition, GroupRequest::OffsetFetch { group, require_stable })
         {

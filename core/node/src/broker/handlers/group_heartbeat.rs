@@ -145,7 +145,7 @@ pub(super) fn create_internal_topics<S: LogStore>(
         .iter()
         .filter(|topic| !may_create_any && !access.allows(Operation::Create, Resource::Topic(&topic.name)));
     if let Some(names) = summarize_items(forbidden.map(|topic| topic.name.to_string())) {
-        add_to_status(&mut answer, &format!("Unauthorized to CREATE on topics {names}."));
+        explain_missing_topics(&mut answer, &format!("Unauthorized to CREATE on topics {names}."));
         return Outcome::Reply(request.respond(&answer, []));
     }
     let create = CreateTopicsRequest { topics, timeout_ms: CREATION_WAIT_MS, validate_only: false };
@@ -174,14 +174,14 @@ pub fn resume<S: LogStore>(
             .then(|| format!("{} ({reason})", topic.name))
     });
     if let Some(failures) = summarize_items(failures) {
-        add_to_status(&mut partial.answer, &format!("Creation failed: {failures}."));
+        explain_missing_topics(&mut partial.answer, &format!("Creation failed: {failures}."));
     }
     Outcome::Reply(request.respond(&partial.answer, []))
 }
 
 /// Appends `reason` to the detail text of the response's `MISSING_INTERNAL_TOPICS` status, if it
 /// has that status.
-fn add_to_status(answer: &mut StreamsGroupHeartbeatResponse, reason: &str) {
+fn explain_missing_topics(answer: &mut StreamsGroupHeartbeatResponse, reason: &str) {
     let mut statuses = answer.status.iter_mut().flatten();
     if let Some(status) =
         statuses.find(|status| status.status_code == StreamsStatus::MissingInternalTopics as i8)

@@ -41,7 +41,7 @@ pub fn commit<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     if asked.topics.is_empty() && !nothing_asked {
         return Ok(partial.finish(request, GroupResponse::OffsetCommit(OffsetCommitResponse::default())));
     }
-    let partition = group::coordinator_of(env, &asked.group_id);
+    let partition = group::offsets_partition_of(env, &asked.group_id);
     let asked = GroupRequest::OffsetCommit { version: request.version, request: asked };
     match group::send_to_coordinator(env, request, partition, asked) {
         Some(refused) => Ok(partial.finish(request, refused)),
@@ -66,7 +66,7 @@ impl PendingCommit {
             let Some(image) = found else {
                 let error =
                     if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-                partial.refuse(&topic, &|_| Some(error));
+                partial.refuse_partitions(&topic, &|_| Some(error));
                 continue;
             };
             topic.name = image.name.clone();
@@ -74,7 +74,7 @@ impl PendingCommit {
             let unknown = |index: i32| {
                 (!image.partitions.contains_key(&index)).then_some(ErrorCode::UnknownTopicOrPartition)
             };
-            partial.refuse(&topic, &unknown);
+            partial.refuse_partitions(&topic, &unknown);
             topic.partitions.retain(|partition| unknown(partition.partition_index).is_none());
             if !topic.partitions.is_empty() {
                 asked.topics.push(topic);
@@ -85,7 +85,11 @@ impl PendingCommit {
 
     /// Rejects partitions of `topic` in an OffsetCommit request. `error` maps a partition index to
     /// its error code, or to `None` if the partition is not rejected.
-    fn refuse(&mut self, topic: &OffsetCommitRequestTopic, error: &dyn Fn(i32) -> Option<ErrorCode>) {
+    fn refuse_partitions(
+        &mut self,
+        topic: &OffsetCommitRequestTopic,
+        error: &dyn Fn(i32) -> Option<ErrorCode>,
+    ) {
         let partitions: Vec<_> = topic
             .partitions
             .iter()
@@ -153,7 +157,7 @@ pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             asked.topics.push(topic);
         }
     }
-    let partition = group::coordinator_of(env, &asked.group_id);
+    let partition = group::offsets_partition_of(env, &asked.group_id);
     match group::send_to_coordinator(env, request, partition, GroupRequest::OffsetDelete(asked)) {
         Some(refused) => Ok(partial.finish(request, refused)),
         None => Ok(Outcome::Wait(Box::new(Pending::Group(PendingGroupAnswer::OffsetDelete(partial))))),

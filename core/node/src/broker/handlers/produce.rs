@@ -94,7 +94,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
                     validate_partition(env, request, (acks, may_pass_on), partition, records)
                 }
             };
-            match decided.get_mut(slots.partition(answer, at, index)) {
+            match decided.get_mut(slots.partition_position(answer, at, index)) {
                 Some(again) => *again = decision,
                 None => decided.push(decision),
             }
@@ -182,7 +182,7 @@ impl ResponseIndexes {
 
     /// Finds or adds the Produce response's entry for partition number `index`, and returns its
     /// position within `topic`. `at` is the position of `topic` within the response.
-    fn partition(&mut self, topic: &mut TopicProduceResponse, at: usize, index: i32) -> usize {
+    fn partition_position(&mut self, topic: &mut TopicProduceResponse, at: usize, index: i32) -> usize {
         *self.partitions.entry((at, index)).or_insert_with(|| {
             topic.partition_responses.push(PartitionProduceResponse { index, ..Default::default() });
             topic.partition_responses.len() - 1

@@ -131,7 +131,7 @@ impl Gathered {
 
 /// Returns the error's code for the request's API version. `PRODUCER_FENCED` becomes
 /// `INVALID_PRODUCER_EPOCH` for clients from before KIP-588, which do not know it.
-fn code_for(request: &Request, error: ErrorCode) -> i16 {
+fn compatible_error_code(request: &Request, error: ErrorCode) -> i16 {
     let known_from = if request.api == ApiKey::InitProducerId { 4 } else { 2 };
     match error {
         ErrorCode::ProducerFenced if request.version < known_from => ErrorCode::InvalidProducerEpoch.code(),

@@ -88,7 +88,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let mut partial = PendingMarkers::new();
     let mut fan_out = FanOut::over(env.config, env.shards);
     let mut slots = ResponseIndexes::default();
-    if asked.markers.iter().any(|marker| cannot_be_built(env.image(), marker)) {
+    if asked.markers.iter().any(|marker| is_invalid_marker(env.image(), marker)) {
         for marker in &asked.markers {
             for topic in &marker.topics {
                 for &index in &topic.partition_indexes {
@@ -136,7 +136,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 
 /// Tells whether a transaction marker names an existing partition but lacks a producer id or epoch.
 /// Apache Kafka fails the whole WriteTxnMarkers request for such a marker.
-fn cannot_be_built(image: &MetadataImage, marker: &WritableTxnMarker) -> bool {
+fn is_invalid_marker(image: &MetadataImage, marker: &WritableTxnMarker) -> bool {
     let is_there = |topic: &WritableTxnMarkerTopic| {
         image.topic(&topic.name).is_some_and(|known| {
             topic.partition_indexes.iter().any(|index| known.partitions.contains_key(index))

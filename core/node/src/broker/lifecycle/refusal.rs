@@ -35,7 +35,7 @@ impl Refusals {
         let refused_ms = now.ms_since(*self.since.get_or_insert(now));
         // After a crash, the broker's previous incarnation holds the id until its session expires.
         let is_passing = error == ErrorCode::DuplicateBrokerRegistration
-            && other_address(config, image).is_none()
+            && conflicting_address(config, image).is_none()
             && refused_ms <= 2 * i64::from(config.broker_session_timeout_ms);
         if is_passing {
             return;
@@ -52,7 +52,8 @@ impl Refusals {
 fn reason(config: &BrokerConfig, image: &MetadataImage, error: ErrorCode) -> Option<String> {
     let cause = match error {
         ErrorCode::DuplicateBrokerRegistration => {
-            let place = other_address(config, image).unwrap_or_else(|| "the same advertised address".into());
+            let place =
+                conflicting_address(config, image).unwrap_or_else(|| "the same advertised address".into());
             let id = config.node_id;
             &format!(
                 "node.id={id} is taken: the broker at {place} has it. Each broker needs a number of its own"
@@ -71,7 +72,7 @@ fn reason(config: &BrokerConfig, image: &MetadataImage, error: ErrorCode) -> Opt
 
 /// Looks for a sign that another process uses this broker's id. Returns a `host:port` that is
 /// registered under the id but that this broker does not advertise.
-fn other_address(config: &BrokerConfig, image: &MetadataImage) -> Option<String> {
+fn conflicting_address(config: &BrokerConfig, image: &MetadataImage) -> Option<String> {
     let own = &config.advertised_listeners;
     let mut endpoints = image.broker(config.node_id)?.endpoints.iter();
     let other = endpoints

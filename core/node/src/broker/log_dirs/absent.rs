@@ -9,7 +9,7 @@ use ottla_protocol::Uuid;
 
 use super::Checkpoints;
 use crate::config::BrokerConfig;
-use crate::quorum::{LOST_KEY, is_given_up};
+use crate::quorum::{LOST_KEY, is_loss_accepted};
 
 /// The replicas whose folders were missing at startup, although there is evidence that they
 /// existed. The evidence is an entry in a checkpoint file, or a folder renamed with the suffix
@@ -75,6 +75,6 @@ impl Checkpoints {
                 name.to_string(),
             )
         };
-        Some(ReplicaLoss { cause, is_given_up: is_given_up(config, &entry), entry })
+        Some(ReplicaLoss { cause, is_given_up: is_loss_accepted(config, &entry), entry })
     }
 }

@@ -62,7 +62,7 @@ impl<S: LogStore> LogDirs<S> {
                 .and_then(|directory| directory.look_again)
                 .is_some_and(|at| at <= now)
             {
-                self.look_for_room(cx, index);
+                self.probe_free_space(cx, index);
             }
         }
         let schedules = [

@@ -56,7 +56,7 @@ impl<S: LogStore> LogDirs<S> {
     /// Tests whether log directory `index` has free space, by trying to create its reserve file,
     /// which sets disk space aside. Marks the directory as online on success, as full if space is
     /// lacking, and as failed on any other error.
-    pub(super) fn look_for_room(&mut self, cx: &mut Cx<'_, S>, index: usize) {
+    pub(super) fn probe_free_space(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {
             return;

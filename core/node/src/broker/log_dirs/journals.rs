@@ -10,7 +10,7 @@ use crate::machine::{Cx, Effect, SyncCompletion, SyncOutcome, SyncTarget, Waiter
 /// The progress of finishing a log directory's recovery from its journal (write-ahead log) at
 /// startup. The restored segments are synced first, and then the journal's removal.
 #[derive(Clone, Debug)]
-pub(super) struct Replay {
+pub(super) struct JournalReplay {
     directory: usize,
     /// The first sync is of the segments, and the second of the journal's removal.
     is_removed: bool,
@@ -68,12 +68,12 @@ impl<S: LogStore> LogDirs<S> {
             cx.traces.fault(TraceEvent::RecordsMayBeMissing { path, reason });
         }
         let targets = replayed.files.into_iter().map(SyncTarget::File).collect();
-        self.sync_replay(cx, targets, Replay { directory, is_removed: false, kept_path });
+        self.sync_replay(cx, targets, JournalReplay { directory, is_removed: false, kept_path });
     }
 
     /// Starts an fsync of `targets` during recovery from a log directory's write-ahead journal. The
     /// recovery resumes from `replay` when the fsync completes.
-    fn sync_replay(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, replay: Replay) {
+    fn sync_replay(&mut self, cx: &mut Cx<'_, S>, targets: Vec<SyncTarget<S>>, replay: JournalReplay) {
         let token = self.next_token;
         self.next_token = token.wrapping_add(1);
         self.replays.insert(token, replay);
@@ -83,7 +83,12 @@ impl<S: LogStore> LogDirs<S> {
     /// Continues the crash recovery from a log directory's write-ahead journal, after a disk sync
     /// has finished. Once the restored segments are durable, removes the journal or sets it aside,
     /// and then syncs the directory.
-    pub(super) fn handle_replay_sync(&mut self, cx: &mut Cx<'_, S>, replay: Replay, outcome: SyncOutcome) {
+    pub(super) fn handle_replay_sync(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        replay: JournalReplay,
+        outcome: SyncOutcome,
+    ) {
         let Some(path) = self.directories.get(replay.directory).map(|directory| directory.path.clone())
         else {
             return;
@@ -100,7 +105,7 @@ impl<S: LogStore> LogDirs<S> {
                     Ok(()) => self.sync_replay(
                         cx,
                         vec![SyncTarget::Directory(path)],
-                        Replay { is_removed: true, ..replay },
+                        JournalReplay { is_removed: true, ..replay },
                     ),
                     Err(error) => self.fail(cx, replay.directory, &error.to_string()),
                 }

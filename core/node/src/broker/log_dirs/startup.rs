@@ -166,7 +166,7 @@ impl<S: LogStore> LogDirs<S> {
             metadata_log_dir: config.metadata_log_dir.clone(),
         };
         for index in 0..log_dirs.directories.len() {
-            log_dirs.look_for_room(cx, index);
+            log_dirs.probe_free_space(cx, index);
         }
         for (id, replayed) in replays {
             log_dirs.handle_replay_outcome(cx, usize::from(id), replayed);

@@ -112,7 +112,7 @@ impl Quotas {
         let throttle_ms = of_time.max(of_bytes).max(of_answer);
         if let (Some(fetched), 1..) = (used.fetched, throttle_ms) {
             // A throttled fetch returns no records, so its bytes are taken back.
-            self.with_counter(now, used, QuotaKind::Fetch, |rate, windows, _| {
+            self.with_rate(now, used, QuotaKind::Fetch, |rate, windows, _| {
                 rate.record(windows, now, -(fetched as f64));
             });
         }
@@ -123,7 +123,7 @@ impl Quotas {
     /// throttle time in milliseconds, which is 0 if `amount` is `None`.
     fn record(&mut self, now: Instant, used: &Use, kind: QuotaKind, amount: Option<f64>) -> i64 {
         let Some(amount) = amount else { return 0 };
-        let throttle = self.with_counter(now, used, kind, |rate, windows, limit| {
+        let throttle = self.with_rate(now, used, kind, |rate, windows, limit| {
             rate.record(windows, now, amount);
             limit.map_or(0, |limit| rate.throttle_ms(windows, now, limit))
         });
@@ -133,7 +133,7 @@ impl Quotas {
     /// Runs `act` on the measured rate of the client that `used` identifies, for quotas of this
     /// `kind`. `act` also gets the sampling windows and the client's limit, if any. Returns `None`,
     /// without running `act`, if no quota of that kind is configured at all.
-    fn with_counter<T>(
+    fn with_rate<T>(
         &mut self,
         now: Instant,
         used: &Use,

@@ -14,7 +14,7 @@ use crate::broker::{LifecycleEvent, Message};
 use crate::machine::Cx;
 use crate::metadata::topics::{DIRECTORY_LOST, NO_LEADER};
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
-use crate::quorum::is_given_up;
+use crate::quorum::is_loss_accepted;
 
 impl<S: LogStore> Shard<S> {
     /// Decides whether a replica that is missing from disk may be created empty, and reports any
@@ -36,7 +36,10 @@ impl<S: LogStore> Shard<S> {
         };
         let path = name.to_string();
         let has_source = ![me, NO_LEADER].contains(&registration.leader);
-        if has_source || loss.is_given_up || registration.replicas == [me] && is_given_up(&self.config, "*") {
+        if has_source
+            || loss.is_given_up
+            || registration.replicas == [me] && is_loss_accepted(&self.config, "*")
+        {
             let next = if has_source {
                 "it is copied from its leader"
             } else {

@@ -95,7 +95,7 @@ impl<S: LogStore> Shard<S> {
     /// Queues the request `call` for another broker. `calls` picks the queues for this type of
     /// request, and `token` identifies who awaits the response. An unknown broker address is
     /// answered at once with `COORDINATOR_NOT_AVAILABLE`.
-    pub(super) fn call<C: Call>(
+    pub(super) fn queue_inter_broker_request<C: Call>(
         &mut self,
         cx: &mut Cx<'_, S>,
         (broker, token): (i32, Token),
@@ -125,7 +125,7 @@ impl<S: LogStore> Shard<S> {
                 ));
             }
             found => {
-                self.call(
+                self.queue_inter_broker_request(
                     cx,
                     (found.map_or(-1, |(_, leader)| leader), token),
                     |sender| &mut sender.produces,
@@ -216,7 +216,7 @@ impl<S: LogStore> Shard<S> {
                     cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
                 }
                 Leader::Broker(broker) => {
-                    self.call(
+                    self.queue_inter_broker_request(
                         cx,
                         (broker, token),
                         |sender| &mut sender.markers,
@@ -293,7 +293,8 @@ impl<S: LogStore> Shard<S> {
             }
             (InternalRequest::CleanedOffset(id, broker), Answer::Peer(response)) => {
                 if let Some(partition) = self.partitions.get_mut(&id) {
-                    partition.peer_has_cleaned(broker, response.ok().map(|peer| peer.cleaned_offset));
+                    partition
+                        .record_peer_cleaned_offset(broker, response.ok().map(|peer| peer.cleaned_offset));
                 }
             }
             (internal_request, answer) => {

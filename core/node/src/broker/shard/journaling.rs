@@ -14,7 +14,7 @@ impl<S: LogStore> Shard<S> {
     /// Queues `append` to be made durable in the journal, the write-ahead log that a log
     /// directory's partitions share. Passing `None` instead invalidates the partition's earlier
     /// journal entries, so that its segments may be truncated or rewritten.
-    pub(super) fn journal(
+    pub(super) fn queue_journal_request(
         &mut self,
         log_dir: LogDirId,
         partition: TopicIdPartition,
@@ -48,7 +48,7 @@ impl<S: LogStore> Shard<S> {
             *purpose = SyncPurpose::Abandoned(id);
         }
         if partition.journaled_segment().is_some() {
-            self.journal(partition.log_dir(), id, None, SyncPurpose::Abandoned(id));
+            self.queue_journal_request(partition.log_dir(), id, None, SyncPurpose::Abandoned(id));
         }
     }
 

@@ -20,7 +20,7 @@ impl<S: LogStore> Shard<S> {
                 self.open_step(cx, *id, &mut budget);
             }
         }
-        self.sync_opened(cx);
+        self.sync_recovered_logs(cx);
     }
 
     /// Returns the name and the log directory of a partition that was found on disk.
@@ -40,7 +40,7 @@ impl<S: LogStore> Shard<S> {
                 _ => break,
             }
         }
-        self.sync_opened(cx);
+        self.sync_recovered_logs(cx);
     }
 
     /// Continues opening one partition's log, with `budget` as the number of bytes that may still

@@ -78,13 +78,13 @@ impl<S: LogStore> Shard<S> {
     /// batches during its controlled shutdown. Returns `None` at other times, and for internal
     /// topics.
     pub(super) fn next_leader(&self, id: TopicIdPartition) -> Option<Target> {
-        self.next_leader_in(&self.published.image, id)
+        self.forwarding_target(&self.published.image, id)
     }
 
     /// Returns the address of the partition's new leader, to which this broker forwards produced
     /// batches during its controlled shutdown. Returns `None` if the broker is not shutting down,
     /// no other broker leads, or the topic is internal.
-    fn next_leader_in(&self, image: &MetadataImage, id: TopicIdPartition) -> Option<Target> {
+    fn forwarding_target(&self, image: &MetadataImage, id: TopicIdPartition) -> Option<Target> {
         let config = &self.config;
         image.broker(config.node_id).filter(|broker| broker.in_controlled_shutdown)?;
         // Writes to internal topics are allowed by the client's name, and the next leader would see
@@ -115,7 +115,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Forwards produced batches that reached this stopping broker after it handed over leadership.
     /// Each batch that is due goes to its partition's new leader, or fails if there is none.
-    pub(super) fn send_passed_on(&mut self, cx: &mut Cx<'_, S>) {
+    pub(super) fn forward_due_batches(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         let is_due = |batches: &VecDeque<Batch>| {
             batches.front().is_some_and(|batch| batch.due.is_some_and(|at| at <= now))
@@ -157,7 +157,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Handles the new leader's response to a batch that this broker forwarded while shutting down.
     /// Returns false if `reply` belongs to another request.
-    pub(super) fn was_passed_on(&mut self, cx: &mut Cx<'_, S>, reply: &Reply) -> bool {
+    pub(super) fn handle_forwarding_reply(&mut self, cx: &mut Cx<'_, S>, reply: &Reply) -> bool {
         let Some(id) = self.replicas.passed_on.asked.remove(&reply.id) else { return false };
         let outcome = outcome(reply);
         let now = cx.now.monotonic;
@@ -195,7 +195,7 @@ impl<S: LogStore> Shard<S> {
         id: TopicIdPartition,
     ) {
         let error = ErrorCode::NotLeaderOrFollower;
-        if self.next_leader_in(image, id).is_none() {
+        if self.forwarding_target(image, id).is_none() {
             return self.fail_delayed_responses(cx, id, error);
         }
         for until in [AckCondition::Durable, AckCondition::Deleted] {

@@ -85,7 +85,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Asks the partition's other replicas up to which offset they have compacted their logs. Does
     /// nothing until the next such check is due.
-    pub(super) fn maybe_ask_cleaners(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+    pub(super) fn poll_peer_compaction(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         for (broker, offset) in partition.peers_to_ask(cx.now.monotonic, self.in_force.log_cleaner_backoff_ms)
         {
@@ -107,6 +107,11 @@ impl<S: LogStore> Shard<S> {
         if self.published.image.broker(broker).is_none_or(|registration| registration.fenced) {
             return cx.effects.tell(Message::answer(token, Answer::Peer(Err(ErrorCode::BrokerNotAvailable))));
         }
-        self.call(cx, (broker, token), |inter_broker| &mut inter_broker.peer_fetches, fetch);
+        self.queue_inter_broker_request(
+            cx,
+            (broker, token),
+            |inter_broker| &mut inter_broker.peer_fetches,
+            fetch,
+        );
     }
 }

@@ -143,7 +143,7 @@ impl<S: LogStore> Shard<S> {
             match created {
                 Ok(mut partition) => {
                     if self.has_abandoned_syncs(id) {
-                        partition.inherit_entries();
+                        partition.mark_stale_journal_entries();
                     }
                     self.cleaner.update_partition(cx, &mut partition);
                     self.partitions.insert(id, Box::new(partition));
@@ -156,7 +156,7 @@ impl<S: LogStore> Shard<S> {
                 }
             }
         }
-        self.assign_as_of(cx, image, id, registration);
+        self.apply_replica_role(cx, image, id, registration);
     }
 
     /// Forgets a deleted or reassigned partition; its directory is removed later. Requests that

@@ -43,7 +43,11 @@ impl FetchSource {
     /// Returns the key that selects a partition's replica fetcher: the leader's id, the leader's
     /// log directory, and `is_bulk`. Replicas with large responses set `is_bulk` to get a separate
     /// fetcher. Returns `None` if there is no leader.
-    fn of(image: &MetadataImage, partition: &PartitionRegistration, is_bulk: bool) -> Option<Self> {
+    fn for_partition(
+        image: &MetadataImage,
+        partition: &PartitionRegistration,
+        is_bulk: bool,
+    ) -> Option<Self> {
         let broker = Some(partition.leader).filter(|leader| *leader >= 0)?;
         let mut all = image.broker(broker).into_iter().flat_map(|leader| &leader.directories);
         Some(Self {
@@ -121,7 +125,7 @@ impl ReplicationState {
 
     /// Assigns a follower partition to the normal replica fetcher or to the separate fetcher for
     /// bulk data, by the size of its fetch responses. `bytes` is the size of the latest response.
-    fn sort_by_size(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) {
+    fn choose_fetcher_by_size(&mut self, now: Instant, id: TopicIdPartition, bytes: usize) {
         if self.bulk.record(now, id, bytes) {
             let is_bulk = self.bulk.contains(id);
             self.set_fetch_source(id, self.sources.get(&id).map(|source| FetchSource { is_bulk, ..*source }));
@@ -273,12 +277,12 @@ impl<S: LogStore> Shard<S> {
         registration: &PartitionRegistration,
     ) {
         let published = self.published.clone();
-        self.assign_as_of(cx, &published.image, id, registration);
+        self.apply_replica_role(cx, &published.image, id, registration);
     }
 
     /// Makes this broker's replica of the partition `id` the leader or a follower, as
     /// `registration` says.
-    pub(super) fn assign_as_of(
+    pub(super) fn apply_replica_role(
         &mut self,
         cx: &mut Cx<'_, S>,
         image: &MetadataImage,
@@ -308,7 +312,7 @@ impl<S: LogStore> Shard<S> {
             }
         } else {
             let is_new_epoch = partition.become_follower(cx, registration);
-            let source = FetchSource::of(image, registration, self.replicas.bulk.contains(id));
+            let source = FetchSource::for_partition(image, registration, self.replicas.bulk.contains(id));
             if partition.is_follower() && (is_new_epoch || was_leader) {
                 self.step_down(cx, image, id, source);
             } else if self.replicas.sources.get(&id).is_some_and(|before| Some(*before) != source) {
@@ -404,7 +408,7 @@ impl<S: LogStore> Shard<S> {
         self.replicas.network.tick(cx.now.monotonic);
         loop {
             self.send_fetches(cx);
-            self.send_passed_on(cx);
+            self.forward_due_batches(cx);
             let timeout_ms = self.config.request_timeout_ms.into();
             self.replicas.inter_broker.send(cx.now.monotonic, &mut self.replicas.network, timeout_ms);
             let replies = self.replicas.network.take_replies();
@@ -422,7 +426,7 @@ impl<S: LogStore> Shard<S> {
     /// Sends the Fetch requests that are due from this shard's followers to their leaders.
     /// Throttled partitions are paused and left out.
     fn send_fetches(&mut self, cx: &mut Cx<'_, S>) {
-        if self.replicas.fetchers.values().all(Fetcher::only_waits) {
+        if self.replicas.fetchers.values().all(Fetcher::is_only_awaiting_fetch) {
             return;
         }
         let now = cx.now.monotonic;
@@ -431,7 +435,9 @@ impl<S: LogStore> Shard<S> {
         let timeout_ms = i64::from(self.config.replica_socket_timeout_ms);
         let (config, partitions, replicas) = (&self.config, &self.partitions, &mut self.replicas);
         let throttle = &mut self.throttles.follower;
-        for (source, fetcher) in replicas.fetchers.iter_mut().filter(|(_, fetcher)| !fetcher.only_waits()) {
+        for (source, fetcher) in
+            replicas.fetchers.iter_mut().filter(|(_, fetcher)| !fetcher.is_only_awaiting_fetch())
+        {
             let Some(target) = address(&published.image, source.broker, &config.inter_broker_listener_name)
             else {
                 if fetcher.deadline().is_none_or(|at| at <= now) {
@@ -488,7 +494,7 @@ impl<S: LogStore> Shard<S> {
                 .into_iter()
                 .for_each(|(token, answer)| cx.effects.tell(Message::answer(token, answer)));
         }
-        if self.was_passed_on(cx, reply) {
+        if self.handle_forwarding_reply(cx, reply) {
             return;
         }
         let now = cx.now.monotonic;
@@ -516,7 +522,7 @@ impl<S: LogStore> Shard<S> {
         let partitions = &self.partitions;
         let name = |id: TopicIdPartition| Some(partitions.get(&id)?.name().clone());
         for (id, end) in fetcher.found(response.as_ref(), name) {
-            self.take_leader_end(cx, id, end);
+            self.align_with_leader(cx, id, end);
         }
     }
 
@@ -588,7 +594,7 @@ impl<S: LogStore> Shard<S> {
         match followed {
             Followed::On { .. } => {
                 fetcher.went_well(id);
-                self.replicas.sort_by_size(now, id, data.records.len());
+                self.replicas.choose_fetcher_by_size(now, id, data.records.len());
                 if partition.unsynced().is_some()
                     && let Some(fetcher) = self.replicas.fetcher_of(id)
                 {
@@ -609,7 +615,7 @@ impl<S: LogStore> Shard<S> {
     /// Realigns a follower whose fetch was out of range, using the offset from the leader's
     /// ListOffsets response. A log longer than the leader's is truncated. A log that ends before
     /// the leader's start is restarted there.
-    fn take_leader_end(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, end: Option<LeaderEnd>) {
+    fn align_with_leader(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, end: Option<LeaderEnd>) {
         let (now, pause_ms) = (cx.now.monotonic, i64::from(self.config.replica_fetch_backoff_ms));
         let (Some(partition), Some(fetcher)) = (self.partitions.get_mut(&id), self.replicas.fetcher_of(id))
         else {

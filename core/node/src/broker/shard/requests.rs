@@ -334,7 +334,7 @@ impl<S: LogStore> Shard<S> {
     /// Sends `response` to the connection or shard whose request `token` identifies.
     pub(super) fn reply(&self, cx: &mut Cx<'_, S>, token: Token, response: DataResponse<S>) {
         if token.connection.shard().is_some()
-            && let Some(answer) = answer_to_shard(cx, &response)
+            && let Some(answer) = to_internal_answer(cx, &response)
         {
             return cx.effects.tell(Message::answer(token, answer));
         }
@@ -373,9 +373,9 @@ impl<S: LogStore> Shard<S> {
         partition.bypass_journal(self.moves.is_in_progress(id));
         if let Some(plan) = partition.to_sync(cx) {
             self.begin_flush(cx, id, plan, SyncPurpose::Flush);
-        } else if let Some((append, reached)) = partition.next_append(cx) {
+        } else if let Some((append, reached)) = partition.take_journal_append(cx) {
             let log_dir = partition.log_dir();
-            self.journal(log_dir, id, Some(append), SyncPurpose::Journaled(id, reached));
+            self.queue_journal_request(log_dir, id, Some(append), SyncPurpose::Journaled(id, reached));
         } else if partition.failure().is_some() {
             self.fail_delayed_responses(cx, id, ErrorCode::KafkaStorageError);
         }
@@ -410,7 +410,7 @@ impl<S: LogStore> Shard<S> {
 /// Extracts the result of an internal request, which a shard made rather than a client. A write of
 /// transaction markers has a result for each partition; any other such request names a single
 /// partition. Returns `None` for response types that shards never request.
-fn answer_to_shard<S: LogStore>(cx: &mut Cx<'_, S>, response: &DataResponse<S>) -> Option<Answer> {
+fn to_internal_answer<S: LogStore>(cx: &mut Cx<'_, S>, response: &DataResponse<S>) -> Option<Answer> {
     Some(match response {
         DataResponse::Marked(parts) => {
             Answer::Marked(parts.iter().map(|(_, result)| result.err().unwrap_or_default()).collect())

@@ -176,20 +176,22 @@ impl SharePartition {
     /// offset, the next member would resolve `latest` again and skip records.
     fn is_needed(&self) -> bool {
         !self.members.is_empty()
-            || self.is_archiving()
+            || self.has_pending_dead_letters()
             || (self.has_sessions && self.window.iter().flatten().any(InFlight::is_new))
     }
 
     /// Tells whether this share-partition's delivery state is fully persisted by the share
     /// coordinator. It is not while records are locked by consumers, or a state write or dead
     /// letter write is pending.
-    fn is_stored(&self) -> bool {
+    fn is_fully_persisted(&self) -> bool {
         let is_at_rest = |window: &InFlight| !window.is_new() && window.deadline().is_none();
-        self.asked.is_none() && !self.is_archiving() && self.window.iter().flatten().any(is_at_rest)
+        self.asked.is_none()
+            && !self.has_pending_dead_letters()
+            && self.window.iter().flatten().any(is_at_rest)
     }
 
     /// Tells whether any undeliverable record is waiting to be written to the dead-letter topic.
-    fn is_archiving(&self) -> bool {
+    fn has_pending_dead_letters(&self) -> bool {
         self.window.iter().flatten().any(|window| window.archiving_offsets().next().is_some())
     }
 
@@ -253,7 +255,7 @@ impl<S: LogStore> Shard<S> {
             ShareRequest::Leave(member) => {
                 self.release_members(cx, |group, id, _| (group, id) == (&member.group, &member.id));
             }
-            ShareRequest::GroupGone(group) => self.end_share_group(cx, &group),
+            ShareRequest::GroupGone(group) => self.on_last_share_session_closed(cx, &group),
             ShareRequest::Coordinate { partition, request } => {
                 self.submit_to_coordinator(
                     cx,
@@ -263,7 +265,7 @@ impl<S: LogStore> Shard<S> {
                     request,
                 );
             }
-            ShareRequest::Persist(request) => self.persist(cx, token, request),
+            ShareRequest::Persist(request) => self.send_state_request(cx, token, request),
             ShareRequest::HighWatermark(partition) => self.ask_high_watermark(cx, token, partition),
         }
     }
@@ -297,7 +299,7 @@ impl<S: LogStore> Shard<S> {
         });
         (share.config, share.has_sessions) = (config, true);
         let idle_ms = cx.now.monotonic.ms_since(std::mem::replace(&mut share.fetched_at, cx.now.monotonic));
-        if share.members.insert(member.clone(), token.connection).is_none() && share.is_stored() {
+        if share.members.insert(member.clone(), token.connection).is_none() && share.is_fully_persisted() {
             // A hung member keeps the window loaded after its group has removed it. The group may
             // have been deleted and created again since, so a new member reads the state anew.
             let settings =
@@ -389,7 +391,7 @@ impl<S: LogStore> Shard<S> {
                     ShareState { state_epoch: share.state_epoch, leader_epoch: share.leader_epoch, ..state };
                 let token = self.internal_requests.begin(InternalRequest::SharePartition);
                 share.asked = Some((token.request, std::mem::take(&mut share.unsaved)));
-                self.persist(cx, token, StateRequest { key: key.clone(), operation, state });
+                self.send_state_request(cx, token, StateRequest { key: key.clone(), operation, state });
             }
             // An administrator may now set another start offset, which the next member has to read.
             None if !share.is_needed() => _ = self.shares.partitions.remove(key),
@@ -468,7 +470,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Handles the closing of a share group's last session on this broker. Delivery state that was
     /// cached only for the group's future fetches is dropped.
-    fn end_share_group(&mut self, cx: &mut Cx<'_, S>, group: &Str) {
+    fn on_last_share_session_closed(&mut self, cx: &mut Cx<'_, S>, group: &Str) {
         let mut changed = Vec::new();
         for (key, share) in self.shares.partitions.iter_mut().filter(|(key, _)| key.group == *group) {
             share.has_sessions = false;
@@ -523,7 +525,7 @@ impl<S: LogStore> Shard<S> {
             None => Err(ErrorCode::UnknownTopicOrPartition),
             Some((_, ..0)) => Err(ErrorCode::LeaderNotAvailable),
             Some((topic, leader)) if leader != self.config.node_id => {
-                return self.call(
+                return self.queue_inter_broker_request(
                     cx,
                     (leader, token),
                     |sender| &mut sender.ends,

@@ -31,7 +31,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Fails all fetches waiting on this shard with `NOT_LEADER_OR_FOLLOWER`, after a disk stall.
     /// The reads that would have ended their waits may have been refused during the stall.
-    pub(super) fn end_watches(&mut self, cx: &mut Cx<'_, S>) {
+    pub(super) fn fail_waiting_fetches(&mut self, cx: &mut Cx<'_, S>) {
         for watcher in std::mem::take(&mut self.watches).into_all() {
             let errors =
                 watcher.parts.values().map(|(part, _)| (part.index, Err(ErrorCode::NotLeaderOrFollower)));

@@ -85,12 +85,12 @@ impl<S: LogStore> Shard<S> {
         for (id, plan) in plans {
             self.begin_flush(cx, id, plan, SyncPurpose::Flush);
         }
-        self.stopped_when_synced(cx);
+        self.report_stopped_if_synced(cx);
     }
 
     /// Completes the shard's shutdown by reporting its final offsets to the log directory manager.
     /// Does nothing unless the shard is stopping and all its disk syncs have finished.
-    pub(super) fn stopped_when_synced(&mut self, cx: &mut Cx<'_, S>) {
+    pub(super) fn report_stopped_if_synced(&mut self, cx: &mut Cx<'_, S>) {
         if self.stopping && self.syncs.is_empty() {
             let failed = self.partitions().filter(|partition| partition.failure().is_some());
             let unopened = self.openings.unopened().filter_map(|(id, is_untouched)| {
@@ -115,7 +115,7 @@ impl<S: LogStore> Shard<S> {
             && partition.failure().is_none()
             && !std::mem::replace(&mut flush.is_release, true)
         {
-            return self.journal(partition.log_dir(), partition.id(), None, purpose);
+            return self.queue_journal_request(partition.log_dir(), partition.id(), None, purpose);
         }
         match purpose {
             SyncPurpose::Journaled(id, reached) => {
@@ -148,14 +148,14 @@ impl<S: LogStore> Shard<S> {
                     );
                     self.finish_opening(cx, id);
                 }
-                self.sync_opened(cx);
+                self.sync_recovered_logs(cx);
             }
             SyncPurpose::Opening(_) | SyncPurpose::Abandoned(_) => {}
             SyncPurpose::Repair(id) => self.handle_repair_sync(cx, id, outcome),
             SyncPurpose::Moving(id, reached) => self.handle_copy_sync(cx, id, token, reached, outcome),
             SyncPurpose::Moved(id) => self.finish_move(cx, id, outcome),
         }
-        self.stopped_when_synced(cx);
+        self.report_stopped_if_synced(cx);
     }
 
     /// Handles a finished fsync of a partition's log, and responds to the requests that waited for
@@ -220,7 +220,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Starts syncing the logs of newly recovered partitions to disk. A partition is not served
     /// until its sync completes.
-    pub(super) fn sync_opened(&mut self, cx: &mut Cx<'_, S>) {
+    pub(super) fn sync_recovered_logs(&mut self, cx: &mut Cx<'_, S>) {
         for (log_dir, targets) in self.openings.take_syncs(&self.config.log_dirs) {
             self.sync(cx, targets, SyncPurpose::Opening(log_dir));
         }

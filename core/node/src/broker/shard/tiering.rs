@@ -160,7 +160,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Resumes a partition's tiered storage once its remote log metadata has been read to the end.
     /// Applies retention, and queues the partition for segment uploads and deletions.
-    fn remote_log_read(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+    fn on_remote_metadata_loaded(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let log = self.tiering.logs.entry(id).or_default();
         log.note_unfinished(cx.now.monotonic);
         if self.published.image.is_tiered(id.topic_id) {
@@ -174,7 +174,7 @@ impl<S: LogStore> Shard<S> {
             partition.apply_tiered_retention(cx, log, self.config.remote_log_manager_task_interval_ms);
             self.flush(cx, id);
             self.mark_changed(id);
-            self.choose_restore(cx, id);
+            self.pick_segment_and_restore(cx, id);
             self.continue_after_tier(cx, id);
         }
         self.tiering.jobs.queue(id);

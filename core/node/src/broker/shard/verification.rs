@@ -66,7 +66,7 @@ pub enum Content {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Verifications {
     /// The waiting writes by producer id. The first write of each queue is being verified.
-    queues: BTreeMap<i64, Queue>,
+    queues: BTreeMap<i64, PendingWrites>,
     /// The lowest sequence seen from each producer that the log does not know. The log accepts any
     /// sequence from such a producer, so a later batch could otherwise overtake a refused one.
     first_sequences: BTreeMap<(Producer, TopicIdPartition), i32>,
@@ -75,7 +75,7 @@ pub(super) struct Verifications {
 /// One producer's transactional writes that await the transaction coordinator's verification of
 /// their partitions, in order of arrival.
 #[derive(Clone, Debug, Default)]
-struct Queue {
+struct PendingWrites {
     writes: VecDeque<TransactionalWrite>,
     /// The partitions for which the pending verification is valid, with their leader epochs.
     asked: BTreeSet<(TopicIdPartition, i32)>,
@@ -138,7 +138,7 @@ impl<S: LogStore> Shard<S> {
         producer_id: i64,
         errors: PartitionErrors,
     ) {
-        let Some(Queue { mut writes, asked }) = self.verifications.queues.remove(&producer_id) else {
+        let Some(PendingWrites { mut writes, asked }) = self.verifications.queues.remove(&producer_id) else {
             return;
         };
         if let Some(write) = writes.pop_front_if(|write| self.unverified_partitions(write).is_subset(&asked))
@@ -162,7 +162,7 @@ impl<S: LogStore> Shard<S> {
             mode: if write.dialect == Dialect::Implicit { AddMode::Implicit } else { AddMode::Verify },
         };
         let (producer_id, transactional_id) = (write.producer.id, write.transactional_id.detached());
-        self.verifications.queues.insert(producer_id, Queue { writes, asked });
+        self.verifications.queues.insert(producer_id, PendingWrites { writes, asked });
         let token = self.internal_requests.begin(InternalRequest::Verification { producer_id });
         match internal_topics::coordinator(&self.published.image, TRANSACTION_TOPIC, &transactional_id) {
             Some((id, leader)) if leader == self.config.node_id => {
@@ -172,7 +172,7 @@ impl<S: LogStore> Shard<S> {
             }
             found => {
                 let leader = found.map_or(-1, |(_, leader)| leader);
-                self.call(
+                self.queue_inter_broker_request(
                     cx,
                     (leader, token),
                     |sender| &mut sender.additions,

@@ -318,7 +318,7 @@ impl<'a> Layout<'a> {
             }
         }
         let (state, planted) = (self.partitions[at].state, self.facts.cluster.planted);
-        self.change(at, |change| {
+        self.plan_change(at, |change| {
             reassignments::move_to(change, state, &ids);
             if planted.is(Mutation::AddedReplicaTrusted) {
                 change.isr.extend(&change.adding);
@@ -335,7 +335,7 @@ impl<'a> Layout<'a> {
     /// Plans a change to the partition at index `at`: `edit` describes it, and it is added to the
     /// plan as a metadata record unless the plan is full. Either way, this balancer run leaves the
     /// partition alone afterwards.
-    pub(super) fn change(&mut self, at: usize, edit: impl FnOnce(&mut PartitionChange<'_>)) {
+    pub(super) fn plan_change(&mut self, at: usize, edit: impl FnOnce(&mut PartitionChange<'_>)) {
         let (Partition { topic, index, state, .. }, cluster) = (&self.partitions[at], self.facts.cluster);
         if self.plan.records.len() < RECORDS_MAX {
             let mut change =

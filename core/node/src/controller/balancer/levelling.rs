@@ -60,7 +60,7 @@ impl Counts {
     /// Returns how many replicas of one topic each broker has. The topic is that of the partition
     /// at index `at` in `layout`. Until the next call, the caller may reassign only that partition,
     /// since the counts are updated incrementally.
-    pub(super) fn of_topic_with(&mut self, layout: &Layout<'_>, at: usize) -> &[i64] {
+    pub(super) fn topic_replica_counts(&mut self, layout: &Layout<'_>, at: usize) -> &[i64] {
         let (last, before) = std::mem::replace(&mut self.last, (at, layout.replicas(at).to_vec()));
         if self.topic.contains(&at) {
             before.iter().for_each(|broker| self.by_broker[*broker] -= 1);
@@ -106,7 +106,7 @@ impl Layout<'_> {
                 topics.chunks(1).filter(|chunk| chunk[0].len() > 1).for_each(|topic| {
                     self.plan_levelling_moves(stage, topic, i64::MAX, &mut counts, &mut budget);
                 });
-            } else if widest >= self.least_gap(stage) {
+            } else if widest >= self.min_imbalance(stage) {
                 // Any topic will do for these moves, so the smallest go first.
                 topics.sort_by_cached_key(|topic| topic.clone().take(4).map(|at| self.size(at)).max());
                 self.plan_levelling_moves(stage, &topics, widest, &mut counts, &mut budget);
@@ -117,7 +117,7 @@ impl Layout<'_> {
     /// Returns the smallest difference between two brokers' replica or leader counts that justifies
     /// a move. It is 2, since a move at a difference of 1 would only swap the counts. A bug planted
     /// by a test may lower it.
-    fn least_gap(&self, stage: Stage) -> i64 {
+    fn min_imbalance(&self, stage: Stage) -> i64 {
         2 - i64::from(stage.is_of_leaders && self.facts.cluster.planted.is(Mutation::LevelsGapOfOne))
     }
 
@@ -158,7 +158,7 @@ impl Layout<'_> {
     /// gives that topic's load on each broker. `stage` says whether to move replicas or leaders,
     /// and whether to level the topic's load or the total.
     fn find_better_move(&self, stage: Stage, counts: &Counts, best: &mut Option<Move>) {
-        let (brokers, least) = (&self.plan.brokers, self.least_gap(stage));
+        let (brokers, least) = (&self.plan.brokers, self.min_imbalance(stage));
         let load = |broker: usize| {
             let (own, total) = (counts.by_broker[broker], stage.total(&brokers[broker]));
             if stage.is_of_topic { (own, total) } else { (total, own) }

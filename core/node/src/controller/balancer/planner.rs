@@ -79,7 +79,7 @@ impl Layout<'_> {
             && awaited().any(|broker| broker.needs_evacuation())
             && state.isr.iter().any(|replica| !state.adding_replicas.contains(replica))
         {
-            self.change(at, |change| _ = reassignments::cancel(change, state));
+            self.plan_change(at, |change| _ = reassignments::cancel(change, state));
         } else if running().any(|broker| {
             state.directory(broker.id).is_some_and(|directory| !broker.has_online_directory(directory))
         }) {
@@ -150,8 +150,11 @@ impl Layout<'_> {
             if self.replicas(at).len() < least && self.partitions[at].is_free {
                 self.add_replica(Cause::Replicating, at, None, counts);
             } else if self.replicas(at).len() > most {
-                let (counts, isr, brokers) =
-                    (counts.of_topic_with(self, at), &self.partitions[at].state.isr, &self.plan.brokers);
+                let (counts, isr, brokers) = (
+                    counts.topic_replica_counts(self, at),
+                    &self.partitions[at].state.isr,
+                    &self.plan.brokers,
+                );
                 let spare = |broker: &usize| {
                     (
                         !isr.contains(&brokers[*broker].id),
@@ -254,7 +257,7 @@ impl Layout<'_> {
             && !state.has_preferred_leader()
             && state.replicas.first().is_some_and(|replica| state.isr.contains(replica))
         {
-            self.change(at, |change| change.election = Election::Preferred);
+            self.plan_change(at, |change| change.election = Election::Preferred);
         }
     }
 
@@ -293,7 +296,8 @@ impl Layout<'_> {
     /// why no broker is suitable.
     fn destination(&self, at: usize, from: Option<usize>, counts: &mut Counts) -> Result<usize, Cause> {
         self.candidate_brokers(at).next().ok_or(Cause::NoBroker)?;
-        let (brokers, bytes, counts) = (&self.plan.brokers, self.size(at), counts.of_topic_with(self, at));
+        let (brokers, bytes, counts) =
+            (&self.plan.brokers, self.size(at), counts.topic_replica_counts(self, at));
         let load = |broker: &usize| {
             (
                 self.racks > 1 && self.shares_rack(at, *broker, from),

@@ -122,7 +122,7 @@ pub(super) fn build<S: LogStore>(
         state,
         moves: plan.under_way + plan.planned,
         bytes_left: plan.bytes_left,
-        nodes: nodes.map(|(id, broker)| node(facts, quorum, id, broker)).collect(),
+        nodes: nodes.map(|(id, broker)| node_report(facts, quorum, id, broker)).collect(),
         reasons: causes
             .iter()
             .map(|(cause, subjects)| cause.reason(subjects))
@@ -171,7 +171,7 @@ pub(super) fn versions(image: &MetadataImage) -> NodeVersions {
 
 /// Describes one node for the balancer's report: its state, addresses, and replica and leader
 /// counts. `broker` is `None` for a node that is only a controller.
-fn node<S: LogStore>(
+fn node_report<S: LogStore>(
     PlannerInput { cluster, goals, .. }: &PlannerInput<'_>,
     quorum: &Quorum<S>,
     id: i32,

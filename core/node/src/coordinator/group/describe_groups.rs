@@ -85,7 +85,7 @@ impl GroupCoordinator {
 /// Removes duplicate and unknown names from a ListGroups request's state and type filters, without
 /// changing which groups match. Every group is compared with the filters, so an oversized filter
 /// would be expensive.
-pub(crate) fn with_short_filters(mut request: ListGroupsRequest) -> ListGroupsRequest {
+pub(crate) fn normalize_filters(mut request: ListGroupsRequest) -> ListGroupsRequest {
     let shorten = |filter: &mut Vec<Str>, known: &[&str]| {
         let is_known = |name: &&Str| known.iter().any(|known| known.eq_ignore_ascii_case(name.trim()));
         let names = filter.iter().filter(is_known).map(|name| name.trim().to_ascii_lowercase());

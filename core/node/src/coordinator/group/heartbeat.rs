@@ -6,7 +6,7 @@ use ottla_protocol::messages::heartbeat_response::HeartbeatResponse;
 
 use super::classic_group::ClassicGroupState;
 use super::request::GroupResponse;
-use super::turn::Turn;
+use super::turn::ClassicGroupContext;
 use super::{Cx, GroupCoordinator, GroupDecision};
 use crate::coordinator::Token;
 
@@ -19,13 +19,13 @@ impl GroupCoordinator {
         token: Token,
         request: &HeartbeatRequest,
     ) -> GroupDecision {
-        if let Some(draft) = self.living_consumer_group(cx, &request.group_id) {
+        if let Some(draft) = self.draft_nonempty_consumer_group(cx, &request.group_id) {
             return self.beat_in_consumer_group(draft, token, request);
         }
         let error = if request.group_id.is_empty() {
             ErrorCode::InvalidGroupId
         } else {
-            self.turn(cx.tip, cx.now, &request.group_id)
+            self.classic_group_context(cx.tip, cx.now, &request.group_id)
                 .map_or(ErrorCode::UnknownMemberId, |mut turn| turn.handle_heartbeat(request))
         };
         let response = HeartbeatResponse { error_code: error.code(), ..HeartbeatResponse::default() };
@@ -33,7 +33,7 @@ impl GroupCoordinator {
     }
 }
 
-impl Turn<'_> {
+impl ClassicGroupContext<'_> {
     /// Validates a heartbeat, extends the member's session, and returns the response's error code.
     fn handle_heartbeat(&mut self, request: &HeartbeatRequest) -> ErrorCode {
         if let Err(error) = self.group.validate_member(&request.member_id, request.group_instance_id.as_ref())

@@ -9,7 +9,7 @@ use ottla_protocol::{ErrorCode, Str};
 use super::classic_group::{ClassicGroup, ClassicGroupState};
 use super::member::{ClassicGroupMember, ParkedRequest, copy_protocols};
 use super::request::GroupResponse;
-use super::turn::Turn;
+use super::turn::ClassicGroupContext;
 use super::{Cx, GroupCoordinator, GroupDecision, Undo};
 use crate::coordinator::Token;
 
@@ -84,7 +84,7 @@ impl GroupCoordinator {
             // What Apache Kafka answers when it cannot store a group.
             return refuse(&request.member_id, ErrorCode::UnknownServerError);
         }
-        if let Some(draft) = self.living_consumer_group(cx, &request.group_id) {
+        if let Some(draft) = self.draft_nonempty_consumer_group(cx, &request.group_id) {
             return self.join_consumer_group(draft, cx.rng, token, client, &request);
         }
         // An empty group of another type becomes a classic one.
@@ -103,7 +103,7 @@ impl GroupCoordinator {
         if !exists {
             self.groups.insert(id.clone(), ClassicGroup::new(cx.now.wall));
         }
-        let Some(mut turn) = self.turn(cx.tip, cx.now, &id) else {
+        let Some(mut turn) = self.classic_group_context(cx.tip, cx.now, &id) else {
             return refuse(&request.member_id, ErrorCode::UnknownMemberId);
         };
         if turn.accepts(&request.member_id) {
@@ -131,7 +131,7 @@ impl GroupCoordinator {
     }
 }
 
-impl Turn<'_> {
+impl ClassicGroupContext<'_> {
     /// Tells whether this member may join without the group exceeding `group.max.size`.
     fn accepts(&self, member_id: &Str) -> bool {
         let max = usize::try_from(self.config.max_size).unwrap_or(0);

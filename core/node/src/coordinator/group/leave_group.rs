@@ -7,7 +7,7 @@ use ottla_protocol::messages::leave_group_response::{LeaveGroupResponse, MemberR
 
 use super::classic_group::ClassicGroupState;
 use super::request::GroupResponse;
-use super::turn::Turn;
+use super::turn::ClassicGroupContext;
 use super::{Cx, GroupCoordinator, GroupDecision};
 use crate::coordinator::Token;
 
@@ -32,10 +32,10 @@ impl GroupCoordinator {
         }
         let alone = [MemberIdentity { member_id: request.member_id.clone(), ..MemberIdentity::default() }];
         let leaving = if version < BATCH_VERSION { &alone[..] } else { &request.members };
-        if let Some(draft) = self.living_consumer_group(cx, &request.group_id) {
+        if let Some(draft) = self.draft_nonempty_consumer_group(cx, &request.group_id) {
             return self.leave_consumer_group(draft, token, version, leaving);
         }
-        let Some(mut turn) = self.turn(cx.tip, cx.now, &request.group_id) else {
+        let Some(mut turn) = self.classic_group_context(cx.tip, cx.now, &request.group_id) else {
             let members =
                 leaving.iter().map(|member| member_response(member, ErrorCode::UnknownMemberId)).collect();
             return GroupDecision::reply(token, reply(build_response(version, members)));
@@ -56,7 +56,7 @@ impl GroupCoordinator {
     }
 }
 
-impl Turn<'_> {
+impl ClassicGroupContext<'_> {
     /// Removes one member that a LeaveGroup request names by member id or instance id. Returns the
     /// error code for its entry in the response.
     fn leave(&mut self, member: &MemberIdentity) -> ErrorCode {

@@ -52,7 +52,7 @@ pub use classic_group::ClassicGroupState;
 pub use config::GroupConfig;
 #[doc(hidden)]
 pub use consumer::topic_regex;
-pub(crate) use describe_groups::with_short_filters;
+pub(crate) use describe_groups::normalize_filters;
 pub use modern::{GroupKind, ModernGroup};
 use ottla_base::time::{Instant, Now, Timestamp};
 use ottla_base::trace::TraceEvent;
@@ -72,7 +72,7 @@ use self::expiry::Sweep;
 use self::member::ClassicGroupMember;
 use self::modern::{Cluster, SoftState};
 use self::timers::{Timer, Timers};
-use self::turn::Turn;
+use self::turn::ClassicGroupContext;
 use crate::config::BrokerConfig;
 use crate::coordinator::{Coordinator, DecideCx, Decision, ReplayAt, Token};
 use crate::metadata::{MetadataImage, Published};
@@ -222,7 +222,12 @@ impl GroupCoordinator {
     /// Returns the context for handling one event of the classic group `id`, or `None` if there is
     /// no such group. A group that is not in memory yet is restored from `tip`, the state at the
     /// end of the coordinator's log.
-    fn turn<'a>(&'a mut self, tip: &GroupState, now: Now, id: &'a Str) -> Option<Turn<'a>> {
+    fn classic_group_context<'a>(
+        &'a mut self,
+        tip: &GroupState,
+        now: Now,
+        id: &'a Str,
+    ) -> Option<ClassicGroupContext<'a>> {
         if !self.groups.contains_key(id) {
             if !tip.has_group(id) || tip.is_other_group(id) {
                 return None;
@@ -231,7 +236,16 @@ impl GroupCoordinator {
         }
         let Self { config, groups, timers, undo, traces, .. } = self;
         let group = groups.get_mut(id)?;
-        Some(Turn { id, group, timers, config, now, decided: GroupDecision::none(), undo, traces })
+        Some(ClassicGroupContext {
+            id,
+            group,
+            timers,
+            config,
+            now,
+            decided: GroupDecision::none(),
+            undo,
+            traces,
+        })
     }
 
     /// Loads a classic group into memory from the state replayed from the log, and starts its
@@ -341,7 +355,7 @@ impl Coordinator for GroupCoordinator {
         if !self.groups.contains_key(id) {
             return Decision::none();
         }
-        let Some(mut turn) = self.turn(cx.tip, cx.now, id) else { return Decision::none() };
+        let Some(mut turn) = self.classic_group_context(cx.tip, cx.now, id) else { return Decision::none() };
         match &timer {
             Timer::Session { member, .. } => turn.session_expired(member),
             Timer::Join { .. } => turn.join_deadline_passed(),
@@ -368,7 +382,7 @@ impl Coordinator for GroupCoordinator {
             state.groups().filter(|(_, value)| value.is_some_and(|value| !value.members.is_empty()));
         let ids: Vec<Str> = with_members.map(|(id, _)| id.clone()).collect();
         for id in &ids {
-            let Some(mut turn) = self.turn(state, now, id) else { continue };
+            let Some(mut turn) = self.classic_group_context(state, now, id) else { continue };
             turn.trace();
             let max = usize::try_from(turn.config.max_size).unwrap_or(0);
             // `group.max.size` was lowered: the members get to commit, then the last to come back
@@ -407,14 +421,14 @@ impl Coordinator for GroupCoordinator {
                 }
             }
             Some(Undo::Assignment { group }) => {
-                if let Some(mut turn) = self.turn(&GroupState::default(), now, &group) {
+                if let Some(mut turn) = self.classic_group_context(&GroupState::default(), now, &group) {
                     turn.propagate_error(error);
                     turn.prepare_rebalance();
                     failed.append(&mut turn.decided.replies);
                 }
             }
             Some(Undo::StaticMember { group, new_member_id, old }) => {
-                if let Some(mut turn) = self.turn(&GroupState::default(), now, &group) {
+                if let Some(mut turn) = self.classic_group_context(&GroupState::default(), now, &group) {
                     let old_member_id = old.member_id.clone();
                     turn.cancel_session(&new_member_id);
                     turn.group.restore_static_member(&new_member_id, *old);

@@ -14,7 +14,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use super::classic_group::ClassicGroupState;
 use super::record::GroupRecord;
 use super::request::{GroupResponse, refuse_commit};
-use super::turn::Turn;
+use super::turn::ClassicGroupContext;
 use super::{Cx, GroupCoordinator, GroupDecision};
 use crate::coordinator::{Producer, Token};
 
@@ -125,7 +125,7 @@ impl GroupCoordinator {
         if let Some(group) = cx.tip.modern_group(by.group_id) {
             return group.validate_commit(&self.cluster.published.image, by, is_transactional, partitions);
         }
-        match self.turn(cx.tip, cx.now, by.group_id) {
+        match self.classic_group_context(cx.tip, cx.now, by.group_id) {
             Some(mut turn) => turn.validate_commit(by, is_transactional),
             // A consumer without a group, or an administrator: the commit makes a simple group.
             None if by.epoch < 0 => Ok(()),
@@ -135,7 +135,7 @@ impl GroupCoordinator {
     }
 }
 
-impl Turn<'_> {
+impl ClassicGroupContext<'_> {
     /// Checks that the sender may commit offsets for a classic group. A member must be in the
     /// current generation, but an empty group accepts commits from non-members. A commit outside a
     /// transaction extends the member's session.

@@ -22,9 +22,9 @@ use ottla_protocol::{ErrorCode, Str};
 use super::classic_group::ClassicGroupState;
 use super::request::GroupResponse;
 use super::timers::{JoinTimeoutAction, Timer};
-use super::turn::Turn;
+use super::turn::ClassicGroupContext;
 
-impl Turn<'_> {
+impl ClassicGroupContext<'_> {
     /// Begins a rebalance, or ends the running one's join phase if all members have joined.
     pub fn rebalance_or_complete_join(&mut self) {
         if self.group.can_rebalance() {
@@ -172,7 +172,7 @@ impl Turn<'_> {
     pub fn propagate_assignment(&mut self) {
         for member_id in self.group.member_ids() {
             let Some(waiting) = self.group.take_awaiting_sync(&member_id) else { continue };
-            let response = super::sync_group::assigned(self.group, &member_id);
+            let response = super::sync_group::assignment_response(self.group, &member_id);
             self.reply(waiting.token, GroupResponse::SyncGroup(response));
             self.extend_session(&member_id);
         }

@@ -10,7 +10,7 @@ use ottla_protocol::{ErrorCode, Str};
 use super::classic_group::{ClassicGroup, ClassicGroupState};
 use super::member::ParkedRequest;
 use super::request::GroupResponse;
-use super::turn::Turn;
+use super::turn::ClassicGroupContext;
 use super::{Cx, GroupCoordinator, GroupDecision, Undo};
 use crate::coordinator::Token;
 
@@ -39,10 +39,10 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return refuse(ErrorCode::InvalidGroupId);
         }
-        if let Some(draft) = self.living_consumer_group(cx, &request.group_id) {
+        if let Some(draft) = self.draft_nonempty_consumer_group(cx, &request.group_id) {
             return self.sync_consumer_group(draft, token, request);
         }
-        let Some(mut turn) = self.turn(cx.tip, cx.now, &request.group_id) else {
+        let Some(mut turn) = self.classic_group_context(cx.tip, cx.now, &request.group_id) else {
             return refuse(ErrorCode::UnknownMemberId);
         };
         turn.sync(ParkedRequest { token, version }, request);
@@ -50,7 +50,7 @@ impl GroupCoordinator {
     }
 }
 
-impl Turn<'_> {
+impl ClassicGroupContext<'_> {
     /// Handles a member's SyncGroup request: responds with its assignment or an error, or keeps it
     /// waiting for the leader's assignment.
     fn sync(&mut self, waiting: ParkedRequest, request: &SyncGroupRequest) {
@@ -74,7 +74,7 @@ impl Turn<'_> {
             }
             ClassicGroupState::Stable => {
                 self.member_has_synced(member_id);
-                let response = assigned(self.group, member_id);
+                let response = assignment_response(self.group, member_id);
                 self.reply(waiting.token, GroupResponse::SyncGroup(response));
             }
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
@@ -133,7 +133,7 @@ impl Turn<'_> {
 }
 
 /// Builds the SyncGroup response that gives a member its assignment for the current generation.
-pub(super) fn assigned(group: &ClassicGroup, member_id: &Str) -> SyncGroupResponse {
+pub(super) fn assignment_response(group: &ClassicGroup, member_id: &Str) -> SyncGroupResponse {
     SyncGroupResponse {
         protocol_type: group.protocol_type.clone(),
         protocol_name: group.protocol_name.clone(),

@@ -1,4 +1,4 @@
-//! [`Turn`]: one group during the handling of one event.
+//! [`ClassicGroupContext`]: one group during the handling of one event.
 
 use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
@@ -16,7 +16,7 @@ use crate::coordinator::Token;
 
 /// The context for handling one request or timer of a classic group. It borrows the group and its
 /// timers, and collects the records to write and the responses to send.
-pub(super) struct Turn<'a> {
+pub(super) struct ClassicGroupContext<'a> {
     pub id: &'a Str,
     pub group: &'a mut ClassicGroup,
     pub timers: &'a mut Timers,
@@ -27,7 +27,7 @@ pub(super) struct Turn<'a> {
     pub traces: &'a mut Vec<TraceEvent>,
 }
 
-impl Turn<'_> {
+impl ClassicGroupContext<'_> {
     /// Queues the response to the request `token`, to be sent once the records written for this
     /// event are committed.
     pub fn reply(&mut self, token: Token, response: GroupResponse) {

@@ -146,12 +146,12 @@ impl TransactionCoordinator {
         let first = turn.session.waiting.pop_front().ok_or(None)?;
         let (wait_ms, error, obstacle) = match turn.take(&first.step, first.token.connection) {
             Ok((next, answer)) => {
-                let records = next.map(|next| self.record(turn, Some(next)));
+                let records = next.map(|next| self.state_record(turn, Some(next)));
                 return Ok(TransactionDecision::write(records.into_iter().collect(), first.token, answer));
             }
             // The error is fatal to the producer, so it waits for a write like any other response.
             Err(StepError::Refused(error)) if !turn.is_outdated(&first.step) => {
-                let same = self.record(turn, turn.transaction.cloned());
+                let same = self.state_record(turn, turn.transaction.cloned());
                 return Ok(TransactionDecision::write(
                     vec![same],
                     first.token,
@@ -194,7 +194,7 @@ impl TransactionCoordinator {
             }
             _ => check_elapsed(now, known.updated_at, self.id_expiration_ms).map(|()| None)?,
         };
-        Ok(TransactionDecision::records(vec![self.record(turn, next)]))
+        Ok(TransactionDecision::records(vec![self.state_record(turn, next)]))
     }
 
     /// Sends a transaction's unsent commit or abort markers, once its decision is committed in the
@@ -222,12 +222,12 @@ impl TransactionCoordinator {
         if !markers.unanswered.is_empty() {
             return Err(None);
         }
-        Ok(TransactionDecision::records(vec![self.record(turn, Some(known.completed(turn.now)))]))
+        Ok(TransactionDecision::records(vec![self.state_record(turn, Some(known.completed(turn.now)))]))
     }
 
     /// Builds the `__transaction_state` record that stores `transaction`, or a tombstone for
     /// `None`. `turn` supplies the transactional id and its previous state.
-    fn record(&mut self, turn: &Turn<'_>, transaction: Option<Transaction>) -> TransactionRecord {
+    fn state_record(&mut self, turn: &Turn<'_>, transaction: Option<Transaction>) -> TransactionRecord {
         if let Some(known) = turn.transaction.filter(|known| known.producer.id >= self.first_producer_id) {
             known.debug_assert_followed_by(transaction.as_ref());
         }

@@ -39,7 +39,8 @@ impl TransactionRecord {
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let key = TransactionKey::from(TransactionLogKey { transactional_id: self.transactional_id.clone() });
         let value = self.transaction.as_ref().map(|transaction| {
-            TransactionValue::from(write(transaction, self.is_flexible)).encode(i16::from(self.is_flexible))
+            TransactionValue::from(to_log_value(transaction, self.is_flexible))
+                .encode(i16::from(self.is_flexible))
         });
         Ok((key.encode()?, value.transpose()?))
     }
@@ -68,7 +69,7 @@ fn read(value: &TransactionLogValue) -> Option<Transaction> {
 
 /// Converts a transaction to its record value in `__transaction_state`. The tagged fields are set
 /// only if `is_flexible`.
-fn write(transaction: &Transaction, is_flexible: bool) -> TransactionLogValue {
+fn to_log_value(transaction: &Transaction, is_flexible: bool) -> TransactionLogValue {
     let topics = by_topic(&transaction.partitions)
         .map(|(topic, partition_ids)| PartitionsSchema { topic, partition_ids });
     let mut value = TransactionLogValue {

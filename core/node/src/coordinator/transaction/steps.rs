@@ -57,7 +57,9 @@ impl Turn<'_> {
             Step::End { producer, is_commit, version: EPOCH_BUMP_VERSION.. } => {
                 self.end_transaction(producer, is_commit)
             }
-            Step::End { producer, is_commit, .. } => self.end_within_epoch(producer, is_commit, connection),
+            Step::End { producer, is_commit, .. } => {
+                self.end_without_epoch_bump(producer, is_commit, connection)
+            }
         }
     }
 
@@ -78,7 +80,7 @@ impl Turn<'_> {
     /// transaction is ongoing, aborts it instead and tells the producer to retry.
     fn init_producer_id(&mut self, timeout_ms: i32, current: Option<Producer>) -> StepResult {
         let Some(known) = self.transaction else {
-            let producer = Producer { id: self.new_producer_id()?, epoch: 0 };
+            let producer = Producer { id: self.take_spare_producer_id()?, epoch: 0 };
             return succeed_with(Transaction::empty(producer, timeout_ms, self.now));
         };
         let is_owner = current.is_none_or(|current| current == known.producer);
@@ -98,7 +100,7 @@ impl Turn<'_> {
             }
             _ if !is_owner => (known.producer, known.last_epoch),
             _ if known.is_exhausted() || known.producer.id < self.first_producer_id => {
-                (Producer { id: self.new_producer_id()?, epoch: 0 }, epoch)
+                (Producer { id: self.take_spare_producer_id()?, epoch: 0 }, epoch)
             }
             _ => (known.producer.bumped(), epoch),
         };
@@ -173,7 +175,7 @@ impl Turn<'_> {
     /// Handles EndTxn from a producer that predates KIP-890, and so keeps its epoch across
     /// transactions. The epoch cannot reveal a delayed EndTxn from the previous transaction, so the
     /// `connection` on which the request arrived is used to detect that.
-    fn end_within_epoch(
+    fn end_without_epoch_bump(
         &mut self,
         producer: Producer,
         is_commit: bool,
@@ -214,7 +216,8 @@ impl Turn<'_> {
         let state = if is_commit { TransactionState::PrepareCommit } else { TransactionState::PrepareAbort };
         let mut next = known.step(state, version, self.now);
         if version >= EPOCH_BUMP_VERSION {
-            next.next_producer_id = known.is_exhausted().then(|| self.new_producer_id()).transpose()?;
+            next.next_producer_id =
+                known.is_exhausted().then(|| self.take_spare_producer_id()).transpose()?;
             next.producer = known.producer.bumped();
             next.last_epoch = Some(known.producer.epoch);
         }
@@ -223,7 +226,7 @@ impl Turn<'_> {
 
     /// Takes the unused producer id that is reserved for this transactional id. If there is none,
     /// fails with `NeedsProducerId`, so that one gets allocated first.
-    fn new_producer_id(&mut self) -> Result<i64, StepError> {
+    fn take_spare_producer_id(&mut self) -> Result<i64, StepError> {
         self.session.spare_producer_id.take().ok_or(StepError::NeedsProducerId)
     }
 }

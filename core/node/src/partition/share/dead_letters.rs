@@ -31,7 +31,7 @@ impl<S: LogStore> Partition<S> {
     /// Builds the next batch for a share group's dead-letter topic from the undeliverable records
     /// in `window`. Returns it with their original offsets. If a record is gone, unreadable or too
     /// large for that topic, its dead letter has only headers.
-    pub(crate) fn dead_letters(
+    pub(crate) fn build_dead_letter_batch(
         &mut self,
         cx: &mut Cx<'_, S, impl PartitionMessage>,
         mut remote: RemoteReadContext<'_>,
@@ -40,7 +40,7 @@ impl<S: LogStore> Partition<S> {
     ) -> Result<(Bytes, Vec<i64>), ErrorCode> {
         let (mut batch, mut offsets) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
         let (mut records, mut read_end, mut reads) = (None, self.log_start_offset(), 0);
-        for (offset, deliveries, cause) in window.archiving() {
+        for (offset, deliveries, cause) in window.pending_dead_letters() {
             if format.copies_records && offset >= read_end {
                 reads += 1;
                 if reads > READS_MAX {
@@ -59,7 +59,7 @@ impl<S: LogStore> Partition<S> {
                         Poll::Pending => break,
                     }
                 } else {
-                    self.batch_of(cx, offset).map_err(|error| self.log_error(cx, &error))?
+                    self.batch_of(cx, offset).map_err(|error| self.handle_log_error(cx, &error))?
                 };
                 read_end = read.as_ref().map_or(offset, |batch| batch.header().next_offset());
                 records =

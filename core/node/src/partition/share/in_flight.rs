@@ -198,7 +198,7 @@ impl InFlight {
     /// Lists the offset, delivery count and cause of each record that is ready to be written to the
     /// dead-letter topic. A record is ready once its `Archiving` state has been sent to the share
     /// coordinator.
-    pub(super) fn archiving(&self) -> impl Iterator<Item = (i64, i16, Option<DeadLetterCause>)> {
+    pub(super) fn pending_dead_letters(&self) -> impl Iterator<Item = (i64, i16, Option<DeadLetterCause>)> {
         self.runs.iter().flat_map(|run| {
             let (offsets, cause) = match run.state {
                 RecordState::Archiving(cause) if !run.is_changed => (run.offsets.clone(), cause),
@@ -211,7 +211,7 @@ impl InFlight {
     /// Returns the offsets of the records that are waiting to be written to the share group's
     /// dead-letter topic.
     pub(crate) fn archiving_offsets(&self) -> impl Iterator<Item = i64> {
-        self.archiving().map(|(offset, ..)| offset)
+        self.pending_dead_letters().map(|(offset, ..)| offset)
     }
 
     /// Marks the share-partition's records at `offsets` as `Archived`, so that they are never

@@ -12,7 +12,7 @@ use ottla_protocol::Uuid;
 
 use super::listing::{Listing, RESTORE};
 use super::stored_metadata::StoredMetadata;
-use super::{LOST_KEY, is_given_up};
+use super::{LOST_KEY, is_loss_accepted};
 use crate::config::BrokerConfig;
 use crate::metadata::{BrokerRegistration, MetadataImage};
 use crate::quorum::format::{FirstVoters, other_controllers};
@@ -92,7 +92,7 @@ pub(crate) fn check<S: LogStore>(
     checked.lacks_replicas = directories.check_missing(store, &replicas, broker)?;
     checked.committed_end = directories.committed_end(store, &stored);
     if let Some(broker) = broker {
-        directories.check_returned(store, &replicas, broker)?;
+        directories.check_reappeared_directories(store, &replicas, broker)?;
         checked.doubts = directories.check_stale_copies(&replicas, broker)?;
     }
     Ok(checked)
@@ -300,7 +300,8 @@ impl<'a> Directories<'a> {
         }
         let lacks_replicas = missing.values().any(|replicas| !replicas.is_empty());
         missing.retain(|id, _| {
-            !is_given_up(self.config, "*") && id.is_none_or(|id| !is_given_up(self.config, &id.to_string()))
+            !is_loss_accepted(self.config, "*")
+                && id.is_none_or(|id| !is_loss_accepted(self.config, &id.to_string()))
         });
         let is_needed =
             |replicas: &[&Replica]| empty.is_some() || replicas.iter().any(|replica| replica.is_sole);
@@ -345,7 +346,7 @@ impl<'a> Directories<'a> {
     /// Checks for conflicting logs in log directories that were missing at the last start and have
     /// reappeared. Fails if a single-replica partition has records both there and in a directory
     /// where it was recreated meanwhile. Only the operator knows which log to keep.
-    fn check_returned<S: LogStore>(
+    fn check_reappeared_directories<S: LogStore>(
         &self,
         store: &mut S,
         replicas: &[Replica],

@@ -76,7 +76,7 @@ impl<S: LogStore> Quorum<S> {
     /// until it knows that its removal is committed. The exception prevents deadlock: voters that
     /// lack the removal record may still need this replica's vote, but their logs are too short to
     /// get it.
-    pub(super) fn may_stand(&self) -> bool {
+    pub(super) fn may_be_candidate(&self) -> bool {
         if self.is_voter() {
             return true;
         }
@@ -92,7 +92,7 @@ impl<S: LogStore> Quorum<S> {
         let is_stopping = self.stopping.is_some();
         match &self.role {
             Role::Unattached(role) => {
-                if self.may_stand() && !is_stopping && role.election_at <= now {
+                if self.may_be_candidate() && !is_stopping && role.election_at <= now {
                     self.become_prospective(cx);
                     return Ok(true);
                 }
@@ -128,7 +128,7 @@ impl<S: LogStore> Quorum<S> {
                     self.resign(cx);
                     return Ok(true);
                 }
-                self.say_that_it_leads(cx);
+                self.announce_leadership(cx);
             }
             Role::Follower(_) => return Ok(self.poll_follower(cx)),
             Role::Resigned(role) => {
@@ -137,7 +137,7 @@ impl<S: LogStore> Quorum<S> {
                     self.become_unattached(cx, epoch, None);
                     return Ok(true);
                 }
-                self.say_that_it_resigned(cx);
+                self.send_end_quorum_epoch(cx);
             }
         }
         Ok(false)
@@ -149,7 +149,7 @@ impl<S: LogStore> Quorum<S> {
             return None;
         }
         match &self.role {
-            Role::Unattached(role) => self.may_stand().then_some(role.election_at),
+            Role::Unattached(role) => self.may_be_candidate().then_some(role.election_at),
             Role::Prospective(role) => Some(role.timeout_at),
             Role::Candidate(role) => Some(role.timeout_at),
             Role::Leader(leader) => leader.deadline(),
@@ -360,7 +360,7 @@ impl<S: LogStore> Quorum<S> {
 
     /// Periodically reminds the voters that have not fetched lately that this replica is the
     /// leader, by sending BeginQuorumEpoch.
-    fn say_that_it_leads(&mut self, cx: &mut QuorumCx<'_, S>) {
+    fn announce_leadership(&mut self, cx: &mut QuorumCx<'_, S>) {
         let (now, pause) = (cx.now.monotonic, self.config.fetch_timeout_ms.saturating_div(2));
         let Role::Leader(leader) = &mut self.role else { return };
         let silent = leader.silent_voters(now, pause);
@@ -380,7 +380,7 @@ impl<S: LogStore> Quorum<S> {
     }
 
     /// Sends EndQuorumEpoch to the voters that have not yet acknowledged this leader's resignation.
-    fn say_that_it_resigned(&mut self, cx: &mut QuorumCx<'_, S>) {
+    fn send_end_quorum_epoch(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Resigned(role) = &self.role else { return };
         let preferred = role.preferred.clone();
         let peer = |id: &i32| self.voters().peer(*id, &self.config.listener);
@@ -531,7 +531,7 @@ impl<S: LogStore> Quorum<S> {
             Ok(begin) => begin,
             Err(error) => return begin_quorum_epoch::refusal(error),
         };
-        let outcome = self.hear_of_leader(cx, begin.leader).and_then(|()| {
+        let outcome = self.adopt_leader(cx, begin.leader).and_then(|()| {
             self.is_addressed_to_self(begin.voter).then_some(()).ok_or(ErrorCode::InvalidVoterKey)
         });
         let error = outcome.err().unwrap_or(ErrorCode::None);
@@ -539,7 +539,7 @@ impl<S: LogStore> Quorum<S> {
     }
 
     /// Adopts the leader and epoch announced in a BeginQuorumEpoch or EndQuorumEpoch request.
-    fn hear_of_leader(
+    fn adopt_leader(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
         mut leader: rpc::LeaderView,
@@ -562,7 +562,7 @@ impl<S: LogStore> Quorum<S> {
             Err(error) => return end_quorum_epoch::refusal(error),
         };
         let leader_id = end.leader.leader_id;
-        let error = self.hear_of_leader(cx, end.leader).err().unwrap_or(ErrorCode::None);
+        let error = self.adopt_leader(cx, end.leader).err().unwrap_or(ErrorCode::None);
         let wait = self.wait_after_resignation(&end.preferred);
         if let Role::Follower(role) = &mut self.role
             && error == ErrorCode::None

@@ -45,7 +45,7 @@ impl<S: LogStore> Quorum<S> {
         let now = cx.now.monotonic;
         let Role::Follower(role) = &self.role else { return false };
         let is_its_turn = role.stands_at.is_some_and(|at| at <= now);
-        if self.may_stand() && (role.fetch_timeout_at <= now || is_its_turn) {
+        if self.may_be_candidate() && (role.fetch_timeout_at <= now || is_its_turn) {
             self.become_prospective(cx);
             return true;
         }
@@ -77,7 +77,7 @@ impl<S: LogStore> Quorum<S> {
     /// Returns when a follower must next act. That is the earliest of its fetch timeout, its turn
     /// to stand for election, and its next check that its entry in the voter set is current.
     pub(super) fn follower_deadline(&self, role: &Follower, now: Instant) -> Option<Instant> {
-        let fetch = self.may_stand().then_some(role.fetch_timeout_at);
+        let fetch = self.may_be_candidate().then_some(role.fetch_timeout_at);
         let update = (role.update_voter_at > now).then_some(role.update_voter_at);
         fetch.into_iter().chain(update).chain(role.stands_at).min()
     }
@@ -228,7 +228,7 @@ impl<S: LogStore> Quorum<S> {
             }
             Validity::Valid => {
                 if !fetched.records.is_empty() {
-                    self.check_is_counted(&fetched.records)?;
+                    self.check_leader_lists_self(&fetched.records)?;
                     self.log.append_as_follower(cx.store, cx.now, self.epoch, &fetched.records)?;
                 }
                 if fetched.high_watermark >= 0 {
@@ -243,7 +243,7 @@ impl<S: LogStore> Quorum<S> {
     /// Fails if this replica is a voter according to its own `controller.quorum.voters`, but not
     /// according to the leader's fetched `records`. Several replicas that wrongly think themselves
     /// voters could elect a second leader.
-    fn check_is_counted(&self, records: &Bytes) -> Result<(), QuorumError> {
+    fn check_leader_lists_self(&self, records: &Bytes) -> Result<(), QuorumError> {
         if self.kraft_version() > 0 || !self.is_voter() {
             return Ok(());
         }

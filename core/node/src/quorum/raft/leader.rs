@@ -369,7 +369,7 @@ impl<S: LogStore> Quorum<S> {
             self.reply(from, Response::Fetch(response));
         }
         if let Some(change) = leader.change {
-            self.end_change(&change, Err((ErrorCode::NotLeaderOrFollower, None)));
+            self.reply_to_voter_change(&change, Err((ErrorCode::NotLeaderOrFollower, None)));
         }
     }
 
@@ -414,7 +414,7 @@ impl<S: LogStore> Quorum<S> {
         };
         let fetched = match checked {
             Ok(()) => {
-                self.follower_is_at(cx, &asked);
+                self.record_follower_fetch(cx, &asked);
                 self.fetch_result(cx, &asked)
             }
             Err(error) => self.failed_fetch_result(error),
@@ -437,7 +437,7 @@ impl<S: LogStore> Quorum<S> {
 
     /// Records a replica's progress from its Fetch request, whose offset shows how much of the log
     /// it has synced. This may advance the high watermark.
-    fn follower_is_at(&mut self, cx: &mut QuorumCx<'_, S>, asked: &fetch::Fetch) {
+    fn record_follower_fetch(&mut self, cx: &mut QuorumCx<'_, S>, asked: &fetch::Fetch) {
         let (own, now) = (self.key(), cx.now);
         let is_valid = self.validate(asked) == Validity::Valid;
         let end_offset = self.log.end_offset();

@@ -60,7 +60,7 @@ impl<S: LogStore> QuorumLog<S> {
         let mut broken = None;
         while let Some(id) = snapshots.last() {
             let path = join(dir, &id.file_name());
-            match read_control(store, &path, *id, &mut voters) {
+            match load_snapshot_voters(store, &path, *id, &mut voters) {
                 Ok(()) => break,
                 Err(QuorumError::Broken(reason)) => {
                     broken.get_or_insert((path, reason));
@@ -345,7 +345,7 @@ impl<S: LogStore> QuorumLog<S> {
         self.snapshots.push(id);
         self.log.truncate_fully_and_start_at(store, now, id.end_offset)?;
         self.voters.clear();
-        read_control(store, &join(&dir, &id.file_name()), id, &mut self.voters)?;
+        load_snapshot_voters(store, &join(&dir, &id.file_name()), id, &mut self.voters)?;
         self.bytes_since_snapshot = 0;
         Ok(self.add_snapshot(store, now, id)?)
     }
@@ -399,7 +399,7 @@ fn list_snapshots<S: LogStore>(store: &mut S, dir: &str) -> Result<Vec<SnapshotI
 /// Loads the voter set and `kraft.version` from the snapshot at `path`, replacing the contents of
 /// `voters`. Fails with [`QuorumError::Broken`] if any part of the file is corrupt or missing, as
 /// after a power loss.
-fn read_control<S: LogStore>(
+fn load_snapshot_voters<S: LogStore>(
     store: &mut S,
     path: &str,
     id: SnapshotId,

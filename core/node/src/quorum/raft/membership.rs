@@ -73,7 +73,7 @@ impl<S: LogStore> Quorum<S> {
                 self.config.listener
             )));
         };
-        self.check_no_change(cx, "adding")?;
+        self.check_voter_change_allowed(cx, "adding")?;
         if self.voters().get(key.id).is_some() {
             let known: Vec<String> = self.voters().iter().map(describe).collect();
             let known = known.join(", ");
@@ -124,7 +124,7 @@ impl<S: LogStore> Quorum<S> {
                 "Aborted add voter operation for since API_VERSIONS returned an error {}",
                 error.name()
             );
-            self.end_change(&change, Err((ErrorCode::RequestTimedOut, Some(sentence))));
+            self.reply_to_voter_change(&change, Err((ErrorCode::RequestTimedOut, Some(sentence))));
             return Ok(());
         };
         let finalized = self.log.voters().kraft_version();
@@ -137,13 +137,13 @@ impl<S: LogStore> Quorum<S> {
                 voter.kraft_versions.0,
                 voter.kraft_versions.1
             );
-            self.end_change(&change, Err((ErrorCode::InvalidRequest, Some(sentence))));
+            self.reply_to_voter_change(&change, Err((ErrorCode::InvalidRequest, Some(sentence))));
             return Ok(());
         }
         if !is_caught_up {
             let sentence =
                 format!("Aborted add voter operation for {} since it is lagging behind", describe_key(key));
-            self.end_change(&change, Err((ErrorCode::RequestTimedOut, Some(sentence))));
+            self.reply_to_voter_change(&change, Err((ErrorCode::RequestTimedOut, Some(sentence))));
             return Ok(());
         }
         let Some(voters) = self.log.voters().last().with(voter.clone()) else { return Ok(()) };
@@ -151,7 +151,7 @@ impl<S: LogStore> Quorum<S> {
         change.offset = Some(self.append_voters(cx, &voters)?);
         match &mut self.role {
             Role::Leader(leader) if waits => leader.change = Some(change),
-            _ => self.end_change(&change, Ok(())),
+            _ => self.reply_to_voter_change(&change, Ok(())),
         }
         Ok(())
     }
@@ -190,7 +190,7 @@ impl<S: LogStore> Quorum<S> {
                 "Remove voter request didn't include a valid voter".to_owned(),
             ));
         }
-        self.check_no_change(cx, "removing")?;
+        self.check_voter_change_allowed(cx, "removing")?;
         self.voters().without(key).ok_or_else(|| {
             let voters: Vec<String> = self.voters().iter().map(describe).collect();
             let sentence = format!(
@@ -286,7 +286,7 @@ impl<S: LogStore> Quorum<S> {
             return Err(ErrorCode::InvalidRequest);
         }
         if self.kraft_version() > 0 {
-            self.check_no_change(cx, "updating").map_err(|(error, _)| error)?;
+            self.check_voter_change_allowed(cx, "updating").map_err(|(error, _)| error)?;
         }
         let is_supported = (min..=max).contains(&self.kraft_version());
         is_supported.then_some(()).ok_or(ErrorCode::InvalidRequest)
@@ -318,7 +318,11 @@ impl<S: LogStore> Quorum<S> {
     /// Checks that a voter change may begin. The leader must have committed a record in its epoch,
     /// and the previous change must be finished and committed. Two uncommitted changes could give
     /// disjoint majorities. `doing` names the operation in an error message.
-    fn check_no_change(&self, cx: &QuorumCx<'_, S>, doing: &str) -> Result<(), (ErrorCode, Option<String>)> {
+    fn check_voter_change_allowed(
+        &self,
+        cx: &QuorumCx<'_, S>,
+        doing: &str,
+    ) -> Result<(), (ErrorCode, Option<String>)> {
         let Role::Leader(leader) = &self.role else { return Err((ErrorCode::NotLeaderOrFollower, None)) };
         let timed_out = |sentence: String| Err((ErrorCode::RequestTimedOut, Some(sentence)));
         let is_lax = cx.planted.is(Mutation::VoterChangesOverlap);
@@ -359,7 +363,7 @@ impl<S: LogStore> Quorum<S> {
         let is_done =
             |change: &mut PendingVoterChange| change.offset.is_some_and(|offset| offset < high_watermark);
         if let Some(change) = leader.change.take_if(is_done) {
-            self.end_change(&change, Ok(()));
+            self.reply_to_voter_change(&change, Ok(()));
         }
     }
 
@@ -367,13 +371,13 @@ impl<S: LogStore> Quorum<S> {
     pub(super) fn expire_change(&mut self, cx: &QuorumCx<'_, S>) {
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(change) = leader.change.take_if(|change| change.until <= cx.now.monotonic) {
-            self.end_change(&change, Err((ErrorCode::RequestTimedOut, None)));
+            self.reply_to_voter_change(&change, Err((ErrorCode::RequestTimedOut, None)));
         }
     }
 
     /// Sends `outcome` as the response to the AddRaftVoter or RemoveRaftVoter request that began
     /// `change`.
-    pub(super) fn end_change(&mut self, change: &PendingVoterChange, outcome: Outcome) {
+    pub(super) fn reply_to_voter_change(&mut self, change: &PendingVoterChange, outcome: Outcome) {
         let response = match change.kind {
             VoterChangeKind::Add { .. } => Response::AddRaftVoter(rpc::add_response(outcome)),
             VoterChangeKind::Remove => Response::RemoveRaftVoter(rpc::remove_response(outcome)),

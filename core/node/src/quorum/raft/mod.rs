@@ -51,7 +51,7 @@ use std::sync::Arc;
 pub use config::QuorumConfig;
 pub use leader::{Description, ReplicaView};
 pub use log::{QuorumLog, Validity};
-pub(crate) use moved::MovedVoters;
+pub(crate) use moved::RecoveryInstructions;
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallSet;
@@ -232,7 +232,7 @@ pub struct Quorum<S: LogStore> {
     log: QuorumLog<S>,
     state_file: StateFile,
     links: Links,
-    moved: MovedVoters,
+    moved: RecoveryInstructions,
     /// Voters to whom the last connection failed.
     unreached: SmallSet<i32>,
     /// The snapshot that is being fetched from the leader.
@@ -262,7 +262,7 @@ impl<S: LogStore> Quorum<S> {
         let (state_file, found) = StateFile::open(cx.store, &config)?;
         let links = Links::new(config.request_timeout_ms, config.retry_backoff_ms);
         let mut quorum = Self {
-            moved: MovedVoters::open(cx.store, &config, log.voters().last())?,
+            moved: RecoveryInstructions::open(cx.store, &config, log.voters().last())?,
             config,
             rng,
             role: Role::default(),

@@ -14,7 +14,7 @@ use crate::quorum::join;
 /// quorum. They give the voters' new addresses. They also tell the first elected leader to skip
 /// ahead in epochs and producer ids, and which topic settings to change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MovedVoters {
+pub(crate) struct RecoveryInstructions {
     /// The first leader lets epochs and producer ids jump, unless the ids have reached this one.
     pub producer_id_min: i64,
     /// Each voter at its old address and at its new one.
@@ -23,7 +23,7 @@ pub(crate) struct MovedVoters {
     pub settings: Vec<[String; 3]>,
 }
 
-impl MovedVoters {
+impl RecoveryInstructions {
     pub const FILE: &str = "ottla-moved-voters-v1";
 
     /// Reads the file of new voter addresses that `ottla recover` leaves in `dir`. Returns an empty
@@ -87,7 +87,7 @@ impl MovedVoters {
     }
 }
 
-impl fmt::Display for MovedVoters {
+impl fmt::Display for RecoveryInstructions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.producer_id_min)?;
         self.moves.iter().try_for_each(|(old, new)| {

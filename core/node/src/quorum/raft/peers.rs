@@ -45,7 +45,7 @@ impl Peer {
 /// or the backoff after a failure.
 #[derive(Clone, Debug)]
 pub(super) struct Links {
-    by_id: SmallMap<i32, Link>,
+    by_id: SmallMap<i32, BusyPeer>,
     next_correlation: u64,
     request_timeout_ms: i64,
     retry_backoff_ms: i64,
@@ -54,7 +54,7 @@ pub(super) struct Links {
 /// The reason why a Raft peer cannot be sent a request yet: it still owes a response, or a retry
 /// backoff is running.
 #[derive(Clone, Copy, Debug)]
-enum Link {
+enum BusyPeer {
     Waiting { correlation: u64, until: Instant },
     BackingOff { until: Instant },
 }
@@ -81,24 +81,24 @@ impl Links {
     pub fn is_ready(&self, id: i32, now: Instant) -> bool {
         match self.by_id.get(&id) {
             None => true,
-            Some(Link::Waiting { until, .. } | Link::BackingOff { until }) => *until <= now,
+            Some(BusyPeer::Waiting { until, .. } | BusyPeer::BackingOff { until }) => *until <= now,
         }
     }
 
     /// Tells whether the request in flight to a peer has timed out.
     pub fn has_timed_out(&self, id: i32, now: Instant) -> bool {
-        matches!(self.by_id.get(&id), Some(Link::Waiting { until, .. }) if *until <= now)
+        matches!(self.by_id.get(&id), Some(BusyPeer::Waiting { until, .. }) if *until <= now)
     }
 
     /// Tells whether a peer is in its backoff after a failure.
     pub fn is_backing_off(&self, id: i32, now: Instant) -> bool {
-        matches!(self.by_id.get(&id), Some(Link::BackingOff { until }) if *until > now)
+        matches!(self.by_id.get(&id), Some(BusyPeer::BackingOff { until }) if *until > now)
     }
 
     /// Tells whether any request to a Raft peer is still awaiting its response and has not timed
     /// out.
     pub fn any_in_flight(&self, now: Instant) -> bool {
-        self.by_id.values().any(|link| matches!(link, Link::Waiting { until, .. } if *until > now))
+        self.by_id.values().any(|link| matches!(link, BusyPeer::Waiting { until, .. } if *until > now))
     }
 
     /// Records that a request to the peer `id` is in flight, and returns the correlation id to send
@@ -106,14 +106,14 @@ impl Links {
     pub fn sent(&mut self, id: i32, now: Instant) -> u64 {
         self.next_correlation = self.next_correlation.saturating_add(1);
         let until = now.plus_ms(self.request_timeout_ms);
-        self.by_id.insert(id, Link::Waiting { correlation: self.next_correlation, until });
+        self.by_id.insert(id, BusyPeer::Waiting { correlation: self.next_correlation, until });
         self.next_correlation
     }
 
     /// Returns the peer that owes the response to this request. Returns `None` after the timeout,
     /// because the request may have been sent to another peer since.
     pub fn expected_from(&self, correlation: u64, now: Instant) -> Option<i32> {
-        let is_it = |link: &Link| matches!(link, Link::Waiting { correlation: sent, until } if *sent == correlation && *until > now);
+        let is_it = |link: &BusyPeer| matches!(link, BusyPeer::Waiting { correlation: sent, until } if *sent == correlation && *until > now);
         self.by_id.iter().find(|(_, link)| is_it(link)).map(|(id, _)| *id)
     }
 
@@ -124,19 +124,19 @@ impl Links {
         if well {
             self.by_id.remove(&id);
         } else {
-            self.by_id.insert(id, Link::BackingOff { until: now.plus_ms(self.retry_backoff_ms) });
+            self.by_id.insert(id, BusyPeer::BackingOff { until: now.plus_ms(self.retry_backoff_ms) });
         }
     }
 
     /// Clears the expired retry backoffs of Raft peers, so that they can be sent requests again.
     pub fn tick(&mut self, now: Instant) {
-        self.by_id.retain(|_, link| !matches!(link, Link::BackingOff { until } if *until <= now));
+        self.by_id.retain(|_, link| !matches!(link, BusyPeer::BackingOff { until } if *until <= now));
     }
 
     /// Returns when the next request times out or the next backoff ends.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
         let until = self.by_id.values().map(|link| match link {
-            Link::Waiting { until, .. } | Link::BackingOff { until } => *until,
+            BusyPeer::Waiting { until, .. } | BusyPeer::BackingOff { until } => *until,
         });
         until.filter(|until| *until > now).min()
     }

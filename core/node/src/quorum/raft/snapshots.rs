@@ -18,7 +18,7 @@ pub(super) struct PendingSnapshot<F> {
     id: SnapshotId,
     file: F,
     purpose: SnapshotOrigin,
-    step: Step,
+    step: SnapshotSync,
 }
 
 /// The source of a Raft snapshot: made by this node, or fetched from the leader. A fetched snapshot
@@ -34,7 +34,7 @@ pub(super) enum SnapshotOrigin {
 /// The next disk sync in saving a Raft snapshot: first of its file, and then, once that is renamed,
 /// of its directory.
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum SnapshotSync {
     /// The file has to be synced. Holds the token once the sync is under way.
     Bytes(Option<u64>),
     /// The file is renamed, and its directory has to be synced.
@@ -45,7 +45,7 @@ impl<F> PendingSnapshot<F> {
     /// Starts tracking a Raft snapshot whose `file` has yet to be made durable. `purpose` tells
     /// whether this node made the snapshot or fetched it from the leader.
     pub fn new(id: SnapshotId, file: F, purpose: SnapshotOrigin) -> Self {
-        Self { id, file, purpose, step: Step::Bytes(None) }
+        Self { id, file, purpose, step: SnapshotSync::Bytes(None) }
     }
 }
 
@@ -99,15 +99,15 @@ impl<S: LogStore> Quorum<S> {
     pub(super) fn plan_snapshot_sync(&mut self, token: u64) -> Option<SyncTargets<S>> {
         let writing = self.writing.as_mut()?;
         match &mut writing.step {
-            Step::Bytes(waiting @ None) => {
+            SnapshotSync::Bytes(waiting @ None) => {
                 *waiting = Some(token);
                 Some((vec![writing.file.clone()], Vec::new()))
             }
-            Step::Name(waiting @ None) => {
+            SnapshotSync::Name(waiting @ None) => {
                 *waiting = Some(token);
                 Some((Vec::new(), vec![self.config.dir.clone()]))
             }
-            Step::Bytes(Some(_)) | Step::Name(Some(_)) => None,
+            SnapshotSync::Bytes(Some(_)) | SnapshotSync::Name(Some(_)) => None,
         }
     }
 
@@ -121,16 +121,16 @@ impl<S: LogStore> Quorum<S> {
     ) -> Result<(), QuorumError> {
         let Some(writing) = &mut self.writing else { return Ok(()) };
         match writing.step {
-            Step::Bytes(Some(waiting)) if waiting == token => {
-                writing.step = Step::Name(None);
+            SnapshotSync::Bytes(Some(waiting)) if waiting == token => {
+                writing.step = SnapshotSync::Name(None);
                 let path = join(&self.config.dir, &writing.id.file_name());
                 let renamed = cx.store.rename(&format!("{path}{PART_SUFFIX}"), &path);
                 renamed.map_err(|error| QuorumError::Store(path, error))
             }
-            Step::Name(Some(waiting)) if waiting == token => {
+            SnapshotSync::Name(Some(waiting)) if waiting == token => {
                 let (id, purpose) = (writing.id, writing.purpose);
                 self.writing = None;
-                self.snapshot_is_durable(cx, id, purpose)
+                self.handle_snapshot_synced(cx, id, purpose)
             }
             _ => Ok(()),
         }
@@ -139,7 +139,7 @@ impl<S: LogStore> Quorum<S> {
     /// Starts using a snapshot once it is synced to disk. A snapshot that this replica took is
     /// registered with the log. A snapshot from the leader replaces the log, or is deleted if it is
     /// no longer needed.
-    fn snapshot_is_durable(
+    fn handle_snapshot_synced(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
         id: SnapshotId,

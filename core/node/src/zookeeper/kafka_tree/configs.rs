@@ -26,7 +26,7 @@ pub const MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-51
 pub fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut all: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for (entity, limits) in &image.client_quotas.entities {
-        let Some(path) = path(entity) else { continue };
+        let Some(path) = quota_path(entity) else { continue };
         let limits = limits.iter().map(|(key, limit)| (key.to_string(), limit.to_string()));
         all.entry(path).or_default().extend(limits);
     }
@@ -40,7 +40,7 @@ pub fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, St
 
 /// Returns the path of the znode with an entity's quotas, such as `/config/users/alice`. Returns
 /// `None` if the entity names no user, client id or IP address.
-fn path(entity: &QuotaEntity) -> Option<String> {
+fn quota_path(entity: &QuotaEntity) -> Option<String> {
     let part = |kind: &str| entity.get(kind).map(|name| escaped(name.as_ref()));
     match (part(USER), part(CLIENT_ID)) {
         (Some(user), Some(client)) => Some(format!("/config/users/{user}/clients/{client}")),

@@ -94,26 +94,26 @@ pub const NOTIFICATION_MS: i64 = 15 * 60_000;
 /// such a znode may be refused, or turned into a request to the controller.
 pub fn is_kafkas(path: &str) -> bool {
     let mut roots = MIRRORED.iter().chain(&unapplied::MIRRORED_LATER).chain(ASKING);
-    roots.any(|root| is_below(path, root)) || is_of_brokers(path) || path == unapplied::MARK
+    roots.any(|root| is_in_subtree(path, root)) || is_broker_internal(path) || path == unapplied::MARK
 }
 
 /// Tells whether `path` is a znode that only Kafka's brokers used to write, such as
 /// `/isr_change_notification`. Ottla does not fill such znodes from its metadata.
-fn is_of_brokers(path: &str) -> bool {
-    OF_BROKERS.iter().any(|root| is_below(path, root)) || [FEATURE, PRODUCER_ID_BLOCK].contains(&path)
+fn is_broker_internal(path: &str) -> bool {
+    OF_BROKERS.iter().any(|root| is_in_subtree(path, root)) || [FEATURE, PRODUCER_ID_BLOCK].contains(&path)
 }
 
 /// Tells whether `path` is one of Kafka's directory-like znodes, such as
 /// `/delegation_token/tokens`. Kafka's tools create such a znode empty, only to add children or to
 /// set its ACL.
-fn is_parent(path: &str) -> bool {
+fn is_directory_znode(path: &str) -> bool {
     let others =
         [IPS, FEATURE, PRODUCER_ID_BLOCK, "/delegation_token/tokens", "/delegation_token/token_changes"];
     acls::is_parent(path) || OF_BROKERS.contains(&path) || others.contains(&path)
 }
 
 /// Tells whether the znode at `path` is `root` or one of its descendants.
-fn is_below(path: &str, root: &str) -> bool {
+fn is_in_subtree(path: &str, root: &str) -> bool {
     path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
@@ -130,7 +130,7 @@ pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
         }
     }
     let known = MIRRORED.iter().chain(&unapplied::MIRRORED_LATER).flat_map(|root| tree.below(root));
-    let stale = known.filter(|path| !wanted.contains(path.as_str()) && !is_parent(path));
+    let stale = known.filter(|path| !wanted.contains(path.as_str()) && !is_directory_znode(path));
     let stale: Vec<_> = stale.map(|path| Change::Remove { path }).collect();
     unapplied::set_aside(tree).into_iter().chain(stale).chain(changes).collect()
 }
@@ -138,7 +138,7 @@ pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
 /// Tells whether a change creates one of the znodes with which a ZooKeeper client asks the Kafka
 /// controller to act.
 pub fn is_left(change: &transaction::Change) -> bool {
-    matches!(change, transaction::Change::Create { path, .. } if ASKING.iter().any(|root| is_below(path, root)))
+    matches!(change, transaction::Change::Create { path, .. } if ASKING.iter().any(|root| is_in_subtree(path, root)))
 }
 
 /// Tells whether any legacy consumer is registered under `/consumers`. Kafka's old consumer,

@@ -3,7 +3,7 @@
 //! Applying them at an upgrade could grant rights or lock clients out, and left in place they would
 //! look as if they held. So they are moved below [`UNAPPLIED`].
 
-use super::{Change, FEATURE, IPS, PRODUCER_ID_BLOCK, TOKENS, acls, is_below};
+use super::{Change, FEATURE, IPS, PRODUCER_ID_BLOCK, TOKENS, acls, is_in_subtree};
 use crate::zookeeper::tree::Tree;
 
 pub const UNAPPLIED: &str = "/zookeeper/unapplied";
@@ -31,7 +31,7 @@ pub fn set_aside(tree: &Tree) -> Vec<Change> {
 /// The marker certifies that such znodes reflect the cluster metadata. An earlier release stored
 /// them without enforcing them, so they are moved aside if it is missing.
 pub fn mark(changes: &mut Vec<Change>) {
-    let is_later = |path: &str| MIRRORED_LATER.iter().any(|root| is_below(path, root));
+    let is_later = |path: &str| MIRRORED_LATER.iter().any(|root| is_in_subtree(path, root));
     if changes.iter().any(|change| matches!(change, Change::Put { path, .. } if is_later(path))) {
         changes.insert(0, Change::Put { path: MARK.to_owned(), data: "1".into() });
     }

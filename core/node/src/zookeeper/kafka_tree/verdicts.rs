@@ -28,7 +28,7 @@ use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTo
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 
 use super::configs::{CLIENT_ID, DEFAULT, IP, MECHANISMS, USER, credential_text, unescaped, upsertion};
-use super::{Verdict, Write, acls, is_of_brokers, is_parent};
+use super::{Verdict, Write, acls, is_broker_internal, is_directory_znode};
 use crate::controller::ControllerRequest;
 use crate::metadata::quotas::QuotaEntity;
 use crate::metadata::{ConfigResourceType, MetadataImage, TopicImage};
@@ -45,7 +45,7 @@ pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) ->
         Write::Create { path, data } | Write::SetData { path, data } => (path, data),
         Write::Delete { path } => return decide_deletion(image, path),
     };
-    if is_parent(path) && data.is_empty() {
+    if is_directory_znode(path) && data.is_empty() {
         return Verdict::Plain;
     }
     if let Some(resource) = acls::Resource::at(path) {
@@ -88,7 +88,7 @@ pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) ->
 fn decide_deletion(image: &MetadataImage, path: &str) -> Verdict {
     match acls::Resource::at(path) {
         Some(resource) => decide_acls_write(image, &resource, &[]),
-        None if is_parent(path) || is_of_brokers(path) => Verdict::Plain,
+        None if is_directory_znode(path) || is_broker_internal(path) => Verdict::Plain,
         // A client that gives up what it asked for finds it gone already.
         None => Verdict::Refuse(Code::NoAuth),
     }

@@ -99,7 +99,7 @@ impl Parser {
         let (mut word, outer) = (Word::default(), (replace(&mut self.text, text), replace(&mut self.at, 0)));
         let done = self.double_quoted(None, &mut word);
         (self.text, self.at) = outer;
-        done.map(|()| word).map_err(without_more_lines)
+        done.map(|()| word).map_err(reject_unfinished)
     }
 
     /// Handles a backslash just read, as an escape, a line continuation or a Windows path
@@ -175,7 +175,7 @@ impl Parser {
             let (inside, _) = self.rest().split_once('}').ok_or(SyntaxError::Unfinished)?;
             let (name, default) =
                 inside.split_once(":-").map_or((inside, None), |(name, text)| (name, Some(text)));
-            if !name.chars().all(is_of_name) || inside.contains('$') {
+            if !name.chars().all(is_name_char) || inside.contains('$') {
                 return Err(SyntaxError::Unsupported("${…} other than ${NAME} and ${NAME:-TEXT}"));
             }
             word.0.push(variable(name, default));
@@ -205,7 +205,7 @@ impl Parser {
         let mut inner = Parser { text: inside.to_owned(), at: 0, substitutions: Vec::new(), ..*self };
         self.at += inner.text.len() + 1;
         word.0.push(Part::Output { index: self.substitutions.len(), is_quoted });
-        self.substitutions.push(inner.script(&[]).map_err(without_more_lines)?.0);
+        self.substitutions.push(inner.script(&[]).map_err(reject_unfinished)?.0);
         Ok(())
     }
 
@@ -220,7 +220,7 @@ impl Parser {
 /// Makes incomplete shell input a syntax error, for text that cannot continue on another line.
 /// `Unfinished`, which would prompt for more input, becomes "unexpected newline"; other errors are
 /// unchanged.
-fn without_more_lines(error: SyntaxError) -> SyntaxError {
+fn reject_unfinished(error: SyntaxError) -> SyntaxError {
     if error == SyntaxError::Unfinished { SyntaxError::Unexpected("newline") } else { error }
 }
 
@@ -256,11 +256,11 @@ pub fn bracketed(text: &str) -> Option<&str> {
 /// Splits the text into its leading variable name and the rest; `None` if it does not begin with a
 /// name.
 pub fn split_name(text: &str) -> Option<(&str, &str)> {
-    let (name, rest) = text.split_at(text.find(|character| !is_of_name(character)).unwrap_or(text.len()));
+    let (name, rest) = text.split_at(text.find(|character| !is_name_char(character)).unwrap_or(text.len()));
     name.starts_with(|character: char| !character.is_ascii_digit()).then_some((name, rest))
 }
 
 /// Returns whether the character may appear in a shell variable's name.
-fn is_of_name(letter: char) -> bool {
+fn is_name_char(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }

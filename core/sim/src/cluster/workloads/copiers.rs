@@ -176,7 +176,7 @@ impl Worker {
             {
                 self.rewind(run);
             }
-            (TransactionStatus::Ready(_), None) => self.copy(run, attempts, copies),
+            (TransactionStatus::Ready(_), None) => self.begin_copy_transaction(run, attempts, copies),
             (TransactionStatus::Failed(_), _) => {
                 self.producer.restart(run, self.producer.id.clone());
                 self.rewind(run);
@@ -189,7 +189,12 @@ impl Worker {
     /// Starts one consume-and-produce transaction of the simulated workload. Polls the input, then
     /// sends an output record for each input record, and the consumed offsets. `attempts` and
     /// `copies` record this for later checks.
-    fn copy(&mut self, run: &mut Scenario, attempts: &mut Vec<Attempt>, copies: &mut Copies) {
+    fn begin_copy_transaction(
+        &mut self,
+        run: &mut Scenario,
+        attempts: &mut Vec<Attempt>,
+        copies: &mut Copies,
+    ) {
         if self.consumer.take_events(run).iter().any(|event| matches!(event, ConsumerEvent::Fatal(_))) {
             return self.rewind(run);
         }

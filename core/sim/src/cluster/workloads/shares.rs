@@ -66,7 +66,7 @@ impl Queue {
     /// records that it holds.
     pub fn poll(&mut self, run: &mut Scenario) {
         for worker in &mut self.workers {
-            worker.take_events(run, &mut self.jobs);
+            worker.check_events(run, &mut self.jobs);
             worker.take_records(run);
             if !worker.held.is_empty() && run.rng.chance(1, 2) {
                 worker.acknowledge_held(run, &mut self.jobs);
@@ -174,7 +174,7 @@ impl Worker {
     /// Checks the simulated share consumer's new events for fatal errors and for records that were
     /// settled twice. Notes each confirmed acceptance or rejection in `jobs`, the acknowledgement
     /// history of each record.
-    fn take_events(
+    fn check_events(
         &mut self,
         run: &mut Scenario,
         jobs: &mut BTreeMap<RecordLocation, AcknowledgementHistory>,

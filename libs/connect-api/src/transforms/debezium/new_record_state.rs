@@ -49,7 +49,7 @@ pub(super) fn definition() -> ConfigDef {
         .define(header.doc("A header that lists fields to drop."))
         .define(from_key.doc("Whether they are dropped from the key too."))
         .define(compatible.doc("Whether only optional fields are dropped."))
-        .define(NullReplacement::key())
+        .define(NullReplacement::config_key())
 }
 
 /// The way in which `ExtractNewRecordState` treats a Debezium delete event: dropping it, turning it

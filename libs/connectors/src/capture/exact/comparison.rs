@@ -107,7 +107,7 @@ impl Comparison {
     /// the source. Both keep changing, so a key whose rows mismatch is rechecked in later rounds
     /// before it counts as different.
     pub fn end_round(&mut self, source: &mut Source, copy: &mut CopyReader<'_>) -> Result<()> {
-        let Some((table, _)) = self.open(source)? else { return Ok(()) };
+        let Some((table, _)) = self.begin_source_read(source)? else { return Ok(()) };
         source.connection.command("ROLLBACK").map_err(error_message)?;
         let copied = self.read_copy(&table, copy)?;
         let was_begun = self.structure.is_some();
@@ -154,8 +154,11 @@ impl Comparison {
     /// Begins a read transaction on a source table that is being compared with its copy. Returns
     /// the table and a digest of its structure. Returns `None` if the table is locked or was
     /// altered; an alteration also restarts the comparison.
-    fn open(&mut self, Source { connection, settings }: &mut Source) -> Result<Option<(ExactTable, String)>> {
-        let locked = copy::lock(&self.table.structure, connection, settings).map_err(error_message)?;
+    fn begin_source_read(
+        &mut self,
+        Source { connection, settings }: &mut Source,
+    ) -> Result<Option<(ExactTable, String)>> {
+        let locked = copy::lock_table(&self.table.structure, connection, settings).map_err(error_message)?;
         if let Some(structure) = locked {
             let digest = structure_digest(&structure, &BTreeSet::new());
             if self.structure.as_ref().is_none_or(|first| *first == digest) {
@@ -173,9 +176,9 @@ impl Comparison {
     /// `is_in_lake`, the copy is an Iceberg table, so values are first converted to their form
     /// there. Returns `None` if the table is locked or its structure has changed.
     fn read_source(&mut self, source: &mut Source, is_in_lake: bool) -> Result<Option<(String, Rows)>> {
-        let Some((table, digest)) = self.open(source)? else { return Ok(None) };
-        let cell = if is_in_lake { as_in_lake } else { comparable_text };
-        let rows = self.query(&table, cell, &mut source.connection).map_err(error_message)?;
+        let Some((table, digest)) = self.begin_source_read(source)? else { return Ok(None) };
+        let cell = if is_in_lake { to_canonical_json } else { comparable_text };
+        let rows = self.hash_source_rows(&table, cell, &mut source.connection).map_err(error_message)?;
         source.connection.command("ROLLBACK").map_err(error_message)?;
         Ok(Some((digest, rows)))
     }
@@ -186,7 +189,7 @@ impl Comparison {
     fn read_copy(&self, table: &ExactTable, copy: &mut CopyReader<'_>) -> Result<Result<Rows>> {
         match copy {
             CopyReader::Database(target) => {
-                match self.query(table, comparable_text, &mut target.connection) {
+                match self.hash_source_rows(table, comparable_text, &mut target.connection) {
                     Err(error) if error.cause == Cause::Transient => Err(error_message(error)),
                     rows => Ok(rows.map_err(error_message)),
                 }
@@ -197,7 +200,7 @@ impl Comparison {
                     let row = Json::parse(line).unwrap_or_default();
                     let cells =
                         table.columns.iter().map(|column| row.get(&column.defined.name).map(canonical));
-                    self.add(
+                    self.add_row_hash(
                         &mut rows,
                         table,
                         cells.map(|cell| cell.unwrap_or_else(|| "null".into())).collect(),
@@ -211,7 +214,7 @@ impl Comparison {
 
     /// Reads and hashes every row of the PostgreSQL table, for comparison with its copy. Returns
     /// the hashes by row key. `cell` formats each value before hashing.
-    fn query(
+    fn hash_source_rows(
         &self,
         table: &ExactTable,
         cell: fn(&Column, &str) -> String,
@@ -226,7 +229,7 @@ impl Comparison {
             let cells = table.columns.iter().zip(texts);
             let cells =
                 cells.map(|(column, text)| text.map_or_else(|| "null".into(), |text| cell(column, text)));
-            self.add(&mut rows, table, cells.collect(), writer);
+            self.add_row_hash(&mut rows, table, cells.collect(), writer);
         }
         Ok(rows)
     }
@@ -234,7 +237,7 @@ impl Comparison {
     /// Stores a row's hash in `rows` under its key, for comparing a source table with its copy.
     /// `cells` are the row's values, and `writer` is the id of the transaction that wrote it. Later
     /// passes of the comparison skip all keys but those suspected to differ.
-    fn add(&self, rows: &mut Rows, table: &ExactTable, cells: Vec<String>, writer: u64) {
+    fn add_row_hash(&self, rows: &mut Rows, table: &ExactTable, cells: Vec<String>, writer: u64) {
         let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(&cells);
         let key = if table.key.is_empty() {
             format!("({}) #{digest:016x}", String::from_iter(cells.join(", ").chars().take(ROW_CHARS_MAX)))
@@ -264,14 +267,14 @@ fn describe_difference(source: Option<&RowSummary>, copy: Option<&RowSummary>) -
 /// money are normalised, since the text of money depends on each database's locale.
 fn comparable_text(column: &Column, text: &str) -> String {
     match column.is_integer() || column.defined.type_name == "money" {
-        true => as_in_lake(column, text),
+        true => to_canonical_json(column, text),
         false => Json::from(text).to_string(),
     }
 }
 
 /// Converts a value of `column` from PostgreSQL's text format to canonical JSON, so that it can be
 /// compared with its copy in the lake table.
-fn as_in_lake(column: &Column, text: &str) -> String {
+fn to_canonical_json(column: &Column, text: &str) -> String {
     let typed = column.value(text).and_then(|value| Json::parse(to_json(Some(&column.schema), &value)).ok());
     canonical(&typed.unwrap_or_else(|| text.into()))
 }

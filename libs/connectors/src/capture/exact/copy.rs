@@ -53,14 +53,15 @@ impl Copy {
     ) -> Result<Option<(Self, Structure)>> {
         let mut connection =
             slot::connect(settings).map_err(|error| DatabaseError::new(Cause::Transient, error))?;
-        let Some(structure) = lock(checked, &mut connection, settings)? else { return Ok(None) };
+        let Some(structure) = lock_table(checked, &mut connection, settings)? else { return Ok(None) };
         let sql = "SELECT txid_current_snapshot(), pg_current_wal_insert_lsn() - '0/0'";
         let [snapshot, end_lsn] = connection.rows(sql, &[])?.pop().ok_or_else(unexpected_response)?;
         let snapshot =
             Visibility::parse(&snapshot, parse_number(&end_lsn)?).ok_or_else(unexpected_response)?;
         let is_ready = publishing::is_published(&structure)
             && publishing::uncapturable_reason(&structure, settings).is_none();
-        if !is_ready || !writers.allow_copy(&structure) || !recent.iter().all(|xid| snapshot.sees(*xid)) {
+        if !is_ready || !writers.is_ready_to_copy(&structure) || !recent.iter().all(|xid| snapshot.sees(*xid))
+        {
             return Ok(None);
         }
         let table = ExactTable::new(&structure, &mut connection, settings)?;
@@ -85,7 +86,7 @@ impl Copy {
 /// Locks the PostgreSQL table that `checked` describes against DDL, in a new read-only transaction,
 /// and returns its current structure. Returns `None` if the lock is unavailable, or the table has
 /// been dropped or renamed.
-pub(super) fn lock(
+pub(super) fn lock_table(
     checked: &Structure,
     connection: &mut Connection,
     settings: &Settings,

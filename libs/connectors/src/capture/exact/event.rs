@@ -124,7 +124,7 @@ impl EventDetails {
 
     /// Stamps a finished change event with its sequence number, which is its position among the
     /// events of its topic.
-    pub(super) fn set_number(event: &mut Value, number: i64) {
+    pub(super) fn set_sequence_number(event: &mut Value, number: i64) {
         if let Value::Struct(envelope) = event
             && let Some(Value::Struct(details)) = envelope.last_mut()
             && let Some(field) = details.last_mut()

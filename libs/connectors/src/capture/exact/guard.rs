@@ -25,7 +25,7 @@ pub(super) const PUBLICATION_COMMENT: &str = "ottla capture";
 /// Tells whether any of Ottla's event triggers is installed in the PostgreSQL database. The
 /// triggers keep `UPDATE` working on a captured table when a schema change breaks its replica
 /// identity.
-pub(super) fn exists(connection: &mut Connection) -> Result<bool> {
+pub(super) fn triggers_exist(connection: &mut Connection) -> Result<bool> {
     let sql = "SELECT FROM pg_event_trigger WHERE starts_with(evtname, $1)";
     Ok(!connection.rows::<0>(sql, &[NAME])?.is_empty())
 }
@@ -36,7 +36,7 @@ pub(super) fn exists(connection: &mut Connection) -> Result<bool> {
 /// a table's owner may not alter the publication. The statement fails as a whole if the schema
 /// exists, so no trigger calls a function that another user has put there.
 pub(super) fn create_triggers_sql(connection: &mut Connection) -> Result<Option<String>> {
-    if exists(connection)? {
+    if triggers_exist(connection)? {
         return Ok(None);
     }
     let version = connection.version()?;

@@ -116,7 +116,8 @@ impl Source {
         let may_publish = self.owns_publication()? != Some(false);
         let of_others = |table: &Structure| {
             let leaves = table.leaves().iter().filter(|leaf| !(may_publish && leaf.is_owned));
-            let statements = leaves.flat_map(|leaf| publishing::statements(leaf, table, &self.settings));
+            let statements =
+                leaves.flat_map(|leaf| publishing::publication_statements(leaf, table, &self.settings));
             (!publishing::is_published(table))
                 .then(|| Vec::from_iter(statements).join(" "))
                 .filter(|sql| !sql.is_empty())
@@ -167,9 +168,9 @@ impl Source {
 
         let (mut statements, mut may_publish) = (Vec::new(), true);
         for SourceTable { structure: table, .. } in &tables {
-            findings.missing.extend(publishing::grants(table, settings));
+            findings.missing.extend(publishing::missing_grants(table, settings));
             for leaf in table.leaves() {
-                let of_leaf = publishing::statements(leaf, table, settings);
+                let of_leaf = publishing::publication_statements(leaf, table, settings);
                 may_publish &= leaf.is_owned || of_leaf.is_empty();
                 statements.extend(of_leaf);
             }
@@ -226,7 +227,7 @@ impl Source {
     /// installed. The trigger keeps published tables' replica identities valid after DDL, since
     /// `UPDATE` would otherwise fail. Its schema has the same name.
     pub fn guard(&mut self) -> Result<Option<&'static str>> {
-        Ok(guard::exists(&mut self.connection).map_err(error_message)?.then_some(guard::NAME))
+        Ok(guard::triggers_exist(&mut self.connection).map_err(error_message)?.then_some(guard::NAME))
     }
 
     /// Checks the server's prerequisites for a capture, such as PostgreSQL 14 or later,

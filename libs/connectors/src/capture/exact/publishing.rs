@@ -93,14 +93,14 @@ pub(super) fn uncapturable_reason(table: &Structure, settings: &Settings) -> Opt
     {
         format!("The publication {} leaves out some of its changes.", quoted_publication_name(settings))
     } else if let Some(leaf) =
-        find(&|leaf| !identifies_rows(leaf, table) && !gets_full_identity(leaf, table, settings))
+        find(&|leaf| !identifies_rows(leaf, table) && !needs_full_identity(leaf, table, settings))
     {
         match allows_full_identity(leaf) {
             true => format!("Its updates would fail, or lack a key. Run {}", full_identity_sql(leaf)),
             false => "Its updates would fail. It needs a primary key as its replica identity.".to_owned(),
         }
     } else if !table.is_readable {
-        format!("It cannot be read. Run {}", grants(table, settings).join(" "))
+        format!("It cannot be read. Run {}", missing_grants(table, settings).join(" "))
     } else if table.has_policies {
         format!("Row-level security hides its rows. Run ALTER ROLE {user} BYPASSRLS;")
     } else {
@@ -110,7 +110,7 @@ pub(super) fn uncapturable_reason(table: &Structure, settings: &Settings) -> Opt
 
 /// Returns the SQL statements that give the connector's database user the privileges that it lacks
 /// to read every row of `table`.
-pub(super) fn grants(table: &Structure, settings: &Settings) -> Vec<String> {
+pub(super) fn missing_grants(table: &Structure, settings: &Settings) -> Vec<String> {
     let (user, schema) = (escape_identifier(&settings.server.user), escape_identifier(&table.schema));
     let of_table = [
         format!("GRANT USAGE ON SCHEMA {schema} TO {user};"),
@@ -123,8 +123,12 @@ pub(super) fn grants(table: &Structure, settings: &Settings) -> Vec<String> {
 /// Returns the SQL statements, in order, that give `leaf` a replica identity and add it to the
 /// PostgreSQL publication. If `leaf` cannot be published, they remove it from the publication
 /// instead. `leaf` is `table` itself or one of its leaf partitions.
-pub(super) fn statements(leaf: &Structure, table: &Structure, settings: &Settings) -> Vec<String> {
-    let becomes_full = gets_full_identity(leaf, table, settings);
+pub(super) fn publication_statements(
+    leaf: &Structure,
+    table: &Structure,
+    settings: &Settings,
+) -> Vec<String> {
+    let becomes_full = needs_full_identity(leaf, table, settings);
     let is_possible = leaf.is_logged && leaf.kind != 'f' && (becomes_full || identifies_rows(leaf, table));
     match &leaf.membership {
         Some(membership) if !is_possible && membership.is_named => {
@@ -140,7 +144,7 @@ pub(super) fn statements(leaf: &Structure, table: &Structure, settings: &Setting
 
 /// Alters the PostgreSQL publication to hold just the tables that the connector captures. A table
 /// that cannot be locked in time is skipped.
-pub(super) fn publish(
+pub(super) fn update_publication(
     all: &[Structure],
     connection: &mut Connection,
     settings: &Settings,
@@ -159,7 +163,12 @@ pub(super) fn publish(
         .map(|unwanted| (unwanted.oid, (unwanted, vec![alter_publication_sql("DROP", unwanted, settings)])))
         .collect();
     for table in captured {
-        work.extend(table.leaves().iter().map(|leaf| (leaf.oid, (leaf, statements(leaf, table, settings)))));
+        work.extend(
+            table
+                .leaves()
+                .iter()
+                .map(|leaf| (leaf.oid, (leaf, publication_statements(leaf, table, settings)))),
+        );
     }
     let (mut published, mut locked) = (PublishOutcome::default(), 0);
     for (leaf, statements) in work.into_values().filter(|(_, statements)| !statements.is_empty()) {
@@ -171,7 +180,7 @@ pub(super) fn publish(
         if locked == LOCKED_MAX {
             continue;
         }
-        let check = if leaf.membership.is_none() { identity_check(leaf) } else { String::new() };
+        let check = if leaf.membership.is_none() { replica_identity_check(leaf) } else { String::new() };
         // An open transaction that has written to the table would have its changes neither in the
         // stream nor in the copy. The lock waits for it.
         let run = connection.command(&format!(
@@ -206,7 +215,7 @@ pub(super) fn publish(
 
 /// Returns SQL that raises an error if the PostgreSQL table `leaf` has no replica identity. A
 /// migration may have dropped the table's key since `leaf` was read from the catalogue.
-fn identity_check(leaf: &Structure) -> String {
+fn replica_identity_check(leaf: &Structure) -> String {
     format!(
         "SET LOCAL search_path = pg_catalog; DO $$BEGIN IF EXISTS (SELECT FROM pg_class WHERE oid = {} \
          AND relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL) \
@@ -227,7 +236,7 @@ fn identifies_rows(leaf: &Structure, table: &Structure) -> bool {
 /// Tells whether the PostgreSQL table `leaf` must be altered to `REPLICA IDENTITY FULL`, as the
 /// settings request for `table`. `leaf` is `table` itself or one of its partitions. Returns false
 /// if it already has that identity or cannot have it.
-fn gets_full_identity(leaf: &Structure, table: &Structure, settings: &Settings) -> bool {
+fn needs_full_identity(leaf: &Structure, table: &Structure, settings: &Settings) -> bool {
     let setting = settings.identities.iter().find(|(tables, _)| tables.matches(&table.full_name()));
     leaf.identity != 'f'
         && setting.is_some_and(|(_, identity)| identity.eq_ignore_ascii_case("FULL"))

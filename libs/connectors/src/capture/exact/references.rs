@@ -38,14 +38,14 @@ struct ReferenceColumn {
     is_array: bool,
     query: String,
     /// By name.
-    objects: BTreeMap<String, Object>,
+    objects: BTreeMap<String, ReferencedObject>,
 }
 
 /// The change tracking for a PostgreSQL object, such as a table, that `regclass` or similar values
 /// may refer to. Copied rows hold the object's name instead of its OID, so renaming it makes them
 /// stale.
 #[derive(Default)]
-struct Object {
+struct ReferencedObject {
     /// The OID and the last change of each object with this name.
     version: String,
     /// A row of the copy may have the name.
@@ -62,8 +62,8 @@ impl References {
     ) -> Result<Self> {
         let mut found = Vec::new();
         for (place, column) in columns.enumerate() {
-            let Some(query) = query(&column.type_name) else { continue };
-            let objects = objects(&query, connection)?;
+            let Some(query) = referenced_objects_sql(&column.type_name) else { continue };
+            let objects = object_versions(&query, connection)?;
             found.push(ReferenceColumn { place, is_array: column.is_array, query, objects });
         }
         Ok(Self(found))
@@ -81,7 +81,7 @@ impl References {
     /// Assumes that the table's `regclass` and similar columns refer to every object that they
     /// could, so that renaming any triggers a new copy. Call it for a table that was copied
     /// earlier, since the names in its rows are unknown.
-    pub(super) fn use_all(&self) {
+    pub(super) fn assume_all_referenced(&self) {
         for object in self.0.iter().flat_map(|column| column.objects.values()) {
             object.is_used.set(true);
         }
@@ -102,7 +102,7 @@ impl References {
     /// been altered, renamed or dropped.
     pub(super) fn have_changed(&self, connection: &mut Connection) -> Result<bool> {
         for column in &self.0 {
-            let current = objects(&column.query, connection)?;
+            let current = object_versions(&column.query, connection)?;
             let mut used = column.objects.iter().filter(|(_, object)| object.is_used.get());
             if used.any(|(name, old)| current.get(name).is_none_or(|new| new.version != old.version)) {
                 return Ok(true);
@@ -129,7 +129,7 @@ impl ReferenceColumn {
 /// Builds the SQL that lists all objects that a PostgreSQL OID alias type can name, such as all
 /// relations for `regclass`. Each row has the object's name, and a version for detecting changes.
 /// Returns `None` if `type_name` is not such a type.
-fn query(type_name: &str) -> Option<String> {
+fn referenced_objects_sql(type_name: &str) -> Option<String> {
     let (kind, catalogue, schema) = CATALOGUES.into_iter().find(|(kind, ..)| *kind == type_name)?;
     // `xmin` shows that two objects have swapped their names for a moment.
     let version = format!(
@@ -142,8 +142,8 @@ fn query(type_name: &str) -> Option<String> {
 /// Runs `query`, which lists PostgreSQL objects such as tables, and returns each object's version
 /// by name. It uses the session's search path, so that the names match the values of `regclass` and
 /// similar columns.
-fn objects(query: &str, connection: &mut Connection) -> Result<BTreeMap<String, Object>> {
-    let mut objects = BTreeMap::<String, Object>::new();
+fn object_versions(query: &str, connection: &mut Connection) -> Result<BTreeMap<String, ReferencedObject>> {
+    let mut objects = BTreeMap::<String, ReferencedObject>::new();
     for [name, version] in connection.rows_in_session_path(query, &[])? {
         objects.entry(name).or_default().version.push_str(&version);
     }

@@ -222,7 +222,7 @@ impl ExactTable {
 
     /// Appends to `events` the change event which reports that the captured table was truncated.
     pub(super) fn truncate(&self, transaction: Transaction, events: &mut Events) {
-        self.push("t", None, transaction.details(0), events);
+        self.push("t", None, transaction.event_details(0), events);
     }
 
     /// Emits the change events for an inserted, updated or deleted row. Returns `false` if the
@@ -249,7 +249,7 @@ impl ExactTable {
         let has_same_key = |old: &Row<'_>, new: &Row<'_>| {
             !self.key.is_empty() && self.key.iter().all(|place| old[*place] == new[*place])
         };
-        let details = |part| change.transaction.details(part);
+        let details = |part| change.transaction.event_details(part);
         match &rows {
             [Some(old), Some(new)] if has_same_key(old, new) => {
                 self.push("u", Some(new), details(0), parts.events);
@@ -363,7 +363,7 @@ impl ExactTable {
     fn push(&self, operation: &str, row: Option<&Row<'_>>, mut details: EventDetails, events: &mut Events) {
         let key = row
             .map_or(SchemaAndValue::NULL, |row| SchemaAndValue::new(self.key_schema.clone(), self.key(row)));
-        let value = row.map_or(Value::Null, |row| self.value(row, &mut details));
+        let value = row.map_or(Value::Null, |row| self.row_value(row, &mut details));
         let rows = if operation == "d" { [value, Value::Null] } else { [Value::Null, value] };
         let names = self.names.each_ref().map(|name| name.as_str().into());
         let mut envelope = events.envelope_fields(&names, rows, operation);
@@ -391,7 +391,7 @@ impl ExactTable {
 
     /// Converts a PostgreSQL row to the struct in a change event. A column value that the event's
     /// schema cannot represent becomes null, and its original text is preserved in `details`.
-    fn value(&self, row: &Row<'_>, details: &mut EventDetails) -> Value {
+    fn row_value(&self, row: &Row<'_>, details: &mut EventDetails) -> Value {
         let field = |(column, text): (&Column, &Option<Cow<'_, str>>)| {
             let text = text.as_deref()?;
             let value = column.value(text);
@@ -507,7 +507,7 @@ impl Transaction {
     /// Builds a change event's metadata, which holds its sort key: the commit LSN, the change's
     /// number in the transaction, and `part`. When an update is split into two events, `part` is 0
     /// for the delete and 1 for the insert.
-    fn details(self, part: u8) -> EventDetails {
+    fn event_details(self, part: u8) -> EventDetails {
         let sequence = format!("{:016x}{:010x}{part}", self.commit_lsn, self.changes);
         EventDetails { sequence: Some(sequence), ..EventDetails::default() }
     }

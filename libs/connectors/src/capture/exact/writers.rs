@@ -18,7 +18,7 @@ use crate::postgres::Connection;
 #[derive(Default)]
 pub(super) struct EarlierWriters {
     /// By the OID of each published table that holds rows.
-    leaves: HashMap<u32, Leaf>,
+    leaves: HashMap<u32, PublishedTable>,
     /// The stream has decoded no transaction that committed before this.
     pub(super) stream_start_lsn: u64,
 }
@@ -26,7 +26,7 @@ pub(super) struct EarlierWriters {
 /// A table or leaf partition in the PostgreSQL publication, with the open transactions that must
 /// end before it can be copied. Their earlier changes would otherwise be in neither the copy nor
 /// the replication stream.
-struct Leaf {
+struct PublishedTable {
     membership_version: String,
     wait: WaitCondition,
 }
@@ -56,13 +56,15 @@ impl EarlierWriters {
             return Ok(());
         }
         let mut writers = catalogue::writing_transactions(connection)?;
-        let start_lsn = match caches_stale_publications(connection.version()?) {
+        let start_lsn = match has_publication_cache_bug(connection.version()?) {
             true => connection.query_value("SELECT pg_current_wal_insert_lsn() - '0/0'", &[])?,
             false => 0,
         };
         for (oid, version) in versions {
             let mut open = writers.remove(&oid).unwrap_or_default();
-            if let Some(Leaf { wait: WaitCondition::Transactions(earlier), .. }) = self.leaves.get(&oid) {
+            if let Some(PublishedTable { wait: WaitCondition::Transactions(earlier), .. }) =
+                self.leaves.get(&oid)
+            {
                 open.retain(|xid| earlier.contains(xid));
             }
             let wait = if open.is_empty() {
@@ -70,7 +72,7 @@ impl EarlierWriters {
             } else {
                 WaitCondition::Transactions(open)
             };
-            self.leaves.insert(oid, Leaf { membership_version: version.clone(), wait });
+            self.leaves.insert(oid, PublishedTable { membership_version: version.clone(), wait });
         }
         Ok(())
     }
@@ -78,7 +80,7 @@ impl EarlierWriters {
     /// Tells whether a snapshot of `table` can begin without missing changes. The replication
     /// stream lacks writes made before the table was published, so their transactions must have
     /// ended. The stream must also have started no earlier than the LSN that the table requires.
-    pub(super) fn allow_copy(&self, table: &Structure) -> bool {
+    pub(super) fn is_ready_to_copy(&self, table: &Structure) -> bool {
         self.wait_conditions(table)
             .all(|wait| matches!(wait, Some(WaitCondition::StreamFrom(lsn)) if *lsn <= self.stream_start_lsn))
     }
@@ -116,6 +118,6 @@ impl EarlierWriters {
 /// Tells whether this PostgreSQL version has a logical replication bug that was fixed in May 2025.
 /// After decoding a transaction that wrote to a table before the table was published, such a server
 /// omits all later changes to that table too.
-fn caches_stale_publications(version: u32) -> bool {
+fn has_publication_cache_bug(version: u32) -> bool {
     matches!(version, ..140_018 | 150_000..150_013 | 160_000..160_009 | 170_000..170_005)
 }

@@ -47,7 +47,7 @@ fn element<'a>(
     kind: TypeCategory,
     database: &Database,
 ) -> Option<Cell<'a>> {
-    let zone = if is_instant(schema, kind) { &Zone::UTC } else { &database.zone };
+    let zone = if targets_mysql_timestamp(schema, kind) { &Zone::UTC } else { &database.zone };
     if let Some(cell) =
         kind.is_temporal().then(|| debezium_temporal(value, schema, database.dialect, zone)).flatten()
     {
@@ -128,7 +128,7 @@ pub(super) fn quoted(text: &str) -> String {
 
 /// Tells whether a timestamp field is written to a MySQL `TIMESTAMP` column. Its values are then
 /// sent in UTC, and the SQL statement converts them to the session's time zone.
-pub(super) fn is_instant(schema: &Schema, kind: TypeCategory) -> bool {
+pub(super) fn targets_mysql_timestamp(schema: &Schema, kind: TypeCategory) -> bool {
     matches!(kind, TypeCategory::Instant(_))
         && (schema.logical() == Some(Logical::Timestamp)
             || schema.name() == Some("io.debezium.time.ZonedTimestamp"))
@@ -136,7 +136,7 @@ pub(super) fn is_instant(schema: &Schema, kind: TypeCategory) -> bool {
 
 /// Tells whether storing `value` in `column` would lose precision, which no database reports as an
 /// error. `cell` is the value as converted for the database.
-pub(super) fn is_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> bool {
+pub(super) fn would_be_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> bool {
     let fraction = |text: &str| {
         text.split_once('.').map_or(0, |(_, rest)| {
             rest.split(|letter: char| !letter.is_ascii_digit())
@@ -158,7 +158,7 @@ pub(super) fn is_rounded(value: &Value, cell: &Cell<'_>, column: &Column) -> boo
                 && text.starts_with('{') =>
         {
             let mut elements = text.split(['{', '}', ',', '"']);
-            elements.any(|element| is_rounded(&Value::Null, &Cell::Text(element.into()), column))
+            elements.any(|element| would_be_rounded(&Value::Null, &Cell::Text(element.into()), column))
         }
         (TypeCategory::Exact(scale), _) if scale < 0 => cell.text().is_some_and(|text| {
             decimal::parse(&text).is_ok_and(|number| decimal::rescale(&number, scale).is_err())

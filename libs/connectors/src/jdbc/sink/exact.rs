@@ -98,7 +98,7 @@ impl ExactWriter {
     /// Runs `change` in one database transaction, so that the target table of `topic` and its
     /// stored replication state change atomically. The state is locked and loaded before `change`,
     /// and saved afterwards.
-    fn transact(
+    fn transact_with_state(
         &self,
         topic: &str,
         driver: &mut dyn Driver,
@@ -139,7 +139,7 @@ impl ExactWriter {
     fn write(&self, events: &[Event<'_>], driver: &mut dyn Driver) -> database::Result<()> {
         let Some(first) = events.first() else { return Ok(()) };
         let topic = &first.record.original_partition.topic;
-        let written = self.transact(topic, driver, |state, driver| {
+        let written = self.transact_with_state(topic, driver, |state, driver| {
             let events = self.take_unapplied(events, state);
             state.apply(topic, events, driver)
         });
@@ -156,7 +156,7 @@ impl ExactWriter {
             }
             _ => format!("{error}."),
         };
-        self.transact(topic, driver, |state, _| {
+        self.transact_with_state(topic, driver, |state, _| {
             let last_lsn =
                 self.take_unapplied(events, state).iter().rev().find_map(|event| event.details.lsn);
             (state.problem, state.lsn) = (Some(problem), last_lsn.unwrap_or(state.lsn));
@@ -225,7 +225,7 @@ impl SinkTask for ExactWriter {
         // A failure drops the connection, which ends its transaction.
         let mut driver = self.driver.take().map_or_else(|| connect(&self.database, &self.context), Ok)?;
         for topic in &self.opened {
-            self.transact(topic, &mut *driver, |_, _| Ok(()))?;
+            self.transact_with_state(topic, &mut *driver, |_, _| Ok(()))?;
         }
         self.opened.clear();
         for events in by_topic.values() {

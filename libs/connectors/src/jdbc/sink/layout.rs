@@ -340,7 +340,7 @@ impl Column {
         match self.target.kind {
             // As text, an amount would be read by the server's locale.
             TypeCategory::Money(_) if self.schema.kind() != Type::String => place + "::numeric::money",
-            kind if cells::is_instant(&self.schema, kind) => {
+            kind if cells::targets_mysql_timestamp(&self.schema, kind) => {
                 format!("CONVERT_TZ({place}, '+00:00', @@session.time_zone)")
             }
             _ => place,
@@ -460,7 +460,7 @@ impl Layout {
                 None => cells::from_value(value, column, database),
             };
             let cell = cell.ok_or_else(|| cells::unsupported_value_error(column))?;
-            if cells::is_rounded(value, &cell, column)
+            if cells::would_be_rounded(value, &cell, column)
                 || self.refuses_rounding && cells::loses_zeros(value, column)
             {
                 let name = format!("{}.{} ({})", self.table, column.name, column.target.type_name);

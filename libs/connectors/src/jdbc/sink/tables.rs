@@ -60,7 +60,7 @@ impl Tables {
 
     /// Clears the cache of table layouts if the columns of any table in `layouts` have since been
     /// altered in the database. Returns true if it did.
-    pub(super) fn has_changed<'a>(
+    pub(super) fn invalidate_if_altered<'a>(
         &mut self,
         driver: &mut dyn Driver,
         layouts: impl Iterator<Item = &'a Rc<Layout>>,
@@ -90,7 +90,7 @@ impl Tables {
         for record in records.iter().filter(|_| evolves).filter(has_schema) {
             let Ok(Some(layout)) = self.layout(driver, record) else { continue };
             for statement in
-                widening::statements(&layout, self.settings.value_fields.is_empty(), &self.database)
+                widening::alter_statements(&layout, self.settings.value_fields.is_empty(), &self.database)
             {
                 if !tried.insert(statement.clone()) {
                     continue;
@@ -182,7 +182,7 @@ impl Tables {
             let found = find_column(&existing, &column.name);
             let found =
                 found.ok_or_else(|| Error::retriable(format!("The table {table} is being changed.")))?;
-            self.note_spelling(format!("{table}.{}", found.name), &column.name);
+            self.warn_on_case_collision(format!("{table}.{}", found.name), &column.name);
             (column.name, column.target) = (found.name.clone(), found.clone());
         }
         if self.database.dialect == Dialect::Postgres {
@@ -210,7 +210,7 @@ impl Tables {
 
     /// Warns if record fields such as `id` and `ID` end up in the same database column. Detects
     /// that by comparing `field` with the name passed for `column` the previous time.
-    fn note_spelling(&mut self, column: String, field: &str) {
+    fn warn_on_case_collision(&mut self, column: String, field: &str) {
         if self.spellings.len() == 100 * LAYOUTS_MAX {
             self.spellings.clear();
         }
@@ -320,7 +320,7 @@ impl Tables {
                 format!("{missing}, which is part of the key. Add it and change the key with ALTER TABLE.");
             return Err(Error::new(ErrorKind::Setting, message));
         }
-        let fills = has_default(column) && !(is_captured(record) && has_doubtful_default(&column.schema));
+        let fills = has_default(column) && !(is_captured(record) && is_unsafe_to_backfill(&column.schema));
         if !fills && (has_default(column) || !column.schema.is_optional()) {
             let name = format!("{table}.{}", column.name);
             self.context.warn(&name, format!("The column {name} was added, and is null in the older rows."));
@@ -420,7 +420,7 @@ fn has_default(column: &Column) -> bool {
 /// Tells whether filling a new column's existing rows with the field's default could be wrong,
 /// because the source's real default may be a function such as `now()`. Debezium reports such a
 /// default as zero, and Ottla's change data capture marks the field `NO_BACKFILL`.
-fn has_doubtful_default(schema: &Schema) -> bool {
+fn is_unsafe_to_backfill(schema: &Schema) -> bool {
     let is_zero = |value: &Value| match value.as_str() {
         Some(text) => {
             text.starts_with("1970-01-01T00:00:00") || text == "00000000-0000-0000-0000-000000000000"

@@ -38,7 +38,7 @@ pub(super) fn check(
     let is_of_table = |topic: &str| topic.rsplit('.').next() == source.get("table").and_then(Value::as_str);
     let has_one_topic = config.originals().get("topics").is_some_and(|topics| topics.trim() == &**topic);
     let has_own_table = has_one_topic
-        || (record.topic == *topic || is_routed_alone(record, topics, config))
+        || (record.topic == *topic || is_only_source_topic(record, topics, config))
             && config.string("table.name.format").contains("${topic}");
     let problem = if !config.boolean(ENABLED) {
         "With true it empties the table here too"
@@ -58,7 +58,7 @@ pub(super) fn check(
 /// Tells whether the record's original topic is the only one of `topics` that `RegexRouter`
 /// transforms send to its destination. Otherwise a `TRUNCATE` would delete other topics' rows too.
 /// Returns `false` if `tasks.max` is above 1, since a task may then not know all topics.
-fn is_routed_alone(record: &SinkRecord, topics: &BTreeSet<Arc<str>>, config: &Config) -> bool {
+fn is_only_source_topic(record: &SinkRecord, topics: &BTreeSet<Arc<str>>, config: &Config) -> bool {
     let given = |key: &str| config.originals().get(key).map_or("", |value| value.trim());
     let route = |topic: &str| {
         given("transforms").split(',').try_fold(topic.to_owned(), |topic, step| {

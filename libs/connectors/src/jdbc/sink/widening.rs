@@ -15,7 +15,7 @@ const INTEGERS: [&str; 5] = ["tinyint", "smallint", "mediumint", "int", "bigint"
 /// Returns the `ALTER TABLE` statements that widen columns or make them nullable, so that the table
 /// accepts the records that `layout` describes. If `lacks_fields` is set, `NOT NULL` columns that
 /// those records do not supply are made nullable too.
-pub(super) fn statements(layout: &Layout, lacks_fields: bool, database: &Database) -> Vec<String> {
+pub(super) fn alter_statements(layout: &Layout, lacks_fields: bool, database: &Database) -> Vec<String> {
     let mut statements = Vec::new();
     for column in layout.columns.iter().filter(|_| layout.operation != Operation::Delete) {
         let wider = wider_type(column, layout.is_captured, database);

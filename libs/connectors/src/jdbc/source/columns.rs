@@ -157,7 +157,9 @@ impl Mapping {
             {
                 Value::Timestamp(infinite_millis(text)?)
             }
-            (SqlType::Date, _) => Value::Date(instant(cell, &Zone::UTC)?.div_euclid(DAY).try_into().ok()?),
+            (SqlType::Date, _) => {
+                Value::Date(epoch_micros(cell, &Zone::UTC)?.div_euclid(DAY).try_into().ok()?)
+            }
             (SqlType::Time, Cell::Integer(millis)) => Value::Time(millis.rem_euclid(DAY / 1000) as i32),
             (SqlType::Time, _) => {
                 let time = ParsedTime::parse_time(&cell.text()?).filter(|time| time.local <= DAY)?;
@@ -166,7 +168,7 @@ impl Mapping {
                         as i32,
                 )
             }
-            (SqlType::Timestamp, _) => self.timestamp(instant(cell, &self.zone)?)?,
+            (SqlType::Timestamp, _) => self.timestamp(epoch_micros(cell, &self.zone)?)?,
         })
     }
 
@@ -199,7 +201,7 @@ impl Mapping {
 
 /// Converts a timestamp cell to microseconds since the Unix epoch. An integer is read as
 /// milliseconds, as stored in SQLite. Text without a UTC offset is read in `zone`.
-pub(super) fn instant(cell: &Cell<'_>, zone: &Zone) -> Option<i64> {
+pub(super) fn epoch_micros(cell: &Cell<'_>, zone: &Zone) -> Option<i64> {
     match cell {
         Cell::Integer(millis) => millis.checked_mul(1000),
         _ => Some(ParsedTime::parse_timestamp(&cell.text()?)?.instant(zone)),

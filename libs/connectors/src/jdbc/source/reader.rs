@@ -11,7 +11,7 @@ use std::time::Duration;
 use ottla_connect_api::{Config, Context, Error, Fields, Record, Result, SourceOffset, SourceRecord, json};
 use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
-use self::ceiling::{Ceiling, Readable};
+use self::ceiling::{Ceiling, ReadLimit};
 use super::columns::{self, Mapping};
 use super::tables::current_database;
 use crate::calendar::{SECOND, offset_at};
@@ -230,7 +230,7 @@ impl Reader {
     /// is zero if a `LIMIT` may have left rows unread, and short while an open transaction holds
     /// rows back.
     pub(super) fn pause(&self, interval: Duration) -> Duration {
-        if self.has_advanced { Duration::ZERO } else { self.ceiling.pause().unwrap_or(interval) }
+        if self.has_advanced { Duration::ZERO } else { self.ceiling.recheck_delay().unwrap_or(interval) }
     }
 
     /// Queries the database once for new rows, and sends them to `polls` as batches of records.
@@ -263,18 +263,18 @@ impl Reader {
         };
         let rows = NewRows::new(self, settings, &order, driver)?;
         let readable = ceiling.readable(&rows, driver).map_err(name_source)?;
-        let warning = ceiling.long_awaited().map(|name| {
+        let warning = ceiling.overdue_transaction().map(|name| {
             format!("New rows of {source} wait for {name}, which may still commit an earlier row.")
         });
         self.context.warn(&format!("open transaction of {}", self.topic), warning);
         let (sql, parameters) = match readable {
-            Readable::Nothing => {
+            ReadLimit::Nothing => {
                 self.has_advanced = false;
                 self.ceiling = ceiling;
                 return Ok(());
             }
-            Readable::UpTo(last) => rows.statement(Some(last), driver)?,
-            Readable::All => rows.statement(None, driver)?,
+            ReadLimit::UpTo(last) => rows.statement(Some(last), driver)?,
+            ReadLimit::All => rows.statement(None, driver)?,
         };
         let described = described.unwrap_or_default();
         let mut scan = Scan {
@@ -429,7 +429,7 @@ impl<'a> NewRows<'a> {
 /// Returns the database's current time in microseconds.
 fn now(database: &Database, driver: &mut dyn Driver) -> Result<i64> {
     let text = driver.texts("SELECT CURRENT_TIMESTAMP", &[])?.pop().map(|[text]| text).unwrap_or_default();
-    columns::instant(&Cell::Text(text.into()), &database.zone)
+    columns::epoch_micros(&Cell::Text(text.into()), &database.zone)
         .ok_or_else(|| Error::failed("The database tells no time."))
 }
 
@@ -490,7 +490,7 @@ impl OrderBy {
     /// where to resume polling.
     fn position(&self, cells: &[Cell<'_>], settings: &Settings) -> Result<Position> {
         let timestamp = self.timestamp.as_ref().map(|_| {
-            let instant = cells.first().and_then(|cell| columns::instant(cell, &settings.database.zone));
+            let instant = cells.first().and_then(|cell| columns::epoch_micros(cell, &settings.database.zone));
             instant.ok_or_else(|| {
                 Error::setting(TIMESTAMP, "The timestamp column holds a value that is no timestamp.")
             })
@@ -637,7 +637,7 @@ impl Scan<'_> {
     fn value(&self, schema: &Schema, kinds: &[SqlType], cells: &[Cell<'_>]) -> Result<SchemaAndValue> {
         let values = schema.fields().iter().zip(kinds).zip(cells).map(|((field, kind), cell)| {
             if self.settings.mapping.loses_precision(*kind, cell) {
-                self.warn_of_cut(field.name(), *kind);
+                self.warn_of_truncation(field.name(), *kind);
             }
             self.settings.mapping.value(*kind, cell).ok_or_else(|| {
                 let (name, text) = (field.name(), java::quoted(&cell.text().unwrap_or_default()));
@@ -650,7 +650,7 @@ impl Scan<'_> {
 
     /// Warns that the time values of `column` are truncated to milliseconds, and counts this in the
     /// `rounded_values` metric.
-    fn warn_of_cut(&self, column: &str, kind: SqlType) {
+    fn warn_of_truncation(&self, column: &str, kind: SqlType) {
         let advice = match kind {
             SqlType::Timestamp => "timestamp.granularity=micros_long keeps all digits",
             _ => "A query can cast it to text",

@@ -53,7 +53,7 @@ impl LatestRows {
         table: &Table,
         expired_ms: i64,
     ) -> Result<Option<(String, String)>> {
-        let mut files = KeyFile::list(table.own_properties());
+        let mut files = KeyFile::list(table.state_properties());
         let mut bytes = std::mem::take(&mut self.deleted_keys);
         if files.is_empty() && bytes.is_empty() {
             return Ok(None);
@@ -88,13 +88,13 @@ impl LatestRows {
     /// from another partition cannot bring them back. Call it before loading the keys of the live
     /// rows.
     pub(super) async fn read_deleted_keys(&mut self, table: &Table) -> Result {
-        for file in KeyFile::list(table.own_properties()) {
+        for file in KeyFile::list(table.state_properties()) {
             let bytes = file.read(table).await?;
             if bytes.len() < file.bytes {
                 self.lost_deletions_ms = Some(file.last_ms);
             }
             let mut rest = bytes.as_slice();
-            while let Some((id, entry, after)) = split_deletion(rest) {
+            while let Some((id, entry, after)) = decode_next_deletion(rest) {
                 self.index.insert(id, entry)?;
                 rest = after;
             }
@@ -132,7 +132,7 @@ impl KeyFile {
 /// Decodes one item from the front of a serialised list of deleted row keys. Returns the key's id,
 /// an `Entry` with the partition and timestamp of its deletion, and the unread bytes. Returns
 /// `None` if no whole item is left.
-fn split_deletion(bytes: &[u8]) -> Option<(&[u8], Entry, &[u8])> {
+fn decode_next_deletion(bytes: &[u8]) -> Option<(&[u8], Entry, &[u8])> {
     let (partition, rest) = bytes.split_first_chunk::<4>()?;
     let (timestamp, rest) = rest.split_first_chunk::<8>()?;
     let (length, rest) = rest.split_first()?;
@@ -147,7 +147,7 @@ fn split_deletion(bytes: &[u8]) -> Option<(&[u8], Entry, &[u8])> {
 
 /// Reads any bytes as a file of deleted keys, for the fuzzer.
 pub(crate) fn fuzz_deleted_keys(mut bytes: &[u8]) {
-    while let Some((id, _, rest)) = split_deletion(bytes) {
+    while let Some((id, _, rest)) = decode_next_deletion(bytes) {
         assert!(id.len() + rest.len() < bytes.len());
         bytes = rest;
     }

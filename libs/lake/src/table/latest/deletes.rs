@@ -65,7 +65,7 @@ impl LatestRows {
         }
         change.added.retain(|(_, file)| change.removed.remove(file.file_path()).is_none());
         self.files.retain(|_, file| self.numbers.contains_key(&file.url));
-        self.count_rows();
+        self.recount_live_rows();
         Ok(())
     }
 }

@@ -11,7 +11,11 @@ impl LatestRows {
     /// row's id. The id is `digest`, the row's hash, plus a number that tells identical rows apart.
     /// A deletion takes the highest number in use, or gives `None` if there is no such row. The
     /// caller must then record the addition or deletion itself.
-    pub(crate) fn id_among_equals(&mut self, digest: Vec<u8>, is_added: bool) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn update_duplicate_count(
+        &mut self,
+        digest: Vec<u8>,
+        is_added: bool,
+    ) -> Result<Option<Vec<u8>>> {
         let count =
             self.equal_rows.get(&digest).copied().map_or_else(|| self.count_equal_rows(&digest), Ok)?;
         let Some(number) = (if is_added { Some(count) } else { count.checked_sub(1) }) else {

@@ -54,7 +54,7 @@ impl Table {
 fn json_line(batch: &RecordBatch, row: usize) -> String {
     let (mut object, mut rest) = (Object::new(), None);
     for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
-        match value(column, row) {
+        match cell_value(column, row) {
             value if field.name() == REST => rest = value.as_str().and_then(|text| Json::parse(text).ok()),
             value => {
                 let json = Json::parse(to_json(None, &value)).unwrap_or_default();
@@ -70,7 +70,7 @@ fn json_line(batch: &RecordBatch, row: usize) -> String {
 
 /// Converts the cell at `row` of an Arrow column to a Connect value. An unsupported column type
 /// gives null.
-fn value(column: &dyn Array, row: usize) -> Value {
+fn cell_value(column: &dyn Array, row: usize) -> Value {
     match column.data_type() {
         _ if column.is_null(row) => Value::Null,
         DataType::Boolean => column.as_boolean().value(row).into(),
@@ -94,7 +94,7 @@ fn value(column: &dyn Array, row: usize) -> Value {
         DataType::LargeBinary => column.as_binary::<i64>().value(row).to_vec().into(),
         DataType::List(_) => {
             let elements = column.as_list::<i32>().value(row);
-            Value::Array((0..elements.len()).map(|index| value(&elements, index)).collect())
+            Value::Array((0..elements.len()).map(|index| cell_value(&elements, index)).collect())
         }
         // Another engine has added the column.
         _ => Value::Null,

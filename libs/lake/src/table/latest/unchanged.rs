@@ -65,7 +65,7 @@ impl OmittedValues {
         let is_needed = |name: &str| name == REST || self.0.keys().any(|field| is_column_of(name, field));
         let needed: Vec<_> =
             (0..columns.len()).filter(|index| is_needed(schema.field(*index).name())).collect();
-        let (batches, cells) = self.read(batch.project(&needed)?, latest, table, files).await?;
+        let (batches, cells) = self.read_previous_rows(batch.project(&needed)?, latest, table, files).await?;
         let cell = |place: &RowLocation| cells.get(place).copied().unwrap_or((0, place.position as usize));
         for (position, index) in needed.into_iter().enumerate() {
             let arrays: Vec<&dyn Array> = batches.iter().map(|batch| &**batch.column(position)).collect();
@@ -88,7 +88,7 @@ impl OmittedValues {
     /// Reads the earlier rows needed to fill in the values that the partial updates in `own` omit.
     /// Only the columns of `own` are read. Returns `own` followed by the batches read, and a map
     /// from each row's location in the table to its batch and row index.
-    async fn read(
+    async fn read_previous_rows(
         &self,
         own: RecordBatch,
         latest: &LatestRows,
@@ -101,7 +101,7 @@ impl OmittedValues {
         let by_file: Vec<_> = places.chunk_by(|a, b| a.file == b.file).collect();
         for places in by_file {
             let Some(file) = latest.files.get(&places[0].file) else { continue };
-            let bytes = files.size(table, &file.url).await?.unwrap_or(file.bytes);
+            let bytes = files.close_and_measure(table, &file.url).await?.unwrap_or(file.bytes);
             let rows = RowSelection::from_consecutive_ranges(
                 places.iter().map(|place| place.position as usize..place.position as usize + 1),
                 file.is_live.len(),

@@ -29,7 +29,7 @@ pub fn check(authority: &Certificate, certificate: &Certificate, is_server: bool
     let Some(constraints) = authority.extension(NAME_CONSTRAINTS) else { return Ok(()) };
     let [permitted, excluded] = subtrees(constraints)
         .ok_or_else(|| format!("{authority} has name constraints that cannot be read"))?;
-    let names = names(certificate, is_server)
+    let names = constrained_names(certificate, is_server)
         .filter(|names| names.len().saturating_mul(permitted.len() + excluded.len()) <= COMPARISONS_MAX)
         .ok_or_else(|| format!("{certificate} has malformed or too many alternative names"))?;
     let is_allowed = |name: &&GeneralName| {
@@ -63,7 +63,7 @@ fn subtrees(mut constraints: Der<'_>) -> Option<[Vec<GeneralName>; 2]> {
 
 /// Collects the certificate's subject and alternative names, to be checked against a CA's X.509
 /// name constraints. A server's host names are included. Returns `None` if a name is malformed.
-fn names(certificate: &Certificate, is_server: bool) -> Option<Vec<GeneralName>> {
+fn constrained_names(certificate: &Certificate, is_server: bool) -> Option<Vec<GeneralName>> {
     let alternatives = certificate.alternative_names()?.into_iter().map(GeneralName::parse);
     let (mut names, subject) = (alternatives.collect::<Option<Vec<_>>>()?, &certificate.subject);
     if names.is_empty() {

@@ -69,7 +69,7 @@ pub fn read(
         };
         bags.read(store, Der(&plain)).ok_or(DAMAGED)?;
     }
-    bags.into_entries(store);
+    bags.add_to_store(store);
     Ok(())
 }
 
@@ -107,7 +107,7 @@ impl Bags {
 
     /// Adds a PKCS #12 file's private keys and trusted certificates to `store`. Each key is paired
     /// with its certificate by key id or alias.
-    fn into_entries(self, store: &mut Store) {
+    fn add_to_store(self, store: &mut Store) {
         let marked = self.certificates.iter().filter(|(attributes, _)| attributes.is_trusted);
         store.trusted.extend(marked.map(|(_, certificate)| certificate.clone()));
         // `openssl pkcs12 -export -nokeys` writes a trust store without Java's marks.

@@ -8,7 +8,7 @@ use super::{
     FIXED_SIZE, MAP_ENTRY, RECORD_DOC, UNION, scrub_name,
 };
 use crate::codec::Options;
-use crate::codec::fields::{self, has_named_keys, require_element_schema};
+use crate::codec::fields::{self, has_string_keys, require_element_schema};
 use crate::json::{Json, Object};
 use crate::{DataError, Logical, Schema, Type, Value, decimal};
 
@@ -92,7 +92,7 @@ impl SchemaGenerator {
         let name = match (schema.kind(), schema.name()) {
             (Type::String, _) => schema.parameter(ENUM).filter(|_| self.options.enhanced_avro)?,
             (Type::Bytes, name) => schema.parameter(FIXED_SIZE).and(name)?,
-            (Type::Map, _) if has_named_keys(schema, self.options.allow_optional_map_keys) => return None,
+            (Type::Map, _) if has_string_keys(schema, self.options.allow_optional_map_keys) => return None,
             (Type::Struct | Type::Map, Some(name)) if !name.is_empty() => name,
             (Type::Struct, _) => return Some(numbered(&mut self.unnamed, DEFAULT_NAME)),
             (Type::Map, _) => return Some(numbered(&mut self.entries, MAP_ENTRY)),
@@ -150,7 +150,7 @@ impl SchemaGenerator {
             (Type::Map, None) => {
                 holding("map", "values", self.schema(require_element_schema(schema.value_schema())?)?)
             }
-            (Type::Map, Some(name)) => holding("array", "items", self.entry(schema, name)?),
+            (Type::Map, Some(name)) => holding("array", "items", self.map_entry_schema(schema, name)?),
             (Type::Struct, name) => {
                 let fields = schema.fields().iter().map(|field| {
                     let doc = schema.parameter(&format!("{FIELD_DOC}{}", field.name()));
@@ -168,7 +168,7 @@ impl SchemaGenerator {
 
     /// Builds the Avro record schema, with the fields `key` and `value`, for the entries of a map
     /// that is encoded as an array. Returns just `name` if that record is already defined.
-    fn entry(&mut self, map: &Schema, name: &str) -> Result<Json, DataError> {
+    fn map_entry_schema(&mut self, map: &Schema, name: &str) -> Result<Json, DataError> {
         if !self.define(name, map)? {
             return Ok(name.into());
         }
@@ -234,7 +234,7 @@ impl SchemaGenerator {
                 bytes_text(&decimal::padded(bytes, size.unwrap_or(0))).into()
             }
             Value::Array(values) => Json::Array(values.iter().map(element).collect::<Result<_, _>>()?),
-            Value::Map(entries) if has_named_keys(schema, self.options.allow_optional_map_keys) => {
+            Value::Map(entries) if has_string_keys(schema, self.options.allow_optional_map_keys) => {
                 let entries = entries
                     .iter()
                     .map(|(key, value)| Ok((key.as_str().unwrap_or_default().into(), element(value)?)));

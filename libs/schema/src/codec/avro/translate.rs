@@ -6,7 +6,7 @@ use super::{
     ANYTHING, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC,
     FIXED_SIZE, RECORD_DOC, UNION, decimal_scale, is_null, is_plain_union, map_entry, property,
 };
-use crate::codec::{Options, Translation, json_text_schema};
+use crate::codec::{Options, TranslationGuard, json_text_schema};
 use crate::json::Json;
 use crate::parsed::avro::{AvroSchema, Field, Kind, Name, Node, NodeId};
 use crate::topic::meaning::LOGICAL_TYPE;
@@ -15,14 +15,14 @@ use crate::{DataError, Schema};
 
 /// Converts an Avro schema to a Connect schema.
 pub(in crate::codec) fn translate(avro: &AvroSchema, options: Options) -> Result<Schema, DataError> {
-    Translator { avro, options, bounds: Translation::new() }.schema(avro.root(), None)
+    Translator { avro, options, bounds: TranslationGuard::new() }.schema(avro.root(), None)
 }
 
 /// The state of a translation from an Avro schema to a Connect schema.
 struct Translator<'a> {
     avro: &'a AvroSchema,
     options: Options,
-    bounds: Translation<NodeId>,
+    bounds: TranslationGuard<NodeId>,
 }
 
 impl Translator<'_> {

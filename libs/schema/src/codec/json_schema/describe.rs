@@ -2,7 +2,7 @@
 
 use super::{ENUM, NAMESPACE, mapping};
 use crate::codec::Options;
-use crate::codec::fields::{has_named_keys, require_element_schema, symbols};
+use crate::codec::fields::{has_string_keys, require_element_schema, symbols};
 use crate::json::mapping::ONE_OF;
 use crate::json::{Json, Object};
 use crate::{DataError, Logical, Schema, Type, java};
@@ -38,7 +38,7 @@ impl SchemaGenerator {
     /// Translates a Connect schema to a JSON Schema, ignoring whether it is optional. `index` is
     /// the field's position in its struct, which is stored as `connect.index`.
     fn required_type(&self, schema: &Schema, index: Option<usize>) -> Result<Json, DataError> {
-        let (kind, connect_type) = self.types(schema);
+        let (kind, connect_type) = self.type_keywords(schema);
         let default = schema.default_value().map(|default| mapping(self.0).encode(Some(schema), default));
         let basics = [
             ("type", kind.into()),
@@ -59,7 +59,7 @@ impl SchemaGenerator {
 
     /// Returns the JSON Schema keywords `type` and `connect.type` for a Connect schema, such as
     /// `integer` and `int32`.
-    fn types(&self, schema: &Schema) -> (&'static str, Option<&'static str>) {
+    fn type_keywords(&self, schema: &Schema) -> (&'static str, Option<&'static str>) {
         match schema.kind() {
             Type::Int8 => ("integer", Some("int8")),
             Type::Int16 => ("integer", Some("int16")),
@@ -74,7 +74,7 @@ impl SchemaGenerator {
             }
             Type::Bytes => ("string", Some("bytes")),
             Type::Array => ("array", None),
-            Type::Map if has_named_keys(schema, false) => ("object", Some("map")),
+            Type::Map if has_string_keys(schema, false) => ("object", Some("map")),
             Type::Map => ("array", Some("map")),
             Type::Struct => ("object", None),
         }
@@ -89,7 +89,7 @@ impl SchemaGenerator {
                 vec![("enum", Json::array(symbols(schema, ENUM).map(|(symbol, _)| symbol)))]
             }
             Type::Array => vec![("items", values(None)?)],
-            Type::Map if has_named_keys(schema, false) => vec![("additionalProperties", values(None)?)],
+            Type::Map if has_string_keys(schema, false) => vec![("additionalProperties", values(None)?)],
             Type::Map => {
                 let entry = vec![
                     ("key", self.schema(require_element_schema(schema.key_schema())?, Some(0))?),

@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 
 use super::{ENUM, mapping};
-use crate::codec::{Options, Translation, json_text_schema};
+use crate::codec::{Options, TranslationGuard, json_text_schema};
 use crate::json::Json;
 use crate::json::mapping::ONE_OF;
 use crate::parsed::json::JsonSchema;
@@ -11,14 +11,14 @@ use crate::{DataError, Schema, Type};
 
 /// Converts a JSON Schema to a Connect schema.
 pub(in crate::codec) fn translate(json: &JsonSchema, options: Options) -> Result<Schema, DataError> {
-    Translator { json, options, bounds: Translation::new() }.schema(json.tree())
+    Translator { json, options, bounds: TranslationGuard::new() }.schema(json.tree())
 }
 
 /// The state of a translation from a JSON Schema to a Connect schema.
 struct Translator<'a> {
     json: &'a JsonSchema,
     options: Options,
-    bounds: Translation<*const Json>,
+    bounds: TranslationGuard<*const Json>,
 }
 
 impl<'a> Translator<'a> {
@@ -87,7 +87,7 @@ impl<'a> Translator<'a> {
             ("integer" | "number" | "string", Some("bytes")) => Schema::bytes(),
             ("number", Some("int64")) | ("integer", _) => Schema::int64(),
             ("number", _) => Schema::float64(),
-            ("string", _) => string(node),
+            ("string", _) => string_schema(node),
             ("array", Some("map")) => {
                 let entry = &node["items"]["properties"];
                 Schema::map(self.schema(&entry["key"])?, self.schema(&entry["value"])?)
@@ -174,7 +174,7 @@ fn is_scalar(node: &Json) -> bool {
 
 /// Converts a JSON Schema string type to a Connect schema. Any `enum` values are kept as parameters
 /// of the Connect schema.
-fn string(node: &Json) -> Schema {
+fn string_schema(node: &Json) -> Schema {
     let Some(constants) = constants(node) else { return Schema::string() };
     let symbols = constants
         .iter()

@@ -30,7 +30,7 @@ pub(in crate::codec) fn to_json(message: &MessageDescriptor, payload: &[u8]) -> 
     let mut parsed = parse(message, payload)?;
     let mut preparation =
         MessagePreparer { pool: message.parent_pool().clone(), budget: Budget::new(payload.len()) };
-    preparation.message(&mut parsed, 0)?;
+    preparation.prepare_message(&mut parsed, 0)?;
     if let Some(extended) =
         preparation.pool.get_message_by_name(message.full_name()).filter(|descriptor| descriptor != message)
     {
@@ -94,7 +94,7 @@ struct MessagePreparer {
 impl MessagePreparer {
     /// Prepares a Protobuf message and its nested messages for printing as JSON. Fills in the
     /// proto3 default values that the printer would omit, and resolves the types of `Any` values.
-    fn message(&mut self, message: &mut DynamicMessage, depth: usize) -> Result<(), DataError> {
+    fn prepare_message(&mut self, message: &mut DynamicMessage, depth: usize) -> Result<(), DataError> {
         let descriptor = message.descriptor();
         if descriptor.full_name() == "google.protobuf.Any" {
             return self.any(message, depth);
@@ -111,7 +111,7 @@ impl MessagePreparer {
     /// Prepares every message within a field's value for printing as JSON.
     fn value(&mut self, value: &mut Value, depth: usize) -> Result<(), DataError> {
         match value {
-            Value::Message(message) => self.message(message, depth + 1),
+            Value::Message(message) => self.prepare_message(message, depth + 1),
             Value::List(list) => list.iter_mut().try_for_each(|value| self.value(value, depth)),
             Value::Map(map) => map.values_mut().try_for_each(|value| self.value(value, depth)),
             _ => Ok(()),
@@ -125,7 +125,7 @@ impl MessagePreparer {
         message.clear();
         if let Some(known) = self.load_type(&any.type_url) {
             let mut content = parse(&known, &std::mem::take(&mut any.value))?;
-            self.message(&mut content, depth + 1)?;
+            self.prepare_message(&mut content, depth + 1)?;
             any.value = content.encode_to_vec();
         } else {
             self.load_type(AS_BYTES);

@@ -3,7 +3,7 @@
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MapKey, MessageDescriptor, OneofDescriptor};
 
 use super::{DEBEZIUM_TIMES, ENUM, SCALAR_TYPE, TAG, UNION, WRAPPER, logical_type, map_entry, wrapped_type};
-use crate::codec::{Options, Translation};
+use crate::codec::{Options, TranslationGuard};
 use crate::parsed::has_presence;
 use crate::topic::meaning::ANY;
 use crate::{DataError, Logical, Schema};
@@ -15,20 +15,20 @@ pub(in crate::codec) fn translate(
 ) -> Result<Schema, DataError> {
     match wrapped_type(message).filter(|_| options.wrapper_for_raw_primitives) {
         Some(kind) => Ok(Schema::of(kind)),
-        None => Translator { options, bounds: Translation::new() }.message(message),
+        None => Translator { options, bounds: TranslationGuard::new() }.message_schema(message),
     }
 }
 
 /// The state of a translation from a Protobuf message to a Connect schema.
 struct Translator {
     options: Options,
-    bounds: Translation<MessageDescriptor>,
+    bounds: TranslationGuard<MessageDescriptor>,
 }
 
 impl Translator {
     /// Converts a Protobuf message type to a Connect struct schema. Oneofs come first, then the
     /// other fields in declaration order.
-    fn message(&mut self, message: &MessageDescriptor) -> Result<Schema, DataError> {
+    fn message_schema(&mut self, message: &MessageDescriptor) -> Result<Schema, DataError> {
         self.bounds.enter(message.clone(), message.full_name())?;
         let mut fields = Vec::new();
         for (index, oneof) in message.oneofs().enumerate().filter(|(_, oneof)| !oneof.is_synthetic()) {
@@ -153,11 +153,11 @@ impl Translator {
             (Some(Logical::Timestamp), _) => Schema::timestamp(),
             (_, Some(kind)) if self.options.wrapper_for_nullables => Schema::of(kind),
             _ if self.options.is_exact && message.full_name() == "google.protobuf.Any" => {
-                self.message(message)?.with_name(ANY)
+                self.message_schema(message)?.with_name(ANY)
             }
             _ => {
                 let depth = self.bounds.open.len();
-                let translated = self.message(message);
+                let translated = self.message_schema(message);
                 self.bounds.json_if_recursive(translated, depth, self.options)?
             }
         })

@@ -237,7 +237,7 @@ fn write_scalar(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Option<()> {
         Kind::String => write_bytes(out, value.as_str()?.as_bytes()),
         Kind::Bytes => write_bytes(out, &fields::bytes(value)?),
         Kind::Enum(symbols) => {
-            let number = int().or_else(|| symbol_number(symbols, value.as_str()?))?;
+            let number = int().or_else(|| enum_number(symbols, value.as_str()?))?;
             varint::write(out, i64::from(number).cast_unsigned());
         }
         Kind::Message(_) => return None,
@@ -247,7 +247,7 @@ fn write_scalar(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Option<()> {
 
 /// Returns the number of the Protobuf enum value called `name`. Also accepts the names that
 /// decoding gives to undeclared values: `UNKNOWN_ENUM_VALUE_Colour_7` gives 7.
-fn symbol_number(symbols: &EnumDescriptor, name: &str) -> Option<i32> {
+fn enum_number(symbols: &EnumDescriptor, name: &str) -> Option<i32> {
     let unknown = || name.strip_prefix(UNKNOWN_SYMBOL)?.rsplit('_').next()?.parse().ok();
     symbols.get_value_by_name(name).map(|symbol| symbol.number()).or_else(unknown)
 }

@@ -103,7 +103,7 @@ impl ValueDecoder<'_> {
         let Some(schema) = schema else { return Ok(Value::Null) };
         match schema.default_value() {
             Some(default) if self.mapping.replace_null_with_default || !schema.is_optional() => {
-                self.budget.copy(default)
+                self.budget.clone_charged(default)
             }
             _ => schema.validate_outermost(&Value::Null).map(|()| Value::Null),
         }

@@ -34,7 +34,7 @@ pub(in crate::parsed) fn parse(
     let root = parser.parse_text(text)?;
     if let Some((name, _)) = parser.names.iter().find(|(_, id)| parser.nodes[id.index()].is_none()) {
         let message = format!("Undefined schema: {name}. Define this type, or give a reference to it");
-        return Err(SchemaError::new(place_of_string(text, split_full_name(name).1), message));
+        return Err(SchemaError::new(locate_name(text, split_full_name(name).1), message));
     }
     let schema = AvroSchema { nodes: parser.nodes.into_iter().flatten().collect(), root, referenced };
     if origin == Origin::New {
@@ -48,7 +48,7 @@ pub(in crate::parsed) fn parse(
 /// Searches an Avro schema's text for a type name, and returns `line L, column C` for an error
 /// message, or an empty string. A search is needed since types may be used before their definition,
 /// so a wrong name is detected only after parsing.
-fn place_of_string(text: &str, simple_name: &str) -> String {
+fn locate_name(text: &str, simple_name: &str) -> String {
     let ends = [format!("\"{simple_name}\""), format!(".{simple_name}\"")];
     let Some(before) = ends.iter().find_map(|end| Some(&text[..text.find(end)?])) else {
         return String::new();

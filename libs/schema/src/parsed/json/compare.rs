@@ -85,7 +85,7 @@ impl<'a> Diff<'a> {
         self.comparison.enter()?;
         self.comparison.spend(step_cost(&self.reader[reader]) + step_cost(&self.writer[writer]))?;
         let mut found = Findings::new();
-        if !self.fits_a_part(reader, writer)? {
+        if !self.is_compatible_by_subschema(reader, writer)? {
             self.compare_shapes(&self.reader[reader], &self.writer[writer], &mut found)?;
         }
         self.comparison.leave();
@@ -127,7 +127,7 @@ impl<'a> Diff<'a> {
     /// Tells whether a single subschema makes two JSON Schemas compatible. Either an alternative of
     /// the reader's `anyOf` or `oneOf` accepts the writer, or the reader accepts a member of the
     /// writer's `allOf`. Returns false unless exactly one side is such a combination.
-    fn fits_a_part(&mut self, reader: Id, writer: Id) -> CompareResult<bool> {
+    fn is_compatible_by_subschema(&mut self, reader: Id, writer: Id) -> CompareResult<bool> {
         let pairs: Vec<_> = match (&self.reader[reader].shape, &self.writer[writer].shape) {
             (Shape::Combined(..), Shape::Combined(..)) => Vec::new(),
             (Shape::Combined(how, parts), _) if parts.len() == 1 || *how != "allOf" => {

@@ -229,7 +229,7 @@ fn invalid_keyword<T>(keyword: &str, expected: &str) -> LoadResult<T> {
 impl<'a> Loader<'a> {
     /// Adds a copy of the JSON Schema node `of` that imposes the constraint `shape` instead of its
     /// own. Returns the new node's id.
-    fn push(&mut self, of: &Node<'a>, shape: Shape<'a>) -> Id {
+    fn push_with_shape(&mut self, of: &Node<'a>, shape: Shape<'a>) -> Id {
         self.nodes.push(Node { shape, ..*of });
         self.nodes.len() - 1
     }
@@ -240,7 +240,7 @@ impl<'a> Loader<'a> {
         if let Some(id) = self.ids.get(&address(json)) {
             return Ok(*id);
         }
-        let id = self.push(of, Shape::Any);
+        let id = self.push_with_shape(of, Shape::Any);
         self.ids.insert(address(json), id);
         self.fill(id, json, of.draft).map(|()| id)
     }
@@ -257,7 +257,10 @@ impl<'a> Loader<'a> {
         };
         let shape = match parts.len() {
             0 | 1 => parts.pop().unwrap_or(Shape::Any),
-            _ => Shape::Combined("allOf", parts.into_iter().map(|part| self.push(&node, part)).collect()),
+            _ => Shape::Combined(
+                "allOf",
+                parts.into_iter().map(|part| self.push_with_shape(&node, part)).collect(),
+            ),
         };
         self.nodes[id] = Node { shape, ..node };
         Ok(())
@@ -287,7 +290,7 @@ impl<'a> Loader<'a> {
         if node.json["type"].as_array().is_some() {
             parts.push(Shape::Combined(
                 "anyOf",
-                typed.into_iter().map(|shape| self.push(node, shape)).collect(),
+                typed.into_iter().map(|shape| self.push_with_shape(node, shape)).collect(),
             ));
         } else {
             parts.extend(typed);
@@ -320,7 +323,7 @@ impl<'a> Loader<'a> {
         let id = match self.documents.target(node.json) {
             None => ANY,
             Some(Ok((place, json))) => self.ids.get(&address(json)).copied().unwrap_or_else(|| {
-                let id = self.push(node, Shape::Any);
+                let id = self.push_with_shape(node, Shape::Any);
                 self.ids.insert(address(json), id);
                 self.waiting.push((id, place, json));
                 id

@@ -90,7 +90,7 @@ impl Patterns {
     /// Builds substitutes for the `patternProperties` regular expressions that the JSON Schema
     /// validator `boon` cannot compile. Each substitute is a plain alternation, like `^(a|b)$`, of
     /// the property names in `value` that the original matches.
-    pub(super) fn name_lists(&self, value: &Value) -> Result<NameLists, SchemaError> {
+    pub(super) fn substitute_patterns(&self, value: &Value) -> Result<NameLists, SchemaError> {
         let mut names = BTreeSet::new();
         let mut values = Vec::from_iter((!self.of_names.is_empty()).then_some(value));
         while let Some(value) = values.pop() {

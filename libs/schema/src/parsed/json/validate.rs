@@ -20,14 +20,15 @@ pub(super) struct Validator {
     patterns: Patterns,
     /// The compiled schema. It is compiled again when a value has other [`NameLists`] than the last
     /// one.
-    latest: Mutex<Arc<Compiled>>,
+    latest: Mutex<Arc<CompiledSchema>>,
 }
 
 impl Validator {
     /// Compiles a JSON Schema and the documents that it references into a validator.
     pub(super) fn new(documents: &Documents) -> Result<Self, SchemaError> {
         let with = |patterns: Patterns| {
-            let compiled = Compiled::new(documents, &patterns, patterns.name_lists(&Value::Null)?)?;
+            let compiled =
+                CompiledSchema::new(documents, &patterns, patterns.substitute_patterns(&Value::Null)?)?;
             Ok(Self { patterns, latest: Mutex::new(Arc::new(compiled)) })
         };
         with(Patterns::default()).or_else(|_| with(Patterns::of(documents)))
@@ -37,11 +38,11 @@ impl Validator {
     /// it references.
     pub(super) fn validate(&self, documents: &Documents, value: &Json) -> Result<(), SchemaError> {
         let value = value.to_serde();
-        let name_lists = self.patterns.name_lists(&value)?;
+        let name_lists = self.patterns.substitute_patterns(&value)?;
         let latest = || self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let mut compiled = Arc::clone(&latest());
         if compiled.name_lists != name_lists {
-            compiled = Arc::new(Compiled::new(documents, &self.patterns, name_lists)?);
+            compiled = Arc::new(CompiledSchema::new(documents, &self.patterns, name_lists)?);
             *latest() = Arc::clone(&compiled);
         }
         self.patterns.with_thread_patterns(|| compiled.validate(&value))?
@@ -51,13 +52,13 @@ impl Validator {
 /// A JSON Schema compiled for validation by the `boon` crate. A `patternProperties` regex that
 /// `boon` does not support is matched separately against the document being validated, and replaced
 /// by the matching property names.
-struct Compiled {
+struct CompiledSchema {
     schemas: Schemas,
     root: SchemaIndex,
     name_lists: NameLists,
 }
 
-impl Compiled {
+impl CompiledSchema {
     /// Compiles JSON Schema documents into a validator. The first document is the root schema.
     fn new(documents: &Documents, patterns: &Patterns, name_lists: NameLists) -> Result<Self, SchemaError> {
         let unusable = |error| SchemaError::new("", format!("the schema cannot validate values: {error:#}"));
@@ -132,7 +133,7 @@ impl Rewriter<'_> {
                 });
                 let kept = kept.map(|(key, value)| (key.clone(), self.rewrite(value, holds.below(key))));
                 let reference = documents.target(json).and_then(Result::ok).map(|(place, _)| {
-                    let pointer = self.through_name_lists(&place.pointer(documents));
+                    let pointer = self.rewrite_pointer(&place.pointer(documents));
                     let target = format!(
                         "{}#{}",
                         document_url(place.document),
@@ -176,7 +177,7 @@ impl Rewriter<'_> {
     /// Adjusts a JSON pointer to match the rewritten schema. In that schema, each
     /// `patternProperties` key that the validator cannot compile has been replaced by a list of the
     /// names that it matches.
-    fn through_name_lists(&self, pointer: &str) -> String {
+    fn rewrite_pointer(&self, pointer: &str) -> String {
         let mut parent = "";
         let steps = pointer.split('/').map(|step| match std::mem::replace(&mut parent, step) {
             "patternProperties" => {

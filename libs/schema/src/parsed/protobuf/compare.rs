@@ -168,7 +168,7 @@ impl Diff {
 
     /// Reports an incompatible change of a field's type or label.
     fn compare_fields(&mut self, reader: &FieldDescriptor, writer: &FieldDescriptor) {
-        let rule = match (entry_of(reader), entry_of(writer)) {
+        let rule = match (map_entry_type(reader), map_entry_type(writer)) {
             (Some(reader), Some(writer)) => self
                 .compare_kinds(reader.map_entry_key_field().kind(), writer.map_entry_key_field().kind())
                 .or(self.compare_kinds(
@@ -237,7 +237,7 @@ fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
 
 /// Returns the key-value message type that Protobuf generates for a map field, or `None` for other
 /// fields.
-fn entry_of(field: &FieldDescriptor) -> Option<MessageDescriptor> {
+fn map_entry_type(field: &FieldDescriptor) -> Option<MessageDescriptor> {
     field.kind().as_message().filter(|message| message.is_map_entry()).cloned()
 }
 
@@ -256,7 +256,7 @@ fn label_of(field: &FieldDescriptor) -> Option<&'static str> {
 
 /// Formats a field's type for an error message, with its label or as `map<K, V>`.
 fn type_of(field: &FieldDescriptor) -> String {
-    match (entry_of(field), label_of(field)) {
+    match (map_entry_type(field), label_of(field)) {
         (Some(entry), _) => {
             format!(
                 "map<{:?}, {:?}>",

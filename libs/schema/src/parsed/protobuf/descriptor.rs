@@ -32,7 +32,7 @@ pub(super) fn to_text_with(bytes: &[u8], pool: &DescriptorPool) -> Result<String
     let of_files = pool.get_message_by_name("google.protobuf.FileDescriptorProto");
     let of_files = of_files.ok_or_else(|| undecodable_error(&"a reference hides descriptor.proto"))?;
     let file = DynamicMessage::decode(of_files, bytes).map_err(|error| undecodable_error(&error))?;
-    let mut file = with_written_options(file)?;
+    let mut file = with_uninterpreted_options(file)?;
     if file.syntax() == "editions" {
         return Err(SchemaError::new("the descriptor", super::NO_EDITIONS));
     }
@@ -49,8 +49,8 @@ fn undecodable_error(error: &dyn std::fmt::Display) -> SchemaError {
 
 /// Converts a compiled file descriptor to the form that parsing `.proto` text gives, in which every
 /// option is an `uninterpreted_option` entry.
-pub(super) fn with_written_options(file: DynamicMessage) -> Result<FileDescriptorProto, SchemaError> {
-    options::rewrite(file, &mut |options, written| {
+pub(super) fn with_uninterpreted_options(file: DynamicMessage) -> Result<FileDescriptorProto, SchemaError> {
+    options::rewrite_options(file, &mut |options, written| {
         for (field, value) in options.fields() {
             write_option(written, field.name(), false, &field.kind(), value);
         }

@@ -139,7 +139,7 @@ impl<'a> Linker<'a> {
 
 /// Returns a copy of the Protobuf file descriptor without the options that extensions define.
 fn without_custom_options(file: &FileDescriptorProto) -> Result<FileDescriptorProto, SchemaError> {
-    options::rewrite(file.transcode_to_dynamic(), &mut |_, written| {
+    options::rewrite_options(file.transcode_to_dynamic(), &mut |_, written| {
         written.retain(|option| !option.name.iter().any(|part| part.is_extension));
     })
 }

@@ -11,7 +11,7 @@ use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, MessageO
 /// messages. A message that also has other nested types keeps its entry messages. Records identify
 /// a nested type by index, and clients disagree on whether map entries count, so those indexes
 /// would become ambiguous.
-pub(super) fn fold_entries(messages: &mut [DescriptorProto]) {
+pub(super) fn restore_map_fields(messages: &mut [DescriptorProto]) {
     for message in messages {
         let mut users: HashMap<&str, Vec<&FieldDescriptorProto>> = HashMap::new();
         for field in &message.field {
@@ -25,7 +25,7 @@ pub(super) fn fold_entries(messages: &mut [DescriptorProto]) {
             let options = MessageOptions { map_entry: Some(true), ..MessageOptions::default() };
             message.nested_type.iter_mut().for_each(|entry| entry.options = Some(options.clone()));
         } else {
-            fold_entries(&mut message.nested_type);
+            restore_map_fields(&mut message.nested_type);
         }
     }
 }

@@ -272,7 +272,7 @@ fn unquoted(token: &str) -> Vec<u8> {
 /// Lets `change` edit the options of each declaration in a Protobuf file's descriptor, and returns
 /// the edited descriptor. `change` gets the options already resolved to fields, and the options
 /// still in their source form.
-pub(super) fn rewrite(
+pub(super) fn rewrite_options(
     mut file: DynamicMessage,
     change: &mut impl FnMut(&mut DynamicMessage, &mut Vec<UninterpretedOption>),
 ) -> Result<FileDescriptorProto, SchemaError> {

@@ -125,7 +125,7 @@ impl<'a> Scope<'a> {
 
     /// Finds the nested message type that Protobuf generates for a `map` or `group` field, and
     /// returns its index in this scope. Returns `None` for other fields.
-    fn declared_by(&self, field: &FieldDescriptorProto) -> Option<usize> {
+    fn implicit_message_index(&self, field: &FieldDescriptorProto) -> Option<usize> {
         let index = *self.by_name.get(field.type_name().rsplit('.').next()?)?;
         let is_entry = self.messages[index].options.as_ref().is_some_and(|options| options.map_entry());
         let is_map = is_entry && field.label() == Label::Repeated;
@@ -188,7 +188,8 @@ impl Printer<'_> {
         scope: &Scope<'_>,
         fields: impl Iterator<Item = &'f FieldDescriptorProto>,
     ) -> PrintResult {
-        let printed: HashSet<usize> = fields.filter_map(|field| scope.declared_by(field)).collect();
+        let printed: HashSet<usize> =
+            fields.filter_map(|field| scope.implicit_message_index(field)).collect();
         let left = (0..scope.messages.len()).filter(|index| !printed.contains(index));
         left.map(|index| self.message(&format!("message {}", scope.messages[index].name()), scope, index))
             .collect()
@@ -242,7 +243,7 @@ impl Printer<'_> {
             Label::Optional => "optional ",
         };
         let (number, options) = (field.number(), bracketed(&self.field_options(field)?));
-        let kind = match scope.declared_by(field).map(|index| (index, &scope.messages[index])) {
+        let kind = match scope.implicit_message_index(field).map(|index| (index, &scope.messages[index])) {
             Some((index, group)) if field.r#type() == Type::Group => {
                 return self.message(
                     &format!("{label}group {} = {number}{options}", group.name()),

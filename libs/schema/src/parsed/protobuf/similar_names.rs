@@ -64,7 +64,7 @@ pub(super) fn has_implicit_presence_marker(field: &FieldDescriptor) -> bool {
 /// Undoes the temporary edits that [`make_linkable`] made so that the Protobuf linker would accept
 /// similar field names. Restores the syntax, JSON names and `proto3_optional` flags of the
 /// descriptor `file` from the original, `written`.
-pub(super) fn restore(file: &mut DynamicMessage, written: &FileDescriptorProto) {
+pub(super) fn undo_make_linkable(file: &mut DynamicMessage, written: &FileDescriptorProto) {
     if let Some(syntax) = &written.syntax {
         _ = file.try_set_field_by_name("syntax", Value::String(syntax.clone()));
     }

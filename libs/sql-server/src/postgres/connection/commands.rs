@@ -27,7 +27,7 @@ impl Connection {
             Some(setup) => return Ok(Command::Setup(setup)),
             None => (Destination::Client, piece.text.to_owned()),
         };
-        self.context.catalog = self.context.access()?.server.own_context().catalog;
+        self.context.catalog = self.context.require_server()?.server.own_context().catalog;
         match statement::parse(&self.session, &text, piece.line, self.context.catalog.types())? {
             parsed if parsed.is_query() || destination == Destination::Client => {
                 Ok(Command::Sql(parsed, destination))
@@ -61,7 +61,7 @@ impl Connection {
             }
             Command::Sql(parsed, destination) => (parsed, destination),
         };
-        self.context.catalog = self.context.access()?.server.own_context().catalog;
+        self.context.catalog = self.context.require_server()?.server.own_context().catalog;
         let parsed = self.set_config(parsed, is_trial)?;
         let mut rows = query::start(&self.context, &self.session, &parsed).await?;
         let outcome = tokio::select! {
@@ -126,7 +126,7 @@ impl Connection {
 
     /// Sends `outcome`, the result of `command`, to the PostgreSQL client. For a `FETCH`, the rows
     /// are taken from the named cursor instead of from `outcome`.
-    pub(super) async fn send(
+    pub(super) async fn send_result(
         &mut self,
         command: &Command,
         outcome: &mut CommandResult,
@@ -157,7 +157,7 @@ impl Connection {
                 format!("cannot execute {verb} in a read-only transaction"),
             ));
         }
-        Arc::clone(&self.context.access()?.server).refresh(&mut self.context).await;
+        Arc::clone(&self.context.require_server()?.server).refresh(&mut self.context).await;
         let entities = statement::execute(&self.context, &mut self.session, parsed).await?;
         if matches!(parsed.body, Body::Explain(_)) && self.session.dialect == Dialect::Postgres {
             let plan = String::from_iter(
@@ -217,7 +217,7 @@ impl Connection {
                 {
                     self.wire.notice("Nothing is undone: each statement took effect when it ran.");
                 }
-                self.variables.end(is_commit, is_chained);
+                self.variables.end_transaction(is_commit, is_chained);
                 if is_commit { "COMMIT" } else { "ROLLBACK" }
             }
             SessionStatement::Set { name, value, is_local } => {

@@ -107,9 +107,9 @@ fn built_table(table: &SharedTable) -> &Table {
 /// The query operator that yields the rows of an already materialised table. It holds the table and
 /// the index of the next row.
 #[derive(Clone, Debug)]
-pub(in crate::bounded) struct Replay(pub SharedTable, pub usize);
+pub(in crate::bounded) struct MaterializedScan(pub SharedTable, pub usize);
 
-impl Operator for Replay {
+impl Operator for MaterializedScan {
     fn step(&self) -> Step<'_> {
         Step { table: Some(&self.0), ..Step::default() }
     }
@@ -209,7 +209,7 @@ impl Join {
     /// Starts the search for the matches of `row`, a row of the join's probe side. The cursor moves
     /// to the first hash table entry with the same key or, for `UNNEST`, to the first element of
     /// the row's array.
-    fn look_up(&mut self, row: &[Value], run: &mut ExecutionContext<'_>) {
+    fn start_probe(&mut self, row: &[Value], run: &mut ExecutionContext<'_>) {
         self.must_emit_unmatched = self.rule.keeps_probing;
         self.position = match &self.rule.side {
             BuildSide::Held { table, keys, .. } => {
@@ -308,7 +308,7 @@ impl Operator for Join {
             } else if self.released > 0 || !self.input.next(row, run)? {
                 return Ok(self.emit_unmatched(row));
             }
-            self.look_up(row, run);
+            self.start_probe(row, run);
         }
     }
 }

@@ -57,7 +57,7 @@ pub(in crate::bounded) enum Function {
 impl Function {
     /// Tells whether this window function picks its first argument's value from one row, as `LAG`
     /// and `LAST_VALUE` do, instead of computing a new value.
-    pub(in crate::bounded) fn gives_an_argument(&self) -> bool {
+    pub(in crate::bounded) fn is_value_function(&self) -> bool {
         match self {
             Self::Aggregate(aggregate) => aggregate.times.is_some(),
             other => matches!(other, Self::Shift(_) | Self::Nth | Self::Last),

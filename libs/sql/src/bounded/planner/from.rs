@@ -166,7 +166,7 @@ impl Planner<'_> {
                 let mut opened = self.function(call, qualifier, space)?;
                 opened
                     .columns
-                    .extend(has_ordinality.then(|| (self.dialect_name("ORDINALITY"), Type::BigInt)));
+                    .extend(has_ordinality.then(|| (self.in_dialect_case("ORDINALITY"), Type::BigInt)));
                 opened
             }
         })
@@ -180,13 +180,13 @@ impl Planner<'_> {
         if !call.as_call().is_some_and(|(name, _)| functions::is_table_function(name)) {
             call = Expr::call("EXPLODE", vec![Expr::new(ExprKind::Array(vec![call]))]);
         }
-        let array = Compiler::run(&space.scope, &call, functions::compile_table_call)?;
+        let array = Compiler::compile_with(&space.scope, &call, functions::compile_table_call)?;
         let columns = match (array.ty().cloned().unwrap_or(Type::String), call.as_call()) {
             (ty, Some((name, _))) if name.contains("_ARRAY_ELEMENTS") => {
-                vec![(self.dialect_name("VALUE"), ty)]
+                vec![(self.in_dialect_case("VALUE"), ty)]
             }
             (Type::Struct(fields), Some((name, _))) if name.contains("_EACH") => {
-                fields.into_iter().map(|(name, ty)| (self.dialect_name(&name), ty)).collect()
+                fields.into_iter().map(|(name, ty)| (self.in_dialect_case(&name), ty)).collect()
             }
             (ty, _) => vec![(qualifier.text.clone(), ty)],
         };
@@ -222,7 +222,7 @@ impl Planner<'_> {
             scope.push_with_times(column, times.get(position).and_then(Option::as_ref));
         }
         let label = |name: &String| {
-            if declared && is_reserved(name) { self.dialect_name(name) } else { name.clone() }
+            if declared && is_reserved(name) { self.in_dialect_case(name) } else { name.clone() }
         };
         let star = starred
             .iter()
@@ -327,7 +327,7 @@ impl Relations {
     /// Marks the map column at `position` of the joined row as expanded by SQL's `->*`, which
     /// yields one column per key. Returns the column's stream or table and its definition, or
     /// `None` if it is not read from a topic.
-    pub(super) fn expand_map(&self, position: usize) -> Option<(&catalog::Source, &catalog::Column)> {
+    pub(super) fn mark_map_expanded(&self, position: usize) -> Option<(&catalog::Source, &catalog::Column)> {
         let relation = self.relations.iter().find(|relation| relation.columns.contains(&position))?;
         let Source::Input(_, input) = &relation.source else { return None };
         let source = input.as_source()?;

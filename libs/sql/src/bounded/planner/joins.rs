@@ -53,7 +53,7 @@ impl Planner<'_> {
     /// Plans the joins and the `WHERE` filter. `used` lists the columns that are needed after the
     /// joins. A correlated subquery holds all its inputs in memory, since it is evaluated again for
     /// different outer rows.
-    pub(super) fn joins(
+    pub(super) fn plan_joins(
         &mut self,
         from: &Relations,
         filter: &[Expr],
@@ -69,7 +69,7 @@ impl Planner<'_> {
         for step in
             steps.iter_mut().skip(flows.into()).filter(|step| !from.relations[step.relation].is_lateral())
         {
-            step.take_keys(scope, &from.relations[step.relation].scope)?;
+            step.extract_hash_keys(scope, &from.relations[step.relation].scope)?;
         }
         for step in &steps {
             used.extend(columns_of(
@@ -96,7 +96,7 @@ impl Planner<'_> {
                     BuildSide::Elements { array: array.clone(), are_rows: *are_rows }
                 }
                 _ if position == 0 && flows => {
-                    flow = self.read(relation, &step, &kept)?;
+                    flow = self.plan_relation_scan(relation, &step, &kept)?;
                     if from.relations.len() > 1 {
                         flow.tree =
                             Box::new(Widen { input: flow.tree, start: relation.columns.start, width });
@@ -106,7 +106,7 @@ impl Planner<'_> {
                 }
                 _ => {
                     let (rows, holder) = (
-                        self.read(relation, &step, &kept)?,
+                        self.plan_relation_scan(relation, &step, &kept)?,
                         if is_correlated { "the rows of a subquery" } else { "the right side of a join" },
                     );
                     BuildSide::Held {
@@ -131,7 +131,7 @@ impl Planner<'_> {
     /// Plans the scan of one relation in a join. The conditions in the join `step` that involve
     /// only this relation are pushed down into the scan. `kept` lists the columns that later
     /// operators need.
-    fn read(&mut self, relation: &Relation, step: &Step, kept: &[usize]) -> Result<Pipeline> {
+    fn plan_relation_scan(&mut self, relation: &Relation, step: &Step, kept: &[usize]) -> Result<Pipeline> {
         let exprs: Vec<_> = step.own.iter().map(|condition| condition.expr.clone()).collect();
         let filters = conditions(&relation.scope, &exprs, "WHERE")?;
         let mut used = vec![false; relation.columns.len()];
@@ -321,7 +321,7 @@ impl Step {
     /// Replaces this join's equality conditions with hash join keys where possible. `own` is the
     /// scope of the relation being added, which is the build side. `joined` is the scope for the
     /// probe side.
-    fn take_keys(&mut self, joined: &Scope, own: &Scope) -> Result<()> {
+    fn extract_hash_keys(&mut self, joined: &Scope, own: &Scope) -> Result<()> {
         for condition in std::mem::take(&mut self.on) {
             if let Some(side) = condition.build_side(self.relation)
                 && let [held, probing] = [side, 1 - side].map(|at| condition.expr.operands()[at])

@@ -206,7 +206,7 @@ impl Planner<'_> {
     ) -> Result<(PlannedBlock, Vec<(usize, Expr)>)> {
         let start = self.read_slots.len();
         self.enclosing.push(EnclosingQuery { space: Rc::clone(space), read: Vec::new() });
-        let planned = self.block(block)?;
+        let planned = self.plan_block(block)?;
         let mut outer = self.enclosing.pop().map(|enclosing| enclosing.read).unwrap_or_default();
         let further: BTreeSet<_> =
             self.read_slots.drain(start..).filter(|slot| outer.iter().all(|(own, _)| own != slot)).collect();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::demands::{Condition, Demand};
 use super::from::{Relations, Source};
-use super::{PlannedBlock, Planner, UntypedColumns, columns_of, compile, conditions, filtered};
+use super::{PlannedBlock, Planner, UntypedColumns, columns_of, compile_all, conditions, filtered};
 use crate::bounded::key::SortKey;
 use crate::bounded::operator::groups::{Call, HashAggregate, Rule};
 use crate::bounded::operator::sets::Sort;
@@ -42,7 +42,7 @@ struct BoundSelect {
 impl Planner<'_> {
     /// Plans one `SELECT` block, from `FROM` to `LIMIT`. `demand` holds the columns that the outer
     /// query needs and the filters that it pushes down.
-    pub(super) fn selection(
+    pub(super) fn plan_select(
         &mut self,
         query: &Query,
         clauses: &Clauses,
@@ -159,7 +159,7 @@ impl Planner<'_> {
             &items,
             &from.space.scope,
             |source| from.expand_star(source),
-            |position| from.expand_map(position),
+            |position| from.mark_map_expanded(position),
             &mut names,
         )
     }
@@ -247,7 +247,7 @@ impl Planner<'_> {
             return Err(Error::not_built("A table function beside OVER"));
         }
         let (qualify, mut columns) =
-            (conditions(&scope, &bound.qualify, "QUALIFY")?, compile(&scope, &bound.exprs)?);
+            (conditions(&scope, &bound.qualify, "QUALIFY")?, compile_all(&scope, &bound.exprs)?);
         if bound.order.iter().any(|key| columns[key.column].ty().is_some_and(|ty| ty.is(Label::Json))) {
             return Err(Error::not_built("The order of JSON values"));
         }
@@ -272,7 +272,7 @@ impl Planner<'_> {
         }
         used.extend(explosion.iter().flat_map(Explosion::columns));
 
-        let mut flow = self.joins(from, &bound.filter, used, is_correlated)?;
+        let mut flow = self.plan_joins(from, &bound.filter, used, is_correlated)?;
         let mut rows = from.relations.iter().map(|relation| relation.rows).max().unwrap_or(1);
         let is_one_to_one = explosion.is_none() && groups.is_none() && windows.is_none();
         if let Some(input) = flow.tree.as_read()
@@ -309,8 +309,8 @@ impl Planner<'_> {
         }
         if let Some(windows) = windows {
             let conditions = [&bound.qualify[..], &bound.on_windows].concat();
-            let (_, greatest) = seek::range(&conditions, windows.first_column(), &scope, self.now_ms);
-            flow.tree = windows.tree(flow.tree, greatest, self.memory.new_reservation("OVER"));
+            let (_, greatest) = seek::column_bounds(&conditions, windows.first_column(), &scope, self.now_ms);
+            flow.tree = windows.build_operators(flow.tree, greatest, self.memory.new_reservation("OVER"));
         }
         flow.tree = Project::tree(filtered(flow.tree, qualify), columns);
         let (names, keys) = bound.items.iter().map(|(name, expr)| (name.clone(), from.is_key(expr))).unzip();
@@ -382,7 +382,7 @@ impl BoundSelect {
     /// query neither groups nor aggregates.
     fn plan_grouping(&self, scope: &mut Scope, sets: &[Vec<usize>]) -> Result<Option<Rule>> {
         let outputs = || self.outputs();
-        let calls = select::calls(scope, outputs(), is_aggregate)?;
+        let calls = select::find_calls(scope, outputs(), is_aggregate)?;
         if self.keys.is_empty() && sets.is_empty() && self.having.is_empty() && calls.is_empty() {
             return Ok(None);
         }
@@ -408,12 +408,12 @@ impl BoundSelect {
             .zip(sets)
             .for_each(|(mask, set)| set.iter().for_each(|key| mask[firsts[*key]] = true));
         let mut groupings = Vec::new();
-        for call in select::calls(scope, outputs(), |name| name == "GROUPING")? {
+        for call in select::find_calls(scope, outputs(), |name| name == "GROUPING")? {
             groupings.push(call.operands().into_iter().map(position).collect::<Result<_>>()?);
             grouped.push(Column::new(None, "", Type::Integer).computed(call));
         }
         let call = |aggregate: Aggregate| {
-            let mut keys = compile(scope, aggregate.order.iter().map(|key| &key.expr))?;
+            let mut keys = compile_all(scope, aggregate.order.iter().map(|key| &key.expr))?;
             let mut order = Vec::from_iter(
                 aggregate.order.iter().enumerate().map(|(column, key)| SortKey::new(column, key)),
             );

@@ -50,11 +50,11 @@ impl Planner<'_> {
     ) -> Result<Option<Windows>> {
         let mut windows =
             Windows { scope: scope.clone(), held: Vec::new(), calls: Vec::new(), kept: Vec::new() };
-        for expr in select::calls(scope, outputs, |name| name == OVER)? {
+        for expr in select::find_calls(scope, outputs, |name| name == OVER)? {
             let Some(Extension::Over(call, spec)) = expr.extension() else { continue };
             let spec = self.inherit_named_windows(*spec, named)?;
             let ty = self.add_call(&mut windows, *call, spec).map_err(|error| error.at(expr.span))?;
-            let call = windows.calls.last().filter(|call| call.function.gives_an_argument());
+            let call = windows.calls.last().filter(|call| call.function.is_value_function());
             let times = call.and_then(|call| windows.held[call.arguments[0]].times());
             scope.push_with_times(Column::new(None, "", ty).computed(expr), times);
         }
@@ -104,7 +104,7 @@ impl Planner<'_> {
                 FrameBound::Unbounded => continue,
                 FrameBound::Current => 0,
                 FrameBound::Offset(offset, is_following) if unit == Unit::Range => {
-                    values.push((side, self.edge_value(&order, offset, is_following)?));
+                    values.push((side, self.range_frame_bound(&order, offset, is_following)?));
                     continue;
                 }
                 FrameBound::Offset(offset, is_following) => {
@@ -131,14 +131,14 @@ impl Planner<'_> {
             .into_iter()
             .map(|expr| Order { expr, descending: false, nulls_first: false })
             .collect();
-        let (partition, order) = (windows.keys(&partition)?, windows.keys(&order)?);
+        let (partition, order) = (windows.compile_sort_keys(&partition)?, windows.compile_sort_keys(&order)?);
         windows.calls.push(Call { function, arguments, partition, order, frame });
         Ok(ty)
     }
 
     /// Builds the expression for a window frame's `RANGE offset PRECEDING` or `FOLLOWING` bound:
     /// the sort key plus or minus `offset`.
-    fn edge_value(&self, order: &[Order], offset: Expr, is_following: bool) -> Result<Expr> {
+    fn range_frame_bound(&self, order: &[Order], offset: Expr, is_following: bool) -> Result<Expr> {
         let [key] = order else {
             return Err(Error::invalid("RANGE with an offset needs one key in ORDER BY."));
         };
@@ -199,7 +199,7 @@ fn function(scope: &Scope, call: FilteredCall) -> Result<(Function, Vec<Expressi
 /// Compiles the expressions and returns their common type, or `None` if none has a type. Fails if
 /// two are incompatible.
 fn common_type<'a>(scope: &Scope, exprs: impl Iterator<Item = &'a Expr>) -> Result<Option<Type>> {
-    super::compile(scope, exprs)?.iter().filter_map(Expression::ty).try_fold(
+    super::compile_all(scope, exprs)?.iter().filter_map(Expression::ty).try_fold(
         None,
         |common: Option<Type>, ty| {
             let common = common.as_ref().unwrap_or(ty);
@@ -225,7 +225,7 @@ impl Windows {
 
     /// Compiles the sort order of a window function into sort keys. Each expression becomes a
     /// column of the rows that the window operator buffers.
-    fn keys(&mut self, keys: &[Order]) -> Result<Vec<SortKey>> {
+    fn compile_sort_keys(&mut self, keys: &[Order]) -> Result<Vec<SortKey>> {
         keys.iter()
             .map(|key| Ok(SortKey::new(self.buffer_expression(self.scope.compile(&key.expr)?), key)))
             .collect()
@@ -253,7 +253,7 @@ impl Windows {
     /// Plans a filter such as `ROW_NUMBER() OVER (...) <= greatest` as a top-N operator. Returns
     /// `None` unless the query's only window function is `ROW_NUMBER`, `RANK`, or `DENSE_RANK` with
     /// just the first rank kept. Also returns `None` if `greatest` exceeds `TopN::COUNT_MAX`.
-    fn top_n(&self, greatest: i64) -> Option<Rule> {
+    fn top_n_rule(&self, greatest: i64) -> Option<Rule> {
         let count = usize::try_from(greatest.max(1)).ok().filter(|count| *count <= TopN::COUNT_MAX)?;
         let [call] = &self.calls[..] else { return None };
         let keeps_ties = match call.function {
@@ -269,8 +269,8 @@ impl Windows {
     /// Builds the operators that compute SQL window functions over `input`. `greatest` is the
     /// highest rank that the query needs: if the only function is a ranking, rows beyond that rank
     /// may be dropped early.
-    pub(super) fn tree(self, input: Tree, greatest: i64, account: MemoryReservation) -> Tree {
-        let (top_n, width) = (self.top_n(greatest), self.first_column());
+    pub(super) fn build_operators(self, input: Tree, greatest: i64, account: MemoryReservation) -> Tree {
+        let (top_n, width) = (self.top_n_rule(greatest), self.first_column());
         let mut input = Project::tree(input, self.held);
         if let Some(rule) = top_n {
             input = TopN::tree(input, rule, account.clone());

@@ -30,7 +30,7 @@ impl CountDistinct {
 
 /// Moves the bytes out of a `COUNT_DISTINCT` aggregate's state, leaving NULL. The bytes are either
 /// the sorted hashes of the values seen or a HyperLogLog sketch.
-fn take(state: &mut Value) -> Vec<u8> {
+fn take_state_bytes(state: &mut Value) -> Vec<u8> {
     if let Value::Bytes(bytes) = std::mem::take(state) { bytes.into() } else { Vec::new() }
 }
 
@@ -57,7 +57,7 @@ impl Aggregator for CountDistinct {
 
     fn add(&self, state: &mut Value, input: &Value, _: &mut Context) -> Result<(), EvaluationError> {
         if !input.is_null() {
-            let (mut json, mut bytes) = (String::new(), take(state));
+            let (mut json, mut bytes) = (String::new(), take_state_bytes(state));
             values::write_json(&mut json, input, &self.0);
             insert(&mut bytes, twox_hash::XxHash64::oneshot(0, json.as_bytes()).to_be_bytes());
             *state = bytes.into();
@@ -66,7 +66,7 @@ impl Aggregator for CountDistinct {
     }
 
     fn merge(&self, state: &mut Value, mut other: Value) {
-        let mut both = [take(state), take(&mut other)];
+        let mut both = [take_state_bytes(state), take_state_bytes(&mut other)];
         both.sort_by_key(Vec::len);
         let [smaller, mut larger] = both;
         match smaller.len() {

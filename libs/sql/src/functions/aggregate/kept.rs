@@ -25,7 +25,7 @@ fn pair_array_type(first: (&str, Type), second: (&str, Type)) -> Type {
 
 /// Returns the field at `index` of `entry`, an element of an aggregate function's state. If there
 /// is no such field, as in a scalar, returns `entry` itself.
-fn field(entry: &Value, index: usize) -> &Value {
+fn field_or_self(entry: &Value, index: usize) -> &Value {
     items(entry).get(index).unwrap_or(entry)
 }
 
@@ -164,7 +164,7 @@ impl Aggregator for ByOffset {
     fn merge(&self, state: &mut Value, mut other: Value) {
         let (kept, count) = (items_mut(state), self.count.unwrap_or(1));
         kept.append(items_mut(&mut other));
-        kept.sort_by_key(|entry| field(entry, 0).as_i64());
+        kept.sort_by_key(|entry| field_or_self(entry, 0).as_i64());
         // For an array result ksqlDB keeps the earliest values here, even in LATEST_BY_OFFSET.
         if self.is_latest && self.count.is_none() {
             kept.drain(..kept.len().saturating_sub(count));
@@ -173,7 +173,7 @@ impl Aggregator for ByOffset {
     }
 
     fn result(&self, state: &Value) -> Value {
-        let mut values = items(state).iter().map(|entry| field(entry, 1).clone());
+        let mut values = items(state).iter().map(|entry| field_or_self(entry, 1).clone());
         if self.count.is_some() { Value::Array(values.collect()) } else { values.next().into() }
     }
 }
@@ -203,9 +203,10 @@ impl TopK {
 
     /// Returns the index at which to insert `input`, after equal values, or `None` to discard it.
     fn insertion_index(&self, kept: &[Value], input: &Value) -> Option<usize> {
-        let position = kept.partition_point(|kept| order(field(kept, 0), field(input, 0)).is_ge());
+        let position =
+            kept.partition_point(|kept| order(field_or_self(kept, 0), field_or_self(input, 0)).is_ge());
         let is_repeated = self.is_distinct && kept[..position].last() == Some(input);
-        (position < self.count && !is_repeated && !field(input, 0).is_null()).then_some(position)
+        (position < self.count && !is_repeated && !field_or_self(input, 0).is_null()).then_some(position)
     }
 }
 
@@ -251,8 +252,9 @@ impl ValueCounts {
     /// aggregate's `state`. Returns true if `input` was stored as a new value.
     fn add_count(&self, state: &mut Value, input: &Value, more: i64) -> bool {
         let kept = items_mut(state);
-        let position = kept.iter().position(|entry| field(entry, 0) == input);
-        let count = more + position.and_then(|position| field(&kept[position], 1).as_i64()).unwrap_or(0);
+        let position = kept.iter().position(|entry| field_or_self(entry, 0) == input);
+        let count =
+            more + position.and_then(|position| field_or_self(&kept[position], 1).as_i64()).unwrap_or(0);
         let entry = Value::Struct(vec![input.clone(), count.into()]);
         match position {
             Some(position) if count > 0 => kept[position] = entry,
@@ -277,7 +279,7 @@ impl Aggregator for ValueCounts {
 
     fn merge(&self, state: &mut Value, other: Value) {
         for entry in items(&other) {
-            self.add_count(state, field(entry, 0), field(entry, 1).as_i64().unwrap_or(0));
+            self.add_count(state, field_or_self(entry, 0), field_or_self(entry, 1).as_i64().unwrap_or(0));
         }
     }
 
@@ -293,10 +295,12 @@ impl Aggregator for ValueCounts {
     fn result(&self, state: &Value) -> Value {
         match items(state) {
             all if self.is_histogram => java::hash_map(
-                all.iter().map(|entry| (field(entry, 0).clone(), field(entry, 1).clone())).collect(),
+                all.iter()
+                    .map(|entry| (field_or_self(entry, 0).clone(), field_or_self(entry, 1).clone()))
+                    .collect(),
             )
             .into(),
-            [only] => field(only, 0).clone(),
+            [only] => field_or_self(only, 0).clone(),
             _ => Value::Null,
         }
     }

@@ -26,7 +26,7 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
             Ok(call.array(0).iter().position(|element| call.are_equal(element, call.value(1))).map(|at| at as i32 + 1).into())
         }).takes_null()]),
     ARRAY.function("ARRAY_TO_STRING", "The texts of the elements that are not NULL, with a delimiter between them.",
-        &[form("array ARRAY<T>, delimiter STRING -> STRING", to_string)]),
+        &[form("array ARRAY<T>, delimiter STRING -> STRING", array_to_string)]),
     ARRAY.function("ARRAY_UPPER", "The number of elements, or NULL for an empty array.",
         &[form("array ARRAY<T>, dimension INTEGER -> INTEGER", array_upper)]),
     ARRAY.function("CONTAINS_ALL", "Whether the first has all that the second has, also written a @> b.", &[
@@ -56,7 +56,7 @@ pub(in crate::functions) fn array_upper(call: &mut Call<'_>) -> ValueResult {
 }
 
 /// Joins an array's non-null elements with the delimiter in the second argument.
-fn to_string(call: &mut Call<'_>) -> ValueResult {
+fn array_to_string(call: &mut Call<'_>) -> ValueResult {
     let crate::Type::Array(ty) = call.ty(0) else { return Ok(Value::Null) };
     call.context.charge_bytes(call.array(0).len().saturating_mul(call.text(1).len()))?;
     let texts = call

@@ -36,7 +36,7 @@ pub(super) fn bin_start(width: Interval, ms: i64, origin_ms: i64) -> Result<i64,
 /// Returns the difference between two epoch-millisecond timestamps in the unit `name`, counting the
 /// boundaries crossed: 31 January to 1 February is one month. Weeks are instead counted as whole
 /// spans of seven days.
-pub(super) fn difference(name: &str, [from, to]: [i64; 2]) -> ValueResult {
+pub(super) fn date_diff(name: &str, [from, to]: [i64; 2]) -> ValueResult {
     let unit = unit(name)?;
     let (start, end) = (utc_datetime(from)?, utc_datetime(to)?);
     Ok(match (unit.months, unit.length_us()) {
@@ -66,7 +66,7 @@ pub(super) fn age(later_ms: i64, earlier_ms: i64) -> ValueResult {
 
 /// Implements `EXTRACT`: returns the field `name`, such as `hour`, of a date, time, timestamp or
 /// interval. The result is a decimal with the same scale as in PostgreSQL.
-pub(super) fn field(name: &str, value: &Value) -> ValueResult {
+pub(super) fn extract_field(name: &str, value: &Value) -> ValueResult {
     let (day, Interval { months, days, us }) = match *value {
         Value::Timestamp(ms) => (
             Some(ms.div_euclid(DAY_MS)),

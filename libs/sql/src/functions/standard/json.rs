@@ -15,18 +15,18 @@ const KEYS: &[&str] = &["STRING", "BIGINT"];
 pub(in crate::functions) const FUNCTIONS: &[Function] = &[
     JSON.function("JSON_BUILD_ARRAY", "An array of the arguments.",
         &[form("values ANY... -> JSON", |call| {
-            Ok(format!("[{}]", Vec::from_iter((0..call.count()).map(|at| argument(call, at))).join(", ")).into())
+            Ok(format!("[{}]", Vec::from_iter((0..call.count()).map(|at| argument_as_json(call, at))).join(", ")).into())
         }).takes_null()]),
     JSON.function("JSON_BUILD_OBJECT", "An object of names and values in turn.",
         &[form("parts ANY... -> JSON", object).takes_null()]),
     JSON.function("JSON_EXTRACT_PATH", "The value at a path of names and positions, also written a #> '{x,0}'.",
-        &[form("json JSON, path # -> JSON", |call| path(call, json)).each(&["STRING...", "ARRAY<STRING>"])]),
+        &[form("json JSON, path # -> JSON", |call| extract_path(call, json)).each(&["STRING...", "ARRAY<STRING>"])]),
     JSON.function("JSON_EXTRACT_PATH_TEXT", "The same as a text, also written a #>> '{x,0}'.",
-        &[form("json JSON, path # -> STRING", |call| path(call, text)).each(&["STRING...", "ARRAY<STRING>"])]),
+        &[form("json JSON, path # -> STRING", |call| extract_path(call, text)).each(&["STRING...", "ARRAY<STRING>"])]),
     JSON.function("JSON_GET", "A field, or an element counted from 0, also written a->'x'.",
-        &[form("json JSON, key # -> JSON", |call| get(call, json)).each(KEYS)]),
+        &[form("json JSON, key # -> JSON", |call| extract_member(call, json)).each(KEYS)]),
     JSON.function("JSON_GET_TEXT", "The same as a text, also written a->>'x'.",
-        &[form("json JSON, key # -> STRING", |call| get(call, text)).each(KEYS)]),
+        &[form("json JSON, key # -> STRING", |call| extract_member(call, text)).each(KEYS)]),
     JSON.function("JSON_HAS_KEY", "Whether an object has the field, or an array the string, also written a ? 'x'.", &[
         form("json ANY, key STRING -> BOOLEAN", |call| Ok(match parse_any(call)? {
             Json::Array(all) => all.iter().any(|element| element.as_str() == Some(call.text(1))),
@@ -38,33 +38,33 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
             Json::Object(_) => "object", Json::Array(_) => "array", Json::String(_) => "string",
             Json::Number(_) => "number", Json::Bool(_) => "boolean", Json::Null => "null",
         }.into()))]),
-    JSON.function("TO_JSON", "The value as JSON.", &[form("value T -> JSON", |call| Ok(argument(call, 0).into()))]),
+    JSON.function("TO_JSON", "The value as JSON.", &[form("value T -> JSON", |call| Ok(argument_as_json(call, 0).into()))]),
     TABLE.function("JSON_ARRAY_ELEMENTS", "A row for each element.",
         &[form("json JSON -> JSON", |call| Ok(Value::Array(elements(call)?.iter().map(json).collect())))]),
     TABLE.function("JSON_ARRAY_ELEMENTS_TEXT", "A row for the text of each element.",
         &[form("json JSON -> STRING", |call| Ok(Value::Array(elements(call)?.iter().map(text).collect())))]),
     TABLE.function("JSON_EACH", "A row for the name and the value of each field.",
         &[form("json ANY -> STRUCT<KEY STRING, VALUE JSON>", |call| {
-            fields(call, |name, value| Value::Struct(vec![name.into(), json(value)]))
+            map_object_fields(call, |name, value| Value::Struct(vec![name.into(), json(value)]))
         })]),
     TABLE.function("JSON_EACH_TEXT", "A row for the name and the text of each field.",
         &[form("json ANY -> STRUCT<KEY STRING, VALUE STRING>", |call| {
-            fields(call, |name, value| Value::Struct(vec![name.into(), text(value)]))
+            map_object_fields(call, |name, value| Value::Struct(vec![name.into(), text(value)]))
         })]),
     TABLE.function("JSON_OBJECT_KEYS", "A row for the name of each field.",
-        &[form("json ANY -> STRING", |call| fields(call, |name, _| name.into()))]),
+        &[form("json ANY -> STRING", |call| map_object_fields(call, |name, _| name.into()))]),
 ];
 
 /// The operators `->` and `->>` on a struct, with the position of the field.
 #[rustfmt::skip]
 pub(in crate::functions) const OPERATORS: &[Function] = &[
-    JSON.function("FIELD_GET", "", &[form("struct ANY, position BIGINT -> JSON", |call| field(call, json))]),
-    JSON.function("FIELD_GET_TEXT", "", &[form("struct ANY, position BIGINT -> STRING", |call| field(call, text))]),
+    JSON.function("FIELD_GET", "", &[form("struct ANY, position BIGINT -> JSON", |call| struct_field_as_json(call, json))]),
+    JSON.function("FIELD_GET_TEXT", "", &[form("struct ANY, position BIGINT -> STRING", |call| struct_field_as_json(call, text))]),
 ];
 
 /// Reads a field of a SQL struct as if the struct were a JSON object. The call's arguments are the
 /// struct and the field's index. `result` converts the field's JSON to the SQL value to return.
-fn field(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
+fn struct_field_as_json(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
     let position = usize::try_from(call.integer(1))?;
     let (Value::Struct(values), Some((name, ty))) =
         (call.value(0), call.ty(0).fields().and_then(|all| all.get(position)))
@@ -89,13 +89,13 @@ fn text(value: &Json) -> Value {
 }
 
 /// Serialises the SQL function's argument at `index` as JSON text.
-fn argument(call: &Call<'_>, index: usize) -> String {
+fn argument_as_json(call: &Call<'_>, index: usize) -> String {
     postgres::format_json(call.value(index), call.ty(index), &call.context.zone)
 }
 
 /// Returns the first argument as JSON, parsing a string and converting any other value.
 fn parse_any(call: &Call<'_>) -> Result<Json, EvaluationError> {
-    Ok(call.value(0).as_str().map_or_else(|| Json::parse(argument(call, 0)), Json::parse)?)
+    Ok(call.value(0).as_str().map_or_else(|| Json::parse(argument_as_json(call, 0)), Json::parse)?)
 }
 
 /// Tells whether `field` really occurs in the call's first argument, from whose JSON form it was
@@ -115,7 +115,8 @@ fn object(call: &mut Call<'_>) -> ValueResult {
     let name = |at| {
         postgres::format_json(&to_text(call.value(at), call.ty(at)).into(), &Type::String, &call.context.zone)
     };
-    let fields = (0..call.count()).step_by(2).map(|at| format!("{}: {}", name(at), argument(call, at + 1)));
+    let fields =
+        (0..call.count()).step_by(2).map(|at| format!("{}: {}", name(at), argument_as_json(call, at + 1)));
     Ok(format!("{{{}}}", Vec::from_iter(fields).join(", ")).into())
 }
 
@@ -132,7 +133,7 @@ fn member<'a>(json: &'a Json, name: Option<&str>, position: Option<i64>) -> Opti
 /// Evaluates a SQL lookup in JSON. The call's first argument is the JSON text, and its second is an
 /// object key or array index. `result` converts the member to a SQL value. A missing member gives
 /// NULL.
-fn get(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
+fn extract_member(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
     if call.text(1).starts_with("$.") && !call.context.is_postgres {
         return fail("for a path, use EXTRACTJSONFIELD");
     }
@@ -142,7 +143,7 @@ fn get(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
 /// Extracts a nested value from the JSON in a SQL call's first argument, and converts it with
 /// `result`. The remaining arguments give the path as keys and array indexes. Returns NULL if there
 /// is no such value.
-fn path(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
+fn extract_path(call: &Call<'_>, result: fn(&Json) -> Value) -> ValueResult {
     if call.array(1).iter().any(Value::is_null) {
         return Ok(Value::Null);
     }
@@ -164,7 +165,7 @@ pub(in crate::functions) fn elements(call: &Call<'_>) -> Result<Vec<Json>, Evalu
 
 /// Parses the SQL function's argument as a JSON object, and converts its fields to an array. `row`
 /// builds each element from a field's name and value.
-fn fields(call: &Call<'_>, row: fn(&str, &Json) -> Value) -> ValueResult {
+fn map_object_fields(call: &Call<'_>, row: fn(&str, &Json) -> Value) -> ValueResult {
     let Json::Object(fields) = parse_any(call)? else { return fail("the JSON is no object") };
     Ok(Value::Array(
         fields

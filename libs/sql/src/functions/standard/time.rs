@@ -18,24 +18,24 @@ const ORIGIN_MS: i64 = 946_857_600_000;
 pub(in crate::functions) const FUNCTIONS: &[Function] = &[
     TIME.function("AGE", "The years, months, days and time from the second time to the first, or else to today.",
         &[form("time TIMESTAMP, earlier TIMESTAMP? -> INTERVAL", |call| match call.count() {
-            1 => calendar::age(now(call) / DAY_MS * DAY_MS, call.clock(0)),
+            1 => calendar::age(local_now_ms(call) / DAY_MS * DAY_MS, call.clock(0)),
             _ => calendar::age(call.clock(0), call.clock(1)),
         })]),
     TIME.function("CURRENT_DATE", "Today. A bounded query needs no parentheses.",
-        &[form("-> DATE", |call| day(now(call)))]),
+        &[form("-> DATE", |call| day(local_now_ms(call)))]),
     TIME.function("DATE", "The day of a time.", &[form("time TIMESTAMP -> DATE", |call| day(call.clock(0)))]),
     TIME.function("DATE_BIN", "The start of the time's bin. Bins are counted from the origin, or else from a Monday.",
         &[form("width INTERVAL, time TIMESTAMP, origin TIMESTAMP? -> TIMESTAMP", bin)]),
     TIME.function("DATE_DIFF", "How many starts of a unit such as 'day' lie behind the first time, up to the second.",
         &[form("unit STRING, from TIMESTAMP, to TIMESTAMP -> BIGINT", |call| {
-            calendar::difference(call.text(0), [1, 2].map(|at| call.clock(at)))
+            calendar::date_diff(call.text(0), [1, 2].map(|at| call.clock(at)))
         })]),
     TIME.function("DATE_PART", "A field such as 'year', 'week', 'dow', 'doy', 'hour' or 'epoch', also written EXTRACT(hour FROM time).",
         &[form("field STRING, time # -> DOUBLE", |call| Ok(values::to_double(&extract(call)?).into())).each(WITH_FIELDS)]),
     TIME.function("DATE_TRUNC", "The start of the time's 'second', 'minute', 'hour', 'day', 'week', 'month', 'quarter' or 'year'.",
         &[form("unit STRING, time TIMESTAMP -> TIMESTAMP", truncate)]),
     TIME.function("LOCALTIMESTAMP", "NOW without a zone.",
-        &[form("-> TIMESTAMP", |call| Ok(Value::Timestamp(now(call))))]),
+        &[form("-> TIMESTAMP", |call| Ok(Value::Timestamp(local_now_ms(call))))]),
     TIME.function("MAKE_DATE", "The date of these numbers.",
         &[form("year INTEGER, month INTEGER, day INTEGER -> DATE", |call| day(epoch_ms(date(call)?)))]),
     TIME.function("MAKE_TIMESTAMP", "The time of these numbers.",
@@ -50,8 +50,8 @@ pub(in crate::functions) const FUNCTIONS: &[Function] = &[
         })]),
     TIME.function("TIMEZONE",
         "An instant on the clocks of a zone, or the instant at which they show a time. Also written time AT TIME ZONE zone.", &[
-        form("zone STRING, instant TIMESTAMPTZ -> TIMESTAMP", |call| in_zone(call, true)).result(|_| Ok(Type::Timestamp)),
-        form("zone STRING, time TIMESTAMP -> TIMESTAMPTZ", |call| in_zone(call, false)),
+        form("zone STRING, instant TIMESTAMPTZ -> TIMESTAMP", |call| at_time_zone(call, true)).result(|_| Ok(Type::Timestamp)),
+        form("zone STRING, time TIMESTAMP -> TIMESTAMPTZ", |call| at_time_zone(call, false)),
     ]),
     TIME.function("TO_CHAR", "The time by a template of PostgreSQL, such as 'YYYY-MM-DD HH24:MI'.",
         &[form("time TIMESTAMP, template STRING -> STRING", |call| templates::format(call.clock(0), call.text(1)))]),
@@ -78,7 +78,7 @@ pub(in crate::functions) const OPERATORS: &[Function] = &[
         form("date DATE, time TIME -> TIMESTAMP", |call| timestamp(Some(call.integer(0) * DAY_MS + call.integer(1)))),
     ]),
     TIME.function("-", "", &[
-        form("later #, earlier # -> INTERVAL", |call| interval(Interval::between(call.integer(0), call.integer(1))))
+        form("later #, earlier # -> INTERVAL", |call| interval_or_overflow(Interval::between(call.integer(0), call.integer(1))))
             .each(&["TIMESTAMP", "TIME"]),
         form("later DATE, earlier DATE -> INTEGER", |call| Ok(i32::try_from(call.integer(0) - call.integer(1))?.into())),
         form("time #, length INTERVAL -> TIMESTAMP", |call| add_interval(call, 0, -1.0)).each(&["TIMESTAMP", "DATE"]),
@@ -96,7 +96,7 @@ pub(in crate::functions) const OPERATORS: &[Function] = &[
 
 /// Returns the current wall-clock time in the session's time zone, as epoch milliseconds shifted by
 /// the zone's offset.
-fn now(call: &Call<'_>) -> i64 {
+fn local_now_ms(call: &Call<'_>) -> i64 {
     call.context.zone.clock(call.context.now_ms)
 }
 
@@ -113,14 +113,14 @@ fn timestamp(ms: Option<i64>) -> ValueResult {
 
 /// Wraps the result of checked interval arithmetic as a SQL value. `None` means overflow, and gives
 /// an out-of-range error.
-fn interval(interval: Option<Interval>) -> ValueResult {
+fn interval_or_overflow(interval: Option<Interval>) -> ValueResult {
     interval.map(Value::from).ok_or_else(out_of_range)
 }
 
 /// Multiplies or divides a SQL `INTERVAL`, the call's argument at `index`. `scale` does the
 /// arithmetic on the interval's components.
 fn scale_interval(call: &Call<'_>, index: usize, scale: impl Fn(f64) -> f64) -> ValueResult {
-    interval(Interval::of(call.value(index)).scaled(scale))
+    interval_or_overflow(Interval::of(call.value(index)).scaled(scale))
 }
 
 /// Implements SQL's `date + days` if `sign` is 1, or `date - days` if it is -1.
@@ -137,7 +137,7 @@ fn add_interval(call: &Call<'_>, index: usize, sign: f64) -> ValueResult {
         Value::Timestamp(ms) => timestamp(call.zone(index).after(ms, length)),
         Value::Date(days) => timestamp(length.after(i64::from(days) * DAY_MS)),
         Value::Time(ms) => Ok(Value::Time((i64::from(ms) + length.us / 1_000).rem_euclid(DAY_MS) as i32)),
-        ref other => interval(Interval::of(other).plus(length)),
+        ref other => interval_or_overflow(Interval::of(other).plus(length)),
     }
 }
 
@@ -145,9 +145,9 @@ fn add_interval(call: &Call<'_>, index: usize, sign: f64) -> ValueResult {
 fn extract(call: &mut Call<'_>) -> ValueResult {
     match (call.text(0).to_lowercase(), call.value(1)) {
         (field, Value::Timestamp(_)) if field != "epoch" => {
-            calendar::field(&field, &Value::Timestamp(call.clock(1)))
+            calendar::extract_field(&field, &Value::Timestamp(call.clock(1)))
         }
-        (field, time) => calendar::field(&field, time),
+        (field, time) => calendar::extract_field(&field, time),
     }
 }
 
@@ -197,7 +197,7 @@ fn make_timestamp(call: &mut Call<'_>) -> ValueResult {
 
 /// Converts a timestamp (the call's second argument) between UTC and a named time zone (the first).
 /// The direction is from UTC to local time if `is_instant`, and otherwise the reverse.
-fn in_zone(call: &Call<'_>, is_instant: bool) -> ValueResult {
+fn at_time_zone(call: &Call<'_>, is_instant: bool) -> ValueResult {
     if call.text(0).contains(|character: char| character.is_ascii_digit()) && !call.text(0).contains('/') {
         return fail("name a zone such as 'Asia/Seoul', since databases differ in the sign of an offset");
     }

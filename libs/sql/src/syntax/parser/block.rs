@@ -141,12 +141,12 @@ impl Parser<'_> {
     /// block's index. Fails if the statement grows too large.
     pub(super) fn add(&mut self, block: Block) -> Result<usize> {
         self.select.blocks.push(block);
-        self.check_size().map(|()| self.select.blocks.len() - 1)
+        self.count_block().map(|()| self.select.blocks.len() - 1)
     }
 
     /// Counts one more `SELECT` or relation towards the statement's complexity limit, and fails if
     /// there are more than `MAX_BLOCKS`.
-    pub(super) fn check_size(&mut self) -> Result<()> {
+    pub(super) fn count_block(&mut self) -> Result<()> {
         self.size += 1;
         let message = || format!("A statement has at most {MAX_BLOCKS} SELECTs and relations (MAX_BLOCKS).");
         if self.size > MAX_BLOCKS {

@@ -29,7 +29,7 @@ impl Parser<'_> {
 
     /// Parses a function's name, the opening parenthesis and an optional `DISTINCT`.
     fn call_head(&mut self) -> Result<Box<FilteredCall>> {
-        let mut name = self.word()?;
+        let mut name = self.any_identifier()?;
         name.text = name.text.to_uppercase();
         self.expect("(")?;
         Ok(Box::new(FilteredCall {
@@ -88,7 +88,8 @@ impl Parser<'_> {
 
     /// Parses `EXTRACT(field FROM time)` after its opening parenthesis.
     fn extract(&mut self) -> Result<ExprKind> {
-        let field = if self.is_string(0) { self.string()? } else { self.word()?.text }.to_lowercase();
+        let field =
+            if self.is_string(0) { self.string()? } else { self.any_identifier()?.text }.to_lowercase();
         self.expect("FROM")?;
         let arguments = vec![Expr::text(&field), self.nested(Self::expression)?];
         self.expect(")")?;

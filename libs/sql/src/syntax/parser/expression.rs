@@ -62,7 +62,7 @@ impl Parser<'_> {
             let mut left = parser.operand(lowest)?;
             while let Some(precedence) = parser.next_operator().filter(|next| *next >= lowest) {
                 let kind = match precedence {
-                    Precedence::Or | Precedence::And => parser.logic(left, precedence),
+                    Precedence::Or | Precedence::And => parser.and_or_chain(left, precedence),
                     Precedence::Predicate => parser.predicate(Box::new(left), start),
                     Precedence::Postfix => parser.postfix(Box::new(left)),
                     Precedence::Power => {
@@ -132,7 +132,7 @@ impl Parser<'_> {
 
     /// Parses the rest of `a AND b AND …` or `a OR b OR …` after its `first` operand. `precedence`
     /// selects the operator.
-    fn logic(&mut self, first: Expr, precedence: Precedence) -> Result<ExprKind> {
+    fn and_or_chain(&mut self, first: Expr, precedence: Precedence) -> Result<ExprKind> {
         let is_or = precedence == Precedence::Or;
         let mut operands = vec![first];
         while self.eat(if is_or { "OR" } else { "AND" }) {
@@ -293,13 +293,13 @@ impl Parser<'_> {
             }
             ExprKind::IsNull(value)
         } else {
-            self.membership(value)?
+            self.keyword_predicate(value)?
         };
         Ok(if not { ExprKind::Not(Box::new(self.node(kind, start)?)) } else { kind })
     }
 
     /// Parses the `BETWEEN`, `IN`, `LIKE` or `ILIKE` that follows `value`.
-    fn membership(&mut self, value: Box<Expr>) -> Result<ExprKind> {
+    fn keyword_predicate(&mut self, value: Box<Expr>) -> Result<ExprKind> {
         if self.eat("BETWEEN") {
             let low = self.boxed(Precedence::Concat)?;
             self.expect("AND")?;
@@ -378,7 +378,7 @@ impl Parser<'_> {
 
     /// Parses the name after `.`, `->` or `AS`.
     pub(super) fn member(&mut self) -> Result<Name> {
-        if self.is_select && !self.is(0, "FROM") { self.word() } else { self.name() }
+        if self.is_select && !self.is(0, "FROM") { self.any_identifier() } else { self.name() }
     }
 
     /// Parses one operand of an expression, with any leading sign or `NOT`. `lowest` is the weakest
@@ -487,7 +487,7 @@ impl Parser<'_> {
             if text.trim().parse::<i64>().is_err() {
                 return Err(Error::invalid("Before a unit, an INTERVAL is a whole number.").at(self.span()));
             }
-            text = format!("{text} {}", self.word()?.text);
+            text = format!("{text} {}", self.any_identifier()?.text);
             if self.is(0, "(") {
                 self.parenthesised(Self::count::<u8>)?;
             }

@@ -79,7 +79,7 @@ impl Parser<'_> {
     /// Parses one item of `FROM`: a table name, a subquery or a function call. Appends the parsed
     /// item to `items`, and returns the name and alias by which the query refers to it.
     fn relation(&mut self, items: &mut Vec<FromItem>) -> Result<Relation> {
-        self.check_size()?;
+        self.count_block()?;
         let is_lateral =
             self.is_bounded && [1, 2, 4].into_iter().any(|at| self.is(at, "(")) && self.eat("LATERAL");
         let mut relation =
@@ -88,14 +88,14 @@ impl Parser<'_> {
             Origin::Block { block: self.subquery()?, is_lateral }
         } else if self.is_bounded && self.is(0, "(") {
             return Err(Error::not_built("A join in parentheses on the right of another").at(self.span()));
-        } else if self.is_bounded && self.is(if self.is_schema() { 3 } else { 1 }, "(") {
+        } else if self.is_bounded && self.is(if self.at_schema_qualifier() { 3 } else { 1 }, "(") {
             self.skip_schema();
             relation.name = self.name()?;
             self.position -= 1;
             Origin::Function { call: self.value()?, has_ordinality: self.eat_all(&["WITH", "ORDINALITY"]) }
         } else {
             (relation.schema, relation.name) = self.relation_name()?;
-            self.origin(&relation)
+            self.resolve_relation(&relation)
         };
         relation.alias = self.alias()?;
         let has_columns = self.is_bounded && relation.alias.is_some() && self.is(0, "(");
@@ -115,7 +115,10 @@ impl Parser<'_> {
                 return Ok((None, self.source_name()?));
             }
         }
-        let schema = self.is_schema().then(|| self.word().inspect(|_| _ = self.advance())).transpose()?;
+        let schema = self
+            .at_schema_qualifier()
+            .then(|| self.any_identifier().inspect(|_| _ = self.advance()))
+            .transpose()?;
         let is_bare = matches!(self.kind(), Kind::Word(_));
         if is_bare && !self.is_name(0) && !self.is(1, "-") {
             return Err(self.expected("the name of a topic, stream or table"));
@@ -129,7 +132,7 @@ impl Parser<'_> {
 
     /// Resolves a table name in `FROM`. A `WITH` query of that name takes precedence over a topic.
     /// Any other name is added to the inputs that the statement reads.
-    fn origin(&mut self, relation: &Relation) -> Origin {
+    fn resolve_relation(&mut self, relation: &Relation) -> Origin {
         let is_it = |at: &&usize| {
             relation.schema.is_none()
                 && self.select.named[**at].name.text.eq_ignore_ascii_case(&relation.name.text)

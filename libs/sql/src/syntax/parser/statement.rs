@@ -59,7 +59,7 @@ impl Parser<'_> {
     fn variable(&mut self) -> Result<String> {
         let raw = self.token_text();
         if matches!(self.kind(), Kind::Word(_)) {
-            self.word().map(|_| raw.to_owned())
+            self.any_identifier().map(|_| raw.to_owned())
         } else {
             Err(self.expected("a name"))
         }
@@ -71,14 +71,14 @@ impl Parser<'_> {
     }
 
     /// Consumes the keywords `IF NOT EXISTS` if they come next, and tells whether they did.
-    fn if_not_exists(&mut self) -> bool {
+    fn eat_if_not_exists(&mut self) -> bool {
         self.eat_all(&["IF", "NOT", "EXISTS"])
     }
 
     /// Parses the rest of a `CREATE` statement for a stream, table, type or connector.
     fn create(&mut self) -> Result<Statement> {
         if self.eat("TYPE") {
-            let (if_not_exists, name) = (self.if_not_exists(), self.name()?);
+            let (if_not_exists, name) = (self.eat_if_not_exists(), self.name()?);
             self.expect("AS")?;
             return Ok(Statement::CreateType { name, if_not_exists, definition: self.ty()? });
         }
@@ -86,7 +86,7 @@ impl Parser<'_> {
         let is_source = self.eat("SOURCE");
         if !or_replace && (self.is(0, "CONNECTOR") && is_source || !is_source && self.eat("SINK")) {
             self.expect("CONNECTOR")?;
-            let (if_not_exists, name) = (self.if_not_exists(), self.name()?);
+            let (if_not_exists, name) = (self.eat_if_not_exists(), self.name()?);
             self.expect("WITH")?;
             return Ok(Statement::CreateConnector {
                 name,
@@ -98,7 +98,7 @@ impl Parser<'_> {
         let kind = self.choose(SOURCE);
         let kind =
             kind.ok_or_else(|| self.expected("STREAM, TABLE, TYPE, SOURCE CONNECTOR or SINK CONNECTOR"))?;
-        let if_not_exists = self.if_not_exists();
+        let if_not_exists = self.eat_if_not_exists();
         let mut create = Create { or_replace, if_not_exists, is_source, ..self.definition(kind)? };
         if create.columns.is_empty() && !is_source {
             create.query = self.clause("AS", Self::query)?;
@@ -157,7 +157,7 @@ impl Parser<'_> {
         let properties = self.parenthesised(|parser| {
             let key = match parser.kind().clone() {
                 Kind::String(text) => Name { text, span: parser.advance() },
-                _ => parser.word()?,
+                _ => parser.any_identifier()?,
             };
             parser.expect("=")?;
             let start = parser.span();
@@ -266,7 +266,7 @@ impl Parser<'_> {
         let has_name =
             matches!(self.token(1).kind, Kind::Word(_) | Kind::Quoted(_)) && !self.is(1, "EXTENDED");
         if has_name && self.eat("FUNCTION") {
-            return self.word().map(Statement::DescribeFunction);
+            return self.any_identifier().map(Statement::DescribeFunction);
         }
         if has_name && self.eat("CONNECTOR") {
             return self.name().map(Statement::DescribeConnector);

@@ -63,7 +63,7 @@ impl Display for Statement {
             Statement::InsertInto { target, properties, query } => {
                 write!(f, "INSERT INTO {target}{} {query}", with(properties))
             }
-            Statement::InsertValues(row) => write!(f, "INSERT INTO {}", values(row, "VALUES")),
+            Statement::InsertValues(row) => write!(f, "INSERT INTO {}", format_row(row, "VALUES")),
             Statement::Drop { kind, name, if_exists, delete_topic } => {
                 write!(
                     f,
@@ -92,8 +92,8 @@ impl Display for Statement {
                 write!(f, "ASSERT {}SCHEMA{subject}", text_if(!exists, "NOT EXISTS "))?;
                 write!(f, "{}{}", optional(" ID ", *id), timeout(timeout_ms))
             }
-            Statement::AssertValues(row) => write!(f, "ASSERT VALUES {}", values(row, "VALUES")),
-            Statement::AssertTombstone(row) => write!(f, "ASSERT NULL VALUES {}", values(row, "KEY")),
+            Statement::AssertValues(row) => write!(f, "ASSERT VALUES {}", format_row(row, "VALUES")),
+            Statement::AssertTombstone(row) => write!(f, "ASSERT NULL VALUES {}", format_row(row, "KEY")),
             Statement::AssertSource(create) => f.write_str("ASSERT ").and_then(|()| definition(create, f)),
             Statement::RunScript(path) => write!(f, "RUN SCRIPT {}", quoted_text(path)),
         }
@@ -119,7 +119,7 @@ fn with(properties: &[Property]) -> impl Display {
 
 /// Formats the row of an `INSERT` or `ASSERT` statement as SQL, such as `t (a, b) VALUES (1, 2)`.
 /// `keyword` is the word before the list of values.
-fn values(row: &Values, keyword: &str) -> String {
+fn format_row(row: &Values, keyword: &str) -> String {
     format!("{}{} {keyword} ({})", row.target, parenthesised(" ", &row.columns), list(&row.values))
 }
 

@@ -112,7 +112,7 @@ impl Unmatched {
         let open_from = stream_time - self.windows.grace_ms;
         let closed = match task.plan.settings.has_watermarks {
             true => self.all_closed(task, open_from)?,
-            false => self.closed_as_in_java(task, by_left, open_from)?,
+            false => self.expired_as_in_java(task, by_left, open_from)?,
         };
         closed.iter().try_for_each(|(slot, _)| self.remove(task, slot.timestamp, slot.is_left, &slot.key))?;
         Ok(closed)
@@ -153,7 +153,12 @@ impl Unmatched {
     /// `open_from`. `by_left` says that a left-side record triggered the check. The check is
     /// skipped whenever Java's Kafka Streams skips it, so that both emit results at the same
     /// moments.
-    fn closed_as_in_java(self, task: &mut Task, by_left: bool, open_from: i64) -> Result<Vec<(Slot, Bytes)>> {
+    fn expired_as_in_java(
+        self,
+        task: &mut Task,
+        by_left: bool,
+        open_from: i64,
+    ) -> Result<Vec<(Slot, Bytes)>> {
         let is_open = |timestamp: i64, is_left| self.window_end(timestamp, is_left) >= open_from;
         let ScanBounds { awaited, oldest, .. } = *task.notes(self.store);
         if awaited.is_some_and(|awaited| is_open(awaited, by_left)) {

@@ -40,7 +40,7 @@ impl Comparison {
     /// Parses one comparison, such as `status = 'PAID'`, at the start of `text`, and returns it
     /// with the remaining text.
     fn parse(text: &str) -> Option<(Self, &str)> {
-        let (mut path, rest) = path(text.trim_start())?;
+        let (mut path, rest) = parse_field_path(text.trim_start())?;
         let (operator, rest) = rest.split_at(rest.find(|c| !SIGNS.contains(&c))?);
         let accepted: &[_] = match operator {
             "=" | "==" => &[Some(Equal)],
@@ -105,7 +105,7 @@ fn is_keyword(word: &str) -> bool {
 
 /// Parses the field path at the start of a record filter, such as `user.age` in `user.age > 30`.
 /// Returns the path's components, and the text from the operator onwards.
-fn path(mut text: &str) -> Option<(Vec<String>, &str)> {
+fn parse_field_path(mut text: &str) -> Option<(Vec<String>, &str)> {
     let mut steps = Vec::new();
     while !text.starts_with(SIGNS) {
         let (inner, close) =

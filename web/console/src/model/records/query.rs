@@ -64,7 +64,7 @@ impl Query {
             start,
             page: match route.get("at") {
                 "" => None,
-                page => Some(read_page(page).ok_or_else(unknown_page)?),
+                page => Some(parse_page_offsets(page).ok_or_else(unknown_page)?),
             },
             filter: Filter::parse(route.get("in"), route.get("q")).map_err(Problem::Invalid)?,
             formats: Formats {
@@ -104,13 +104,13 @@ impl Query {
 
 /// Formats the position of a page of records for the URL parameter `at`, as `partition-offset`
 /// pairs joined by dots. For example, `0-17.2-4`.
-pub(crate) fn write_page(offsets: &[(i32, i64)]) -> String {
+pub(crate) fn format_page_offsets(offsets: &[(i32, i64)]) -> String {
     offsets.iter().map(|(partition, offset)| format!("{partition}-{offset}")).collect::<Vec<_>>().join(".")
 }
 
 /// Parses the URL parameter that locates a page of records. `0-15.1-42` means offset 15 of
 /// partition 0, and offset 42 of partition 1.
-fn read_page(text: &str) -> Option<Vec<(i32, i64)>> {
+fn parse_page_offsets(text: &str) -> Option<Vec<(i32, i64)>> {
     let read = |pair: &str| pair.split_once('-').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
     text.split('.').map(read).collect()
 }

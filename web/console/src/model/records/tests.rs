@@ -11,7 +11,7 @@ use super::draft::{Draft, Encoding, EnteredText, batches_of, producer_command};
 use super::export::Export;
 use super::fetched::{FetchedRecords, Step};
 use super::filter::Filter;
-use super::query::{Query, write_page};
+use super::query::{Query, format_page_offsets};
 use super::scan::{Limit, Order, Scan};
 use super::*;
 use crate::model::route::Route;
@@ -129,7 +129,7 @@ fn pages_of_a_compacted_transactional_topic_show_each_committed_record_once() {
             assert!(scan.rows().len() <= limit.rows);
             shown.extend(scan.rows());
             let Some(next) = scan.next_page() else { break };
-            route = route.with("at", write_page(&next));
+            route = route.with("at", format_page_offsets(&next));
         }
         if first.order() == Order::NewestFirst {
             shown.reverse();

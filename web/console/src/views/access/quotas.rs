@@ -28,7 +28,7 @@ pub(super) fn Quotas() -> Html {
             .column(t("제한", "Limits"), limits)
             .class("mono")
             .column(t("작업", "Action"), move |quota| {
-                small_button(t("수정", "Edit"), opens(&dialogs, Some(quota)))
+                small_button(t("수정", "Edit"), dialog_opener(&dialogs, Some(quota)))
             })
             .narrow()
             .search(entity)
@@ -48,7 +48,7 @@ fn entity(quota: &Quota) -> String {
 
 /// Returns a callback that opens the dialog for editing `quota`, or for adding a quota if it is
 /// `None`.
-pub(super) fn opens(dialogs: &Dialogs, quota: Option<&Quota>) -> Callback<()> {
+pub(super) fn dialog_opener(dialogs: &Dialogs, quota: Option<&Quota>) -> Callback<()> {
     let quota = quota.cloned().unwrap_or_default();
     dialogs.opener(move |on_close| html! { <Limits old={quota.clone()} {on_close}/> })
 }

@@ -45,7 +45,7 @@ pub(super) fn Users() -> Html {
         );
         let dialogs = dialogs.clone();
         let actions = move |credential: &Credential| {
-            let renew = small_button(t("비밀번호", "Password"), opens(&dialogs, &credential.user, credential.scram));
+            let renew = small_button(t("비밀번호", "Password"), password_dialog_opener(&dialogs, &credential.user, credential.scram));
             el("div", "row", [renew, small_button(t("삭제", "Delete"), dialogs.confirm_opener(delete_dialog(credential)))])
         };
         Table::new(t("사용자", "Users"), credentials)
@@ -86,7 +86,7 @@ fn delete_dialog(Credential { user, scram, .. }: &Credential) -> ConfirmDialog {
 
 /// Returns a callback that opens the dialog for setting a user's password, or for adding a user if
 /// `user` is empty.
-pub(super) fn opens(dialogs: &Dialogs, user: &str, scram: Scram) -> Callback<()> {
+pub(super) fn password_dialog_opener(dialogs: &Dialogs, user: &str, scram: Scram) -> Callback<()> {
     let user = user.to_owned();
     dialogs.opener(move |on_close| html! { <Password user={user.clone()} {scram} {on_close}/> })
 }

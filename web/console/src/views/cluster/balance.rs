@@ -95,7 +95,7 @@ pub(super) fn view(report: &Report) -> Html {
     let line = |sentence: &str| el("p", "muted", [text(sentence)]);
     let english = Vec::from_iter(report.reasons.iter().map(|(_, sentence)| line(sentence)));
     let reasons = if is_korean() && !english.is_empty() {
-        let mut korean = Vec::from_iter(report.reasons.iter().map(|(cause, _)| in_korean(cause)));
+        let mut korean = Vec::from_iter(report.reasons.iter().map(|(cause, _)| cause_in_korean(cause)));
         korean.dedup();
         let original = [el("summary", "", [trusted_text("컨트롤러의 보고 원문")]), fragment(english)];
         fragment([line(&korean.join(" ")), el("details", "", original)])
@@ -108,7 +108,7 @@ pub(super) fn view(report: &Report) -> Html {
 /// Returns a Korean explanation of a cause code in the balancer's report, such as `draining`, or an
 /// empty string for an unknown code. It is needed because the controller's own messages are in
 /// English.
-fn in_korean(cause: &str) -> &'static str {
+fn cause_in_korean(cause: &str) -> &'static str {
     match cause {
         "copying" | "catching_up" => "복제본이 리더를 따라잡는 중입니다.",
         "healing" => "잃어버린 복제본을 다시 만듭니다.",

@@ -58,7 +58,7 @@ impl FlowLayout<'_> {
             shapes.push(line);
             figures.entry(place).or_default().push(edge);
         }
-        shapes.extend(figures.iter().map(|(place, edges)| label("figure", *place, &total(edges))));
+        shapes.extend(figures.iter().map(|(place, edges)| label("figure", *place, &total_label(edges))));
         shapes.extend(corners().map(|(node, at)| self.node(node, at)));
         let [width, height] = [right + self.width(), bottom + HEIGHT].map(|size| (size + 2).to_string());
         html! { <svg class={if self.is_upright { "upright" } else { "minor" }} {width} {height}>{ fragment(shapes) }</svg> }
@@ -134,7 +134,7 @@ fn label(class: &'static str, (x, y): (usize, usize), text: &str) -> Html {
 
 /// Formats one label for all edges of a consumer or producer in the data flow diagram. It shows
 /// their total lag, or their total rate if none has a lag.
-fn total(edges: &[&Edge]) -> String {
+fn total_label(edges: &[&Edge]) -> String {
     let lag = edges.iter().filter_map(|edge| edge.lag).reduce(i64::saturating_add);
     let rate = edges.iter().filter_map(|edge| edge.rate).reduce(|a, b| a + b);
     lag.map(|lag| t!("랙 {}", "lag {}", format::count(lag))).or(rate.map(per_second)).unwrap_or_default()

@@ -42,13 +42,13 @@ pub(super) async fn load(topic: String) -> Outcome<LoadedFlow> {
     cluster
         .topics
         .iter()
-        .filter(|candidate| candidate.name == topic || !candidate.is_of_the_system())
+        .filter(|candidate| candidate.name == topic || !candidate.is_system_topic())
         .for_each(|topic| picture.flow.add_topic(topic));
     let centre = picture.flow.find(Kind::Topic, &topic);
     if centre.is_none() && !topic.is_empty() {
         picture.notes.push(t!("이 이름의 토픽이 없습니다: {topic}", "There is no topic {topic}."));
     }
-    picture.add_parts_and_groups().await;
+    picture.add_readers_and_writers().await;
     picture.choose(centre);
     cluster.topics.retain(|topic| {
         picture.flow.find(Kind::Topic, &topic.name).is_some_and(|node| picture.shown.contains(&node))
@@ -111,7 +111,7 @@ impl LoadedFlow {
 
     /// Adds to the data flow graph what reads and writes the topics. Fetches the connectors, SQL
     /// queries, lake tables and consumer groups for this.
-    async fn add_parts_and_groups(&mut self) {
+    async fn add_readers_and_writers(&mut self) {
         let statements = Json::object([("ksql", "SHOW QUERIES EXTENDED; SHOW STREAMS; SHOW TABLES;".into())]);
         let asked = [
             (Part::Connect, "connectors?expand=status&expand=info", None),

@@ -33,7 +33,7 @@ pub(crate) fn Group() -> Html {
         };
         fragment([
             status_headline(group),
-            stale_offsets(&dialogs, group),
+            delete_offsets_buttons(&dialogs, group),
             summary(group),
             lag_plot(&[history(group)]),
             tabs(&route, "tab", &names),
@@ -145,7 +145,7 @@ fn delete_dialog_opener(dialogs: &Dialogs, group: GroupId) -> Callback<()> {
 
 /// Renders a "Delete the offsets" button for each of the group's topics that no member is
 /// consuming. Renders none for a share group, or for an empty group with only one topic.
-fn stale_offsets(dialogs: &Dialogs, group: &GroupStatus) -> Html {
+fn delete_offsets_buttons(dialogs: &Dialogs, group: &GroupStatus) -> Html {
     let topics = group.partitions.chunk_by(|a, b| a.topic == b.topic);
     let stale = topics.filter(|all| {
         group.group_type != "share"

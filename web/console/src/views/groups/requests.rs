@@ -202,7 +202,7 @@ pub(super) async fn fetch_offsets(group: &GroupId) -> Outcome<Vec<CommittedOffse
 
 /// Resets a group's offsets to the per-partition targets in `moves`, which must be ordered by
 /// topic. For a share group, the start offsets are set instead of committed offsets.
-pub(super) async fn commit(group: GroupId, moves: Rc<Vec<Move>>) -> Outcome<()> {
+pub(super) async fn apply_offset_reset(group: GroupId, moves: Rc<Vec<Move>>) -> Outcome<()> {
     let (to, group_id) = (kafka::coordinator(&group.id).await?, group.name());
     let by_topic =
         moves.chunk_by(|a, b| a.topic == b.topic).map(|moves| (Str::from(moves[0].topic.clone()), moves));

@@ -93,7 +93,7 @@ fn Reset(ResetProps { group, topics, on_close }: &ResetProps) -> Html {
     ]);
     let (id, is_ready, group) = (&group.id, !is_active && !moves.is_empty(), group.clone());
     let command = wanted.map_or_else(|| group.tool().flag("--reset-offsets"), |wanted| wanted.command());
-    let run = action(move || requests::commit(group.clone(), Rc::clone(&moves)));
+    let run = action(move || requests::apply_offset_reset(group.clone(), Rc::clone(&moves)));
     let title = t!("오프셋 재설정: {id}", "Reset the offsets of {id}");
     ConfirmDialog::new(title, t("재설정", "Reset"), command, run)
         .ready(is_ready)

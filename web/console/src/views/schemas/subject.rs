@@ -21,7 +21,8 @@ struct Versions {
 pub(crate) fn Subject() -> Html {
     let (route, dialogs) = (use_route(), use_dialogs());
     let name = route.get("name").to_owned();
-    let versions = use_load(["name", "version", "against"].map(|key| route.get(key).to_owned()), 0, versions);
+    let versions =
+        use_load(["name", "version", "against"].map(|key| route.get(key).to_owned()), 0, fetch_versions);
     let level = use_load(name.clone(), 0, level).value();
     let actions = versions.value().map(|versions| {
         let call = Call::new(Part::Registry, "DELETE", subject_path(&name), None);
@@ -63,7 +64,7 @@ pub(crate) fn Subject() -> Html {
 /// Fetches the version list of the subject `name`, and two of its schemas to compare. `wanted` is
 /// the version to show, or empty for the latest. `against` is the version to compare with, or empty
 /// for the preceding version.
-async fn versions([name, wanted, against]: [String; 3]) -> Outcome<Versions> {
+async fn fetch_versions([name, wanted, against]: [String; 3]) -> Outcome<Versions> {
     let path = subject_path(&name) + "/versions";
     let numbers: Vec<_> = items(&http::get(Part::Registry, &path).await?).iter().map(display_text).collect();
     let version = async |number: &str| {

@@ -83,7 +83,7 @@ async fn write(
 
 /// Returns the `kafka-console-producer` command that would write `records`. The `Html` is a caveat
 /// if the command cannot express the records or their partition, and is otherwise empty.
-fn in_a_terminal(topic: &str, records: &[&Record], placing: Partitioning) -> (Command, Html) {
+fn equivalent_command(topic: &str, records: &[&Record], placing: Partitioning) -> (Command, Html) {
     let (command, is_whole) = producer_command(topic, records);
     let note = match (is_whole, placing) {
         (true, Partitioning::ByKey) => return (command, Html::default()),
@@ -139,7 +139,7 @@ pub(super) fn Produce(ProduceProps { topic, on_written, on_close }: &ProduceProp
         Ok(partition) => (partition, Partitioning::AsInRow),
         Err(_) => (clock::now_ms() as i32, Partitioning::ByKey),
     };
-    let (command, note) = in_a_terminal(&topic.name, &[&record.clone().unwrap_or_default()], placing);
+    let (command, note) = equivalent_command(&topic.name, &[&record.clone().unwrap_or_default()], placing);
     let rows = Vec::from_iter(record.map(|record| Row { partition, record }));
 
     let partitions = topic
@@ -276,7 +276,7 @@ pub(super) fn Resend(ResendProps { topic, rows, on_written, on_close }: &ResendP
     let placing = if *keeps_partition { Partitioning::AsInRow } else { Partitioning::ByKey };
     let name = target.trim().to_owned();
     let (command, note) =
-        in_a_terminal(&name, &rows.iter().map(|row| &row.record).collect::<Vec<_>>(), placing);
+        equivalent_command(&name, &rows.iter().map(|row| &row.record).collect::<Vec<_>>(), placing);
     let hint = t(
         "키, 값, 헤더는 바이트 그대로 보내고, 타임스탬프는 지금 시각이 됩니다.",
         "Keys, values and headers keep every byte. The timestamp becomes the present.",

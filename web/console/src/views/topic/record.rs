@@ -59,8 +59,8 @@ pub(super) fn dialog(
     let seek = html! { <span onclick={on_close.reform(|_| ())}>{ link_button("button", &address, t("여기부터 읽기", "Read from here")) }</span> };
     let body = fragment([
         facts(vec![(t("시각", "Time"), time)]),
-        side(t("키", "Key"), row, reading, Side::Key),
-        side(t("값", "Value"), row, reading, Side::Value),
+        key_or_value_panel(t("키", "Key"), row, reading, Side::Key),
+        key_or_value_panel(t("값", "Value"), row, reading, Side::Value),
         when(!row.record.headers.is_empty(), || section(t("헤더", "Headers"), headers(&row.record.headers))),
         el("div", "row end", [seek, button(t("다시 보내기", "Resend"), on_resend)]),
     ]);
@@ -68,7 +68,7 @@ pub(super) fn dialog(
 }
 
 /// Renders the record's key or value, as `side` selects, with its size and notes on its decoding.
-fn side(title: &str, row: &Row, reading: &DecodeOptions, side: Side) -> Html {
+fn key_or_value_panel(title: &str, row: &Row, reading: &DecodeOptions, side: Side) -> Html {
     let content = reading.content(&row.record, side);
     let length = side.of(&row.record).map_or(0, |bytes| bytes.len());
     let mut notes = Vec::from_iter((length > 0).then(|| format::bytes(length as i64)));

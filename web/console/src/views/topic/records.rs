@@ -13,7 +13,7 @@ use crate::browser::task::Task;
 use crate::model::cluster::Topic;
 use crate::model::records::Row;
 use crate::model::records::content::{Content, DecodeOptions, Format, Side, windowed_key};
-use crate::model::records::query::{Query, Start, write_page};
+use crate::model::records::query::{Query, Start, format_page_offsets};
 use crate::model::records::scan::{Limit, Rows};
 use crate::prelude::*;
 use crate::ui::field::bare_checkbox;
@@ -254,11 +254,12 @@ impl RecordBrowser {
         while search.bytes < pause_at && !self.is_pausing.get() {
             let bytes_before = search.bytes;
             if !search.advance().await? {
-                self.shown.borrow_mut().end = Some(Ok(search.scan.next_page().map(|next| write_page(&next))));
+                self.shown.borrow_mut().end =
+                    Some(Ok(search.scan.next_page().map(|next| format_page_offsets(&next))));
                 self.show(&search);
                 return Ok(());
             }
-            self.merge_from(&mut search);
+            self.show_new_records(&mut search);
             if clock::now_ms() - drawn_ms >= REDRAW_MS.into() {
                 self.show(&search);
                 drawn_ms = clock::now_ms();
@@ -275,7 +276,7 @@ impl RecordBrowser {
     /// Adds the records that `search` has just read to the displayed page. When the browser is
     /// tailing the topic live, they are appended, and the oldest records beyond the display limit
     /// are dropped.
-    fn merge_from(&self, search: &mut Search) {
+    fn show_new_records(&self, search: &mut Search) {
         if !self.is_live() {
             return search.scan.merge();
         }

@@ -153,7 +153,7 @@ impl<S: LogStore> Delivery<S> {
             (Stage::Session(words), Resume::Answer(Answer::ShareSession(session))) => match session {
                 Ok(partitions) => {
                     let words = std::mem::take(words);
-                    self.plan(env, request, partitions);
+                    self.plan_reads(env, request, partitions);
                     self.acknowledge(env, request, words);
                 }
                 Err(ErrorCode::ShareSessionLimitReached) => self.stage = Stage::NoRoom,
@@ -183,7 +183,7 @@ impl<S: LogStore> Delivery<S> {
 
     /// Groups the partitions that a ShareFetch may read by the shard that serves them. Successive
     /// requests start at different partitions, so that a busy partition does not starve the others.
-    fn plan(&mut self, env: &Env<'_, '_, S>, request: &Request, mut partitions: Vec<TopicIdPartition>) {
+    fn plan_reads(&mut self, env: &Env<'_, '_, S>, request: &Request, mut partitions: Vec<TopicIdPartition>) {
         if self.appetite.records <= 0 || partitions.is_empty() {
             return;
         }

@@ -212,7 +212,7 @@ impl Job {
         self.waiting += 1;
         let asked = GroupRequest::ShareState { group: self.group.clone(), change };
         if let Some(refusal) =
-            group::send_to_coordinator(env, request, group::coordinator_of(env, &self.group), asked)
+            group::send_to_coordinator(env, request, group::offsets_partition_of(env, &self.group), asked)
         {
             self.take(env.image(), Resume::<S>::Group(refusal));
         }

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use super::{Env, ValidatedRequest, code_for};
+use super::{Env, ValidatedRequest, compatible_error_code};
 use crate::broker::cluster_view::{OFFSETS_TOPIC, is_internal};
 use crate::broker::fan_out::leader_of;
 use crate::broker::internal_topics;
@@ -95,7 +95,7 @@ pub fn group_added(request: &Request, answers: &[TransactionResponse]) -> AddOff
         [TransactionResponse::Added(_, errors)] => errors.values().next().copied(),
         _ => None,
     };
-    let error_code = code_for(request, error.unwrap_or(ErrorCode::UnknownServerError));
+    let error_code = compatible_error_code(request, error.unwrap_or(ErrorCode::UnknownServerError));
     AddOffsetsToTxnResponse { error_code, ..Default::default() }
 }
 
@@ -105,7 +105,7 @@ pub fn added(request: &Request, answers: Vec<TransactionResponse>) -> AddPartiti
     for answer in answers {
         let TransactionResponse::Added(transactional_id, errors) = answer else { continue };
         let partitions = errors.into_iter().map(|(TopicPartition { topic, partition }, error)| {
-            let partition_error_code = code_for(request, error);
+            let partition_error_code = compatible_error_code(request, error);
             (topic, AddPartitionsToTxnPartitionResult { partition_index: partition, partition_error_code })
         });
         let topic_results = grouped(partitions)

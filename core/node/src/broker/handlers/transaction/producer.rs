@@ -5,7 +5,7 @@ use ottla_protocol::messages::{
     EndTxnRequest, EndTxnResponse, InitProducerIdRequest, InitProducerIdResponse,
 };
 
-use super::{ValidatedRequest, code_for};
+use super::{ValidatedRequest, compatible_error_code};
 use crate::broker::request::Request;
 use crate::config::BrokerConfig;
 use crate::coordinator::Producer;
@@ -65,7 +65,9 @@ pub fn ended(request: &Request, answers: &[TransactionResponse]) -> EndTxnRespon
 fn outcome(request: &Request, answers: &[TransactionResponse]) -> (i16, Producer) {
     match answers {
         [TransactionResponse::Producer(Ok(producer))] => (0, *producer),
-        [TransactionResponse::Producer(Err(error))] => (code_for(request, *error), Producer::NONE),
+        [TransactionResponse::Producer(Err(error))] => {
+            (compatible_error_code(request, *error), Producer::NONE)
+        }
         _ => (ErrorCode::UnknownServerError.code(), Producer::NONE),
     }
 }

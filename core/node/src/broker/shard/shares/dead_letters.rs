@@ -28,7 +28,7 @@ impl<S: LogStore> Shard<S> {
     /// if a write is due.
     pub(super) fn send_dead_letters(&mut self, cx: &mut Cx<'_, S>, key: &ShareKey) {
         let is_due = |partition: &SharePartition| {
-            partition.asked.is_none() && partition.letters.is_none() && partition.is_archiving()
+            partition.asked.is_none() && partition.letters.is_none() && partition.has_pending_dead_letters()
         };
         if !self.shares.partitions.get(key).is_some_and(is_due) || self.shares.letter_retries.is_set(key) {
             return;
@@ -96,7 +96,7 @@ impl<S: LogStore> Shard<S> {
             bytes_max: of_topic.max_message_bytes.try_into().unwrap_or(0),
         };
         let Ok((records, offsets)) =
-            source.dead_letters(cx, self.tiering.remote(key.partition), window, &format)
+            source.build_dead_letter_batch(cx, self.tiering.remote(key.partition), window, &format)
         else {
             return Ok(None);
         };

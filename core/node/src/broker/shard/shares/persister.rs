@@ -30,7 +30,7 @@ pub(in crate::broker::shard) struct PendingStateRequest {
 impl<S: LogStore> Shard<S> {
     /// Sends the share coordinator a request to read or change a share-partition's stored state,
     /// retrying for up to `PATIENCE_MS`. `token` identifies who receives the result.
-    pub(super) fn persist(&mut self, cx: &mut Cx<'_, S>, token: Token, request: StateRequest) {
+    pub(super) fn send_state_request(&mut self, cx: &mut Cx<'_, S>, token: Token, request: StateRequest) {
         self.attempt_state_request(
             cx,
             PendingStateRequest { token, request, until: cx.now.monotonic.plus_ms(PATIENCE_MS) },
@@ -53,11 +53,21 @@ impl<S: LogStore> Shard<S> {
         }
         let to = (found.map_or(-1, |(_, leader)| leader), token);
         match request.operation {
-            Operation::Initialize => self.call(cx, to, |sender| &mut sender.initializations, request.into()),
-            Operation::Read => self.call(cx, to, |sender| &mut sender.reads, request.into()),
-            Operation::Write => self.call(cx, to, |sender| &mut sender.writes, request.into()),
-            Operation::Delete => self.call(cx, to, |sender| &mut sender.deletions, request.into()),
-            Operation::Summary => self.call(cx, to, |sender| &mut sender.summaries, request.into()),
+            Operation::Initialize => {
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.initializations, request.into())
+            }
+            Operation::Read => {
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.reads, request.into())
+            }
+            Operation::Write => {
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.writes, request.into())
+            }
+            Operation::Delete => {
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.deletions, request.into())
+            }
+            Operation::Summary => {
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.summaries, request.into())
+            }
         }
     }
 

@@ -276,7 +276,7 @@ impl<S: LogStore> Shard<S> {
     /// Resumes the tiered storage job `number` once this shard has consumed the job's own write to
     /// `__remote_log_metadata`. The segment's recorded state decides whether to upload, delete,
     /// retry or finish.
-    pub(super) fn job_read_back(&mut self, cx: &mut Cx<'_, S>, number: u64) {
+    pub(super) fn resume_job_after_write(&mut self, cx: &mut Cx<'_, S>, number: u64) {
         let Some(job @ &Job { step: Step::Write(written), .. }) = self.tiering.jobs.running.get(&number)
         else {
             return;

@@ -162,7 +162,12 @@ impl<S: LogStore> Shard<S> {
                 max_bytes: READ_BYTES.into(),
             };
             if leader != self.config.node_id {
-                return self.call(cx, (leader, token), |sender| &mut sender.metadata_reads, part);
+                return self.queue_inter_broker_request(
+                    cx,
+                    (leader, token),
+                    |sender| &mut sender.metadata_reads,
+                    part,
+                );
             }
             let reader = Reader { isolation, replica: None, leader_only: true, place: None, is_peer: false };
             DataRequest::Read {
@@ -175,7 +180,12 @@ impl<S: LogStore> Shard<S> {
             let timestamp = if offset.is_none() { EARLIEST_TIMESTAMP } else { LATEST_TIMESTAMP };
             let part = ListOffsetsPart { index: 0, partition: id, current_leader_epoch, timestamp };
             if leader != self.config.node_id {
-                return self.call(cx, (leader, token), |sender| &mut sender.metadata_offsets, part);
+                return self.queue_inter_broker_request(
+                    cx,
+                    (leader, token),
+                    |sender| &mut sender.metadata_offsets,
+                    part,
+                );
             }
             DataRequest::ListOffsets { parts: vec![part], isolation }
         };
@@ -253,8 +263,8 @@ impl<S: LogStore> Shard<S> {
         let has_more = !cursor.waiting.is_empty();
         for waiter in std::mem::take(&mut cursor.served) {
             match waiter {
-                Waiter::Job(job) => self.job_read_back(cx, job),
-                Waiter::Partition(id) => self.remote_log_read(cx, id),
+                Waiter::Job(job) => self.resume_job_after_write(cx, job),
+                Waiter::Partition(id) => self.on_remote_metadata_loaded(cx, id),
                 Waiter::Leader => {}
             }
         }

@@ -44,7 +44,7 @@ impl<S: LogStore> Shard<S> {
         for id in waiting {
             self.watches.mark_changed(id);
             self.shares.wake(cx, id);
-            self.restore(cx, id);
+            self.continue_follower_restore(cx, id);
             self.continue_after_tier(cx, id);
         }
     }
@@ -117,20 +117,20 @@ impl<S: LogStore> Shard<S> {
     /// unclean election, several segments may do so with different records, so one is picked at
     /// random. If it differs from the leader's log, the next fetch reports a divergence and the
     /// follower picks again.
-    pub(super) fn choose_restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+    pub(super) fn pick_segment_and_restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, log)) = self.tiering.restores.get_mut(&id).zip(self.tiering.logs.get(&id)) else {
             return;
         };
         if restore.segment.is_none() {
             restore.segment = log.holding(restore.offset).min_by_key(|_| self.rng.next_u64()).cloned();
         }
-        self.restore(cx, id);
+        self.continue_follower_restore(cx, id);
     }
 
     /// Continues to rebuild a follower's state from tiered storage, so that its local log can begin
     /// where a remote segment ends. A failed attempt is abandoned; the follower's next fetch error
     /// starts a new one.
-    fn restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+    fn continue_follower_restore(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some((restore, partition)) = self.tiering.restores.remove(&id).zip(self.partitions.get_mut(&id))
         else {
             return;
@@ -140,7 +140,7 @@ impl<S: LogStore> Shard<S> {
             position.current_leader_epoch == restore.leader_epoch && position.fetch_offset <= restore.offset
         });
         let Some(segment) = restore.segment.as_ref().filter(|_| is_wanted) else { return };
-        match partition.restore(cx, self.tiering.remote(id), segment) {
+        match partition.restore_from_remote(cx, self.tiering.remote(id), segment) {
             Poll::Pending => _ = self.tiering.restores.insert(id, restore),
             Poll::Ready(Err(_)) => {}
             Poll::Ready(Ok(())) => {

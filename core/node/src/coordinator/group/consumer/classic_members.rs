@@ -25,7 +25,7 @@ use crate::coordinator::group::{
 impl GroupCoordinator {
     /// Returns a working copy of the consumer group (KIP-848) `id`, for a request to change.
     /// Returns `None` if the group does not exist or has no members.
-    pub(crate) fn living_consumer_group(&self, cx: &Cx<'_>, id: &Str) -> Option<Draft> {
+    pub(crate) fn draft_nonempty_consumer_group(&self, cx: &Cx<'_>, id: &Str) -> Option<Draft> {
         let group = cx
             .tip
             .modern_group(id)

@@ -198,7 +198,7 @@ impl GroupCoordinator {
         self.timers.cancel(&Timer::Sync { group: id.clone() });
         self.groups.insert(id.clone(), draft.to_classic());
         self.undo = Some(Undo::Downgrade { group: id.clone() });
-        let Some(mut turn) = self.turn(&GroupState::default(), draft.now, id) else {
+        let Some(mut turn) = self.classic_group_context(&GroupState::default(), draft.now, id) else {
             return GroupDecision::none();
         };
         draft.records.extend(draft.group.tombstones(id));

@@ -46,7 +46,7 @@ pub fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
 pub fn range(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
     let instances: Vec<_> = group.members.values().map(|member| &member.metadata.instance_id).collect();
     let mut targets = vec![Units::new(); instances.len()];
-    for Topic { id, partitions, mut subscribers } in topics(group, image) {
+    for Topic { id, partitions, mut subscribers } in assignable_topics(group, image) {
         // A static member keeps its place when it comes back under another member id.
         subscribers.sort_by_key(|member| (instances[*member].is_none(), instances[*member]));
         let mut rest = &partitions[..];
@@ -68,7 +68,7 @@ struct Topic {
 
 /// Lists the existing topics to which the group subscribes, with the partitions to assign. For a
 /// share group, only partitions whose share state is initialised are included.
-fn topics(group: &ModernGroup, image: &MetadataImage) -> Vec<Topic> {
+fn assignable_topics(group: &ModernGroup, image: &MetadataImage) -> Vec<Topic> {
     let mut by_name: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
     for (place, member) in group.members.values().enumerate() {
         for name in group.topics_of(&member.metadata) {
@@ -102,7 +102,7 @@ struct Pool {
 /// previous target assignment, so that few partitions move.
 fn pools(group: &ModernGroup, image: &MetadataImage) -> Vec<Pool> {
     let mut by_subscribers: BTreeMap<(usize, Vec<usize>), Vec<Unit>> = BTreeMap::new();
-    for Topic { id, partitions, subscribers } in topics(group, image) {
+    for Topic { id, partitions, subscribers } in assignable_topics(group, image) {
         by_subscribers
             .entry((subscribers.len(), subscribers))
             .or_default()

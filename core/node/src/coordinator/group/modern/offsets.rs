@@ -34,7 +34,7 @@ impl ModernGroup {
         }
         let readers = self.subtopologies_by_topic();
         let was_held = |(topic, partition)| {
-            let unit = self.source_of(image, &readers, topic).map(|source| source.unit(partition));
+            let unit = self.assignment_key(image, &readers, topic).map(|source| source.unit(partition));
             let since = unit.and_then(|unit| current.assigned.get(&unit).or(current.revoking.get(&unit)));
             since.is_some_and(|since| *since <= by.epoch)
         };
@@ -69,7 +69,7 @@ impl ModernGroup {
     /// Returns the key under which to look up `topic` in a member's assignment. The key is the
     /// topic's id, except in a streams group. There it is the subtopology that reads the topic, as
     /// given by `readers`.
-    fn source_of(
+    fn assignment_key(
         &self,
         image: &MetadataImage,
         readers: &BTreeMap<&Str, &Str>,

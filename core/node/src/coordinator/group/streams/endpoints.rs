@@ -13,7 +13,10 @@ use crate::request::repeats::drop_repeats;
 
 /// Lists each streams group member's interactive query endpoint, with the input partitions of its
 /// active and standby tasks. Members without an endpoint are left out.
-pub(super) fn partitions(group: &ModernGroup, image: &MetadataImage) -> Vec<EndpointToPartitions> {
+pub(super) fn partitions_by_endpoint(
+    group: &ModernGroup,
+    image: &MetadataImage,
+) -> Vec<EndpointToPartitions> {
     let read = by_id(&group.topology).into_iter().map(|(id, subtopology)| {
         let mut names: Vec<&Str> = inputs(subtopology).collect();
         drop_repeats(&mut names, |name| *name);

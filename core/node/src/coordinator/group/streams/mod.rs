@@ -105,7 +105,7 @@ impl Draft {
 
         let (topology_epoch, acceptable_lag) = (metadata.topology_epoch, warm_up::acceptable_lag(&metadata));
         self.note_offsets(&member_id, request, &layout);
-        let missing_tags = self.missing_tags(&metadata);
+        let missing_tags = self.missing_tags_status(&metadata);
         // A static member may return from another host without a rebalance.
         let keeps_tasks = request.instance_id.is_some()
             && self.group.members.contains_key(&member_id)
@@ -141,7 +141,8 @@ impl Draft {
         }
         response.endpoint_information_epoch = self.group.endpoints_digest();
         if request.endpoint_information_epoch != response.endpoint_information_epoch {
-            response.partitions_by_user_endpoint = Some(endpoints::partitions(&self.group, self.image()));
+            response.partitions_by_user_endpoint =
+                Some(endpoints::partitions_by_endpoint(&self.group, self.image()));
         }
         // A member's right to create topics must not serve a topology that it has not brought.
         let create =
@@ -190,7 +191,7 @@ impl Draft {
 
     /// Builds the heartbeat status that tells a streams member which client tags it lacks for
     /// rack-aware assignment. Returns `None` if it has them all.
-    fn missing_tags(&self, member: &MemberMetadata) -> Option<Status> {
+    fn missing_tags_status(&self, member: &MemberMetadata) -> Option<Status> {
         let mut tags: Vec<String> = self.settings().value("streams.rack.aware.assignment.tags");
         tags.retain(|tag| !member.client_tags.contains_key(tag.as_str()));
         (!tags.is_empty()).then(|| {

@@ -22,12 +22,12 @@ const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 /// The changelog offsets that each member of a streams group last reported for its tasks. They are
 /// not persisted: a new coordinator has them again after one heartbeat of each member.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Reports(Map<Str, Arc<Report>>);
+pub struct Reports(Map<Str, Arc<TaskOffsetsReport>>);
 
 /// A streams group member's report of how far it has restored each task's state. It gives a current
 /// offset and an end offset per task, each summed over the task's changelogs.
 #[derive(Debug, Default, PartialEq)]
-struct Report {
+struct TaskOffsetsReport {
     offsets: BTreeMap<(Str, i32), i64>,
     ends: BTreeMap<(Str, i32), i64>,
 }
@@ -64,7 +64,7 @@ impl Draft {
             let last = reports.get(member_id).cloned().unwrap_or_default();
             let offsets = asked.task_offsets.as_deref().map_or_else(|| last.offsets.clone(), known);
             let ends = asked.task_end_offsets.as_deref().map_or_else(|| last.ends.clone(), known);
-            reports.insert_mut(member_id.clone(), Arc::new(Report { offsets, ends }));
+            reports.insert_mut(member_id.clone(), Arc::new(TaskOffsetsReport { offsets, ends }));
         }
     }
 
@@ -176,9 +176,10 @@ mod tests {
 
     fn report(reports: &mut Reports, member: &str, offset: i64) {
         let of_both = |number| (0..2).map(|partition| (("0".into(), partition), number)).into_map();
-        reports
-            .0
-            .insert_mut(member.into(), Arc::new(Report { offsets: of_both(offset), ends: of_both(100) }));
+        reports.0.insert_mut(
+            member.into(),
+            Arc::new(TaskOffsetsReport { offsets: of_both(offset), ends: of_both(100) }),
+        );
     }
 
     /// The members' targets, such as "Active 0, Standby 1".

@@ -60,7 +60,7 @@ const TRANSACTIONS: &str = "SELECT virtualtransaction,
 
 /// The limit up to which a JDBC source may poll a table without skipping rows that open
 /// transactions have yet to commit.
-pub(super) enum Readable {
+pub(super) enum ReadLimit {
     Nothing,
     UpTo(Position),
     /// The mode has no position, or the server does not show its writers.
@@ -90,19 +90,20 @@ pub(super) struct Ceiling {
 impl Ceiling {
     /// Returns how far a poll may read the table's new `rows` without skipping a row that an open
     /// transaction has yet to commit.
-    pub(super) fn readable(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<Readable> {
+    pub(super) fn readable(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<ReadLimit> {
         let dialect = rows.settings.database.dialect;
         if self.shows_writers.is_none() {
-            self.shows_writers = Some(!rows.order.columns().is_empty() && shows_writers(dialect, driver)?);
+            self.shows_writers =
+                Some(!rows.order.columns().is_empty() && can_detect_open_writes(dialect, driver)?);
         }
         if self.shows_writers == Some(false) {
-            return Ok(Readable::All);
+            return Ok(ReadLimit::All);
         }
         if self.cleared.is_none() {
             let awaited = if dialect == Dialect::Postgres {
                 // One transaction keeps the query's locks, and its session behind a pooler.
                 driver.run("BEGIN")?;
-                let awaited = self.check_locks(rows, driver)?;
+                let awaited = self.find_blocking_transaction(rows, driver)?;
                 driver.run("COMMIT")?;
                 awaited
             } else {
@@ -111,7 +112,7 @@ impl Ceiling {
             let since = self.waiting.take().map_or_else(Instant::now, |(_, since)| since);
             self.waiting = awaited.map(|name| (name, since));
         }
-        Ok(self.cleared.map_or(Readable::Nothing, Readable::UpTo))
+        Ok(self.cleared.map_or(ReadLimit::Nothing, ReadLimit::UpTo))
     }
 
     /// Records that a poll has read up to the ceiling, the last row known to be safe to read, so
@@ -125,7 +126,7 @@ impl Ceiling {
     /// Returns how long to wait before checking again for open transactions that may still commit
     /// rows below the ceiling. The ceiling is the last row that the poll has seen. Returns `None`
     /// if no rows are waiting to be read.
-    pub(super) fn pause(&self) -> Option<Duration> {
+    pub(super) fn recheck_delay(&self) -> Option<Duration> {
         let waited = self.waiting.as_ref().map_or(Duration::ZERO, |(_, since)| since.elapsed());
         self.target.map(|_| (waited / 4).clamp(Duration::from_millis(20), Duration::from_secs(5)))
     }
@@ -133,16 +134,20 @@ impl Ceiling {
     /// Names the open database transaction that has blocked the JDBC source for longer than
     /// `WARN_AFTER`, if any. The source waits for open transactions so that it does not skip their
     /// rows.
-    pub(super) fn long_awaited(&self) -> Option<&str> {
+    pub(super) fn overdue_transaction(&self) -> Option<&str> {
         self.waiting.as_ref().filter(|(_, since)| since.elapsed() > WARN_AFTER).map(|(name, _)| name.as_str())
     }
 
     /// Returns the name of an open PostgreSQL transaction that may still commit a row below the
     /// ceiling, which is the last visible row's position. A poll must wait for it, or could skip
     /// that row. If there is none, marks the rows up to the ceiling as safe to read.
-    fn check_locks(&mut self, rows: &NewRows<'_>, driver: &mut dyn Driver) -> Result<Option<String>> {
+    fn find_blocking_transaction(
+        &mut self,
+        rows: &NewRows<'_>,
+        driver: &mut dyn Driver,
+    ) -> Result<Option<String>> {
         let is_new = self.target.is_none();
-        let Some((target, _)) = self.find_target(rows, driver)? else { return Ok(None) };
+        let Some((target, _)) = self.current_ceiling(rows, driver)? else { return Ok(None) };
         let has_timestamp = rows.settings.has_timestamp;
         driver.run(RESTRICT_PATH)?;
         if is_new {
@@ -181,11 +186,11 @@ impl Ceiling {
         rows: &NewRows<'_>,
         driver: &mut dyn Driver,
     ) -> Result<Option<String>> {
-        let Some((target, found)) = self.find_target(rows, driver)? else { return Ok(None) };
+        let Some((target, found)) = self.current_ceiling(rows, driver)? else { return Ok(None) };
         let columns = rows.order.columns().join(", ");
         let rest = format!("GROUP BY {columns} ORDER BY {columns} LIMIT {COMPARED_MAX}");
         // Committed rows come first, so that a row deleted meanwhile does not look uncommitted.
-        let committed = positions(rows, "COUNT(*)", Some(target), &rest, driver)?;
+        let committed = query_positions(rows, "COUNT(*)", Some(target), &rest, driver)?;
         let may_lack_rows = match rows.end.zip(target.timestamp) {
             Some((end, last)) => end.saturating_sub(last) <= STATEMENT_WAIT.as_micros() as i64,
             None => {
@@ -195,7 +200,7 @@ impl Ceiling {
         };
         if !may_lack_rows || found.elapsed() >= STATEMENT_WAIT {
             begin_dirty_read(driver)?;
-            let written = positions(rows, "COUNT(*)", Some(target), &rest, driver)?;
+            let written = query_positions(rows, "COUNT(*)", Some(target), &rest, driver)?;
             driver.run("COMMIT")?;
             let last_committed =
                 written.iter().take_while(|&(position, count)| committed.get(position) >= Some(count)).last();
@@ -209,14 +214,14 @@ impl Ceiling {
     /// Returns the position up to which the JDBC source will read once open transactions end, and
     /// when it was chosen. If none is set, it is taken from the last row now visible. Returns
     /// `None` if there are no new rows.
-    fn find_target(
+    fn current_ceiling(
         &mut self,
         rows: &NewRows<'_>,
         driver: &mut dyn Driver,
     ) -> Result<Option<(Position, Instant)>> {
         if self.target.is_none() {
             let rest = format!("ORDER BY {} DESC LIMIT 1", rows.order.columns().join(" DESC, "));
-            let last = positions(rows, "1", None, &rest, driver)?.pop_last();
+            let last = query_positions(rows, "1", None, &rest, driver)?.pop_last();
             self.target = last.map(|(last, _)| (before_current_tick(last, rows.end), Instant::now()));
         }
         Ok(self.target)
@@ -236,7 +241,7 @@ fn before_current_tick(last: Position, end: Option<i64>) -> Position {
 /// Queries the positions, meaning the timestamp or incrementing column values, of the new rows up
 /// to `ceiling`. Each maps to the value of the SQL expression `count`. `rest` is trailing SQL, such
 /// as `ORDER BY`.
-fn positions(
+fn query_positions(
     rows: &NewRows<'_>,
     count: &str,
     ceiling: Option<Position>,
@@ -261,7 +266,7 @@ fn positions(
 /// Tells whether other transactions' uncommitted writes can be detected on this database: through
 /// lock listings in PostgreSQL, or dirty reads in MySQL. SQLite cannot show them, and a server that
 /// merely emulates either protocol may not.
-fn shows_writers(dialect: Dialect, driver: &mut dyn Driver) -> database::Result<bool> {
+fn can_detect_open_writes(dialect: Dialect, driver: &mut dyn Driver) -> database::Result<bool> {
     let shows = match dialect {
         Dialect::Postgres => driver.texts::<1>(LISTS_LOCKS, &[]).map(|rows| !rows.is_empty()),
         Dialect::MySql => begin_dirty_read(driver).and_then(|()| driver.run("COMMIT")).map(|()| true),

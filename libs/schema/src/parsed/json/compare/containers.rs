@@ -108,7 +108,7 @@ impl<'a> Diff<'a> {
     ) -> CompareResult {
         let has_default = self.reader[read].get("default").is_some();
         if let ContentModel::Partly(written) = content {
-            self.added_to_partly_open(&PROPERTIES, path, read, written, found)?;
+            self.check_added_member(&PROPERTIES, path, read, written, found)?;
         }
         let (rule, change) = match (content, is_required, has_default) {
             (ContentModel::Open, ..) if matches!(self.reader[read].shape, Shape::Any) => return Ok(()),
@@ -191,7 +191,7 @@ impl<'a> Diff<'a> {
                     )?;
                 }
                 (Some(&read), None, ContentModel::Partly(written)) => {
-                    self.added_to_partly_open(&ITEMS, &path, read, written, found)?;
+                    self.check_added_member(&ITEMS, &path, read, written, found)?;
                 }
                 (Some(&read), None, ContentModel::Open) if !matches!(self.reader[read].shape, Shape::Any) => {
                     self.add(found, "ITEM_ADDED_TO_OPEN_CONTENT_MODEL", &path, Change::AddedToOpen);
@@ -256,7 +256,7 @@ impl<'a> Diff<'a> {
     /// may have put there. `read` is the reader's schema for it. `written` is the writer's schema
     /// for undeclared members, such as `additionalProperties`. Any incompatibility is added to
     /// `found`.
-    fn added_to_partly_open(
+    fn check_added_member(
         &mut self,
         words: &ContainerRules,
         path: &str,

@@ -20,7 +20,7 @@ pub fn encode(group: &Str, kind: GroupKind, change: &Change) -> (GroupKey, Optio
     let value = match change {
         Change::Epoch(value) => value.map(|value| epoch(kind, value)),
         Change::Member(_, value) => value.as_deref().map(|value| member(kind, value.clone())),
-        Change::TargetEpoch(value) => value.map(|value| target_epoch(kind, value)),
+        Change::TargetEpoch(value) => value.map(|value| target_epoch_value(kind, value)),
         Change::Target(_, value) => value.as_deref().map(|value| target_assignment(kind, value)),
         Change::Current(_, value) => value.as_deref().map(|value| current_assignment(kind, value)),
         Change::Regex(_, value) => value.as_deref().map(|value| value.clone().into()),
@@ -126,7 +126,7 @@ fn member(kind: GroupKind, member: MemberMetadata) -> GroupValue {
 
 /// Builds the value of the `__consumer_offsets` record that stores the epoch and timestamp of a
 /// group's target assignment.
-fn target_epoch(kind: GroupKind, value: TargetEpoch) -> GroupValue {
+fn target_epoch_value(kind: GroupKind, value: TargetEpoch) -> GroupValue {
     let TargetEpoch { number: assignment_epoch, timestamp: assignment_timestamp } = value;
     match kind {
         Consumer => {
