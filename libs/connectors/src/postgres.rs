@@ -212,7 +212,7 @@ impl Connection {
 
     /// Queues a prepared statement that returns no rows, without waiting for its result. `write`
     /// encodes each parameter. If the server rejects the statement, the error comes with the result
-    /// of the next query sent by `start`.
+    /// of the next query sent by `start_query`.
     pub(crate) fn queue<T>(
         &mut self,
         sql: &str,

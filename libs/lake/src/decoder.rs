@@ -325,7 +325,7 @@ impl Decoder {
         if let Some(schema) = schema {
             let schema = if envelope.is_some() { Schema::structure([("payload", schema)]) } else { schema };
             let schema = self.versions.with_original_names(&schema, has_logical_types, |new| {
-                columns.evolve_for_schema(new, is_json)
+                columns.evolve_for_schema(new, is_json);
             });
             if !is_json {
                 columns.set_value(&schema, &value);

@@ -164,7 +164,7 @@ impl Consumer {
                     ErrorCode::None => self.buffer_batches(partition, data, &mut shares),
                     // The buffered records are still good, and the caller has them first.
                     ErrorCode::OffsetOutOfRange if position.buffer.is_empty() => {
-                        self.handle_out_of_range(partition)
+                        self.handle_out_of_range(partition);
                     }
                     error @ ErrorCode::TopicAuthorizationFailed => {
                         self.events.push(ConsumerEvent::TopicError(partition.0.clone(), error));

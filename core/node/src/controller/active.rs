@@ -151,7 +151,7 @@ impl<S: LogStore> MetadataReplica<S> {
         };
         Ok(self
             .decide_and_append(cx, self.metadata_version(), |runtime, now, log| {
-                runtime.carry_out(now, log, decision)
+                runtime.carry_out(now, log, decision);
             })
             .even_if_full()?)
     }

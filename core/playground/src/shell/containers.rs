@@ -28,7 +28,7 @@ impl Terminal {
             ("volume", Some("rm" | "prune")) => self.explain_data_kept(),
             ("cp", _) => self.copy_with_container(world, files, rest),
             ("pull" | "build", _) if !rest.iter().any(|word| is_server(word)) => {
-                self.fail_unsupported_image()
+                self.fail_unsupported_image();
             }
             ("network", Some("connect" | "disconnect")) => self.docker(world, files, words),
             (

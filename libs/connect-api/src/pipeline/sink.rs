@@ -322,7 +322,7 @@ impl SinkPipeline {
                 Request::Commit => wants_commit = true,
                 Request::Backoff(pause_ms) => self.backoff_ms = Some(pause_ms),
                 Request::Report(consumed, failure) => {
-                    self.handle_errant_record(&consumed, &failure, events)?
+                    self.handle_errant_record(&consumed, &failure, events)?;
                 }
                 Request::ReportCopy(copy, failure) => {
                     let SinkRecord { record, original_partition: partition, original_offset: offset, .. } =

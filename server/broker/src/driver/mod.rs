@@ -523,7 +523,7 @@ impl<S: Durable> Driver<S> {
             }
             Effect::Measured(measured) => self.meters.add_measurement(*measured),
             Effect::Publish(published) => self.publish(&published, ready),
-            // Handled in `turn`, which knows when the event began.
+            // Handled in `run_turn`, which knows when the event began.
             Effect::Time(_) => {}
             Effect::SetLevels(changes) => logging::set_levels(&changes),
             Effect::SayLevels { connection, request } => {

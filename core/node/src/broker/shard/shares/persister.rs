@@ -54,19 +54,19 @@ impl<S: LogStore> Shard<S> {
         let to = (found.map_or(-1, |(_, leader)| leader), token);
         match request.operation {
             Operation::Initialize => {
-                self.queue_inter_broker_request(cx, to, |sender| &mut sender.initializations, request.into())
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.initializations, request.into());
             }
             Operation::Read => {
-                self.queue_inter_broker_request(cx, to, |sender| &mut sender.reads, request.into())
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.reads, request.into());
             }
             Operation::Write => {
-                self.queue_inter_broker_request(cx, to, |sender| &mut sender.writes, request.into())
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.writes, request.into());
             }
             Operation::Delete => {
-                self.queue_inter_broker_request(cx, to, |sender| &mut sender.deletions, request.into())
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.deletions, request.into());
             }
             Operation::Summary => {
-                self.queue_inter_broker_request(cx, to, |sender| &mut sender.summaries, request.into())
+                self.queue_inter_broker_request(cx, to, |sender| &mut sender.summaries, request.into());
             }
         }
     }
