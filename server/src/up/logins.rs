@@ -2,16 +2,20 @@
 //! stored.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use ottla_broker::security::listeners;
+use ottla_client::Target;
 use ottla_kafka::admin::{Acl, Operation, ResourceType};
 use ottla_kafka::{Admin, Config};
 use ottla_link::credentials::jaas_file;
+use ottla_link::link::{Dialer, is_refused_login};
 use ottla_link::links::wait;
 use ottla_link::process::nonce;
 use ottla_node::config::BrokerConfig;
 use ottla_node::security::jaas::{self, Module};
 use ottla_node::security::{Keys, Mechanism};
+use tokio::time::{sleep, timeout};
 
 use super::{PlannedPart, built_in, plan};
 use crate::parts::{CONNECT, LAKE, REGISTRY, SQL};
@@ -20,6 +24,9 @@ use crate::tools;
 
 const SUPER_USERS: &str = "super.users";
 const USER_INFO: &str = "basic.auth.user.info";
+/// The longest wait for the brokers to learn a new password. One of them may be stalled.
+const PROPAGATION_MAX: Duration = Duration::from_secs(3);
+const LOGIN_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The SASL credentials generated for one service of `ottla up`.
 #[derive(Clone)]
@@ -91,17 +98,40 @@ pub(super) fn register(node: &BrokerConfig, wanted: &PlannedPart) -> Result<(), 
         let created = wait(admin.create_acls(&acls(wanted, &format!("User:{user}"))));
         created.map_err(|error| failed(format!("its ACLs cannot be added: {error}")))?;
     }
+    if *mechanism == Mechanism::Plain {
+        return Ok(());
+    }
     let options = format!(
         "--bootstrap-server {broker} --alter --user {user} --add-config {}=[password={password}]",
         mechanism.name()
     );
     let options: Vec<String> = options.split(' ').map(str::to_owned).collect();
-    if *mechanism != Mechanism::Plain
-        && tools::run_with_dialer("kafka-configs", &options, Some(dialer)) != ExitCode::SUCCESS
-    {
+    if tools::run_with_dialer("kafka-configs", &options, Some(dialer)) != ExitCode::SUCCESS {
         return Err(failed(format!("its user {user} cannot be added")));
     }
+    // A lasting failure is the service's to report.
+    _ = wait(async { timeout(PROPAGATION_MAX, await_password(wanted)).await });
     Ok(())
+}
+
+/// Waits until each reachable broker accepts a service's new password. Brokers apply it a moment
+/// after the controller has responded, and a service exits if its login is refused.
+async fn await_password(wanted: &PlannedPart) -> Option<()> {
+    let dialer = Dialer::of_program(&wanted.keys.below(&wanted.client_key(""))).ok()?;
+    let config = Config::new(wanted.keys.get(wanted.part.bootstrap_key)?).with_dialer(dialer.clone());
+    let cluster = loop {
+        match Admin::new(&config).ok()?.describe_cluster().await {
+            Ok(cluster) => break cluster,
+            Err(_) => sleep(LOGIN_BACKOFF).await,
+        }
+    };
+    for broker in cluster.brokers {
+        let target = Target { host: broker.host.into(), port: broker.port.try_into().ok()? };
+        while dialer.open(&target).await.is_err_and(|error| is_refused_login(&error)) {
+            sleep(LOGIN_BACKOFF).await;
+        }
+    }
+    Some(())
 }
 
 /// Returns the ACLs that a service needs. Connect and SQL get access to all topics, since they act
