@@ -69,7 +69,10 @@ class Churn:
 
     def select(self, step: int) -> None:
         self.cluster.call("sql", "POST /query", {"ksql": f"SELECT COUNT(*) AS n{step} FROM churn;"})
-        self.cluster.call("sql", "POST /query", {"ksql": "SELECT * FROM churn EMIT CHANGES LIMIT 1;"})
+        # No new record comes once the load has stopped.
+        earliest = {"auto.offset.reset": "earliest"}
+        body = {"ksql": "SELECT * FROM churn EMIT CHANGES LIMIT 1;", "streamsProperties": earliest}
+        self.cluster.call("sql", "POST /query", body)
 
     def query(self, step: int) -> None:
         try:
