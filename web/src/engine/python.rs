@@ -15,7 +15,7 @@ impl Engine {
     /// session.
     pub(super) fn serve_python(&mut self) -> Option<u64> {
         self.python.serve(self.session.as_mut()?, wall_ms(&self.scope), &mut |order| {
-            perform_order(&self.reporter, order)
+            perform_order(&self.reporter, order);
         })
     }
 
