@@ -43,7 +43,8 @@ export const first = {
     await visitor.row("서울").waitFor();
     await visitor.open("topic", { name: "ottla_demo_sales" });
     await visitor.sees("last value of each key");
-    await visitor.row(/tea @ \d\d:\d\d:\d0/).waitFor();
+    // The first window may be too short to have every product.
+    await visitor.row(/[a-z]+ @ \d\d:\d\d:\d0/).waitFor();
     await visitor.click("Addresses");
     await visitor.sees(cluster.parts.registry);
     await visitor.open("flow");
