@@ -327,10 +327,8 @@ impl Pipeline {
                     copies.keys().for_each(|topic| {
                         display.warn(&format!("The source has no table for the copy of {topic}."));
                     });
-                    if captured().any(|(_, copy)| copy.problem.is_some()) {
-                        // The connectors' warnings have the cause.
-                        self.check_connectors(&mut display)?;
-                    }
+                    let failed = captured().filter(|(_, copy)| copy.problem.is_some());
+                    self.show_causes(failed.map(|(table, _)| table).collect(), &mut display)?;
                     return Ok(tables);
                 }
                 continue;
@@ -355,6 +353,23 @@ impl Pipeline {
             // A large catalogue is read less often.
             sleep(started.elapsed() * 2);
         }
+    }
+
+    /// Shows the connectors' warnings, which say why the `failed` tables were not copied. A status
+    /// can trail the copies, so it waits a little for warnings that name those tables.
+    fn show_causes(
+        &self,
+        mut failed: Vec<&SourceTable>,
+        display: &mut ProgressDisplay,
+    ) -> Result<(), String> {
+        const STATUS_LAG_MAX: Duration = Duration::from_secs(5);
+        let started = Instant::now();
+        while !failed.is_empty() && started.elapsed() < STATUS_LAG_MAX {
+            sleep(POLL_INTERVAL);
+            self.check_connectors(display)?;
+            failed.retain(|table| !display.shown.iter().any(|warning| warning.contains(&table.name)));
+        }
+        Ok(())
     }
 
     /// Asks Connect for the status of the change data capture's connectors and tasks, and shows
