@@ -100,7 +100,8 @@ export const gate = {
     await visitor.open("topic", { name: "refunds" });
     await visitor.click("Produce");
     await visitor.sees("refunds-value v1");
-    assert.deepEqual(JSON.parse(await visitor.field("Value").inputValue()), { amount: 0, coupon: "" });
+    const template = await until("the template", () => visitor.field("Value").inputValue());
+    assert.deepEqual(JSON.parse(template), { amount: 0, coupon: "" });
     await visitor.field("Value").fill('{"amount": 1.234, "coupon": null}');
     await visitor.sees("decimal(7, 2)");
     await visitor.field("Value").fill('{"amount": 153.6, "coupon": "WELCOME"}');
