@@ -36,7 +36,9 @@ export const first = {
     await visitor.sees(cluster.parts.registry);
     await visitor.click("Start the demo");
     await visitor.page.locator("svg.minor .edge.moving").nth(4).waitFor({ state: "attached" });
-    assert.deepEqual(await visitor.page.locator("svg.minor .noun").allTextContents(), ["topic", "topic", "query", "source", "sink", "table"]);
+    // A part that answers late is drawn as its groups and producers until the next picture.
+    const nouns = () => visitor.page.locator("svg.minor .noun").allTextContents();
+    await until("the demo's six nodes", async () => (await nouns()).join() === "topic,topic,query,source,sink,table");
     await until("rows in the lake", async () => (await cluster.rest("lake", "GET /tables/ottla_demo_sales")).rows);
     await visitor.click("Ask in SQL");
     await visitor.click("Run");

@@ -148,6 +148,8 @@ export const gate = {
     await visitor.open();
     await visitor.click("Topics");
     await visitor.click("clicks");
+    // The search field is set from the address just after it is first drawn.
+    await records(visitor);
     await visitor.field("Search for").fill("user-1234");
     await visitor.page.keyboard.press("Enter");
     await visitor.sees("Searched 2,000 of 2,000 offsets");
@@ -225,6 +227,8 @@ export const gate = {
     await visitor.press("Add a header");
     await visitor.field("Header 1").fill("why");
     await visitor.field("Value 1 as").selectOption("null");
+    // The command lacks the record until the registry has answered, which enables the button.
+    await visitor.reach(visitor.control("Send"));
     await visitor.runShown(cluster);
     await visitor.press("Send");
     await visitor.sees("2 records");
