@@ -24,7 +24,7 @@ pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
     let mut told: Option<(u64, &Event)> = None;
     for moment in moments.iter().filter(|moment| (since_us..=now_us).contains(&moment.at_us)) {
         let Some(event) = &moment.event else {
-            // The visitor has moved on.
+            // A later command clears the caption.
             told.take_if(|(at_us, _)| moment.kind == MomentKind::Command && moment.at_us > *at_us + STAYS_US);
             continue;
         };

@@ -11,7 +11,7 @@ pub const PITCH: f64 = CELL + BETWEEN;
 const CELL: f64 = 24.0;
 const BETWEEN: f64 = 2.5;
 const STRIP_ROOM: f64 = 36.0;
-/// A flag at the very first offset still hangs inside of its lane.
+/// The left margin of a lane without a strip, which fits a flag at the first offset.
 const NO_STRIP_ROOM: f64 = 15.0;
 /// Room at the end of a lane for the lag and the tag of the high watermark.
 const END_ROOM: f64 = 54.0;
@@ -238,7 +238,7 @@ pub struct Scale {
     pub cell: f64,
     origin: f64,
     losses: Vec<LossView>,
-    /// The first offset of the whole, of the window, and behind it.
+    /// The log start offset. `first` is the window's first offset, and `end` the log end offset.
     start: i64,
     first: i64,
     end: i64,
@@ -289,7 +289,7 @@ impl Scale {
         let keyed = cells().filter(|cell| !shows_value(cell) && !cell.value.is_empty());
         let wanted =
             keyed.map(|cell| text_width(&format_key_value(cell, false)) + 5.0).fold(0.0, f64::max).ceil();
-        // In a log that is cleaned, values count for more than its older records.
+        // A log drawn with its segments shows values even if older records then do not fit.
         let has_room = !log.segments.is_empty() || offsets.len() <= count(NO_STRIP_ROOM, wanted);
         let shows_pairs = wanted > 0.0 && wanted <= WIDE_CELL && has_room;
         let cell = if shows_pairs { cell.max(wanted) } else { cell };
@@ -304,7 +304,7 @@ impl Scale {
         let first = offsets.first().copied().unwrap_or(end);
         let has_strip = !is_whole && first > start;
         let origin = if has_strip { STRIP_ROOM } else { NO_STRIP_ROOM };
-        // A former leader may have more than the leader: that is lost, and no replica misses it.
+        // Use the leader's log end offset: a former leader's records beyond it do not count as lag.
         let end = partition.led().filter(|_| partition.leader >= 0).map_or(end, |led| led.log_end_offset);
         Self { cell, losses: losses.to_vec(), origin, start, first, end, has_strip, shows_pairs, offsets }
     }

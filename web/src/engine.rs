@@ -36,7 +36,7 @@ const MOMENT_US_MAX: u64 = 10_000_000;
 
 /// The time for which slow motion shows the fault, and then the new leader, in real µs.
 const SLOW_STEP_US: f64 = 1_600_000.0;
-/// A longer solution is played faster, real µs.
+/// The longest replay of a solution, in real µs. A longer solution is played faster.
 const RERUN_US: f64 = 20_000_000.0;
 
 /// Starts the simulation engine in the web worker. It returns at once, and the worker's event

@@ -9,7 +9,7 @@ use crate::readers::Reader;
 
 /// The band of the producers, above the brokers.
 pub const TOP: f64 = 46.0;
-/// A broker's head, and the name of each topic but the first, which stands beside the heads.
+/// The height of a broker's header, and of the name row of each topic after the first.
 pub const HEAD: f64 = 34.0;
 /// Letters of a topic's name.
 pub const NAME_MAX: usize = 20;
@@ -25,17 +25,17 @@ pub const LEFT: f64 = 20.0;
 const GAP: f64 = 24.0;
 /// Kept free on the right, so that a vertical scroll bar brings no horizontal one.
 const RIGHT: f64 = 24.0;
-/// A column holds five cells or more; the picture grows only while they keep that.
+/// The width of a column of five cells. The picture is enlarged only while columns stay this wide.
 const COLUMN: f64 = 262.0;
-/// A single log keeps room for five whole values.
+/// The width of a single log's column, which fits five whole values.
 const ONLY_COLUMN: f64 = 400.0;
-/// One with transactions keeps room for three of them, with their markers.
+/// The width of a single log's column with three transactions and their markers.
 const TRANSACTIONS_COLUMN: f64 = 480.0;
-/// Rather than narrower, the picture scrolls sideways.
+/// The least width of a column. Below it the picture scrolls sideways.
 const COLUMN_MIN: f64 = 150.0;
-/// A broker without a replica.
+/// The column width of a broker without replicas.
 const FOLDED_COLUMN: f64 = 116.0;
-/// In a narrower room replicas are stacked.
+/// Below this width replicas are stacked.
 pub const NARROW: f64 = 620.0;
 /// A topic with more partitions begins folded.
 const OPEN_PARTITIONS_MAX: usize = 6;

@@ -6,7 +6,7 @@ use crate::draw::Px;
 /// The scale's ends, as powers of ten: 0.01× to 100×.
 pub const EXPONENT_MIN: f64 = -2.0;
 pub const EXPONENT_MAX: f64 = 2.0;
-/// An election that comes later after a fault needs no slow motion, virtual µs.
+/// An election more than this long after a fault needs no slow motion, in virtual µs.
 pub const ELECTION_US_MAX: u64 = 1_500_000;
 
 /// Converts a position on the logarithmic speed slider to virtual seconds per real second.

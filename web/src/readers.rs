@@ -9,7 +9,7 @@ pub struct Reader<'a> {
     pub position: &'a PositionView,
     pub partition: &'a PartitionView,
     pub log: &'a ReplicaView,
-    /// Offsets.
+    /// The offsets that the consumer has printed.
     pub printed: &'a [i64],
 }
 

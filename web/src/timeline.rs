@@ -5,14 +5,15 @@ use crate::draw::{Labels, shorten, text_width};
 use crate::i18n::{Lang, Text};
 use crate::playground::{Event, Moment, MomentKind, TimelineView};
 
-/// A timeline is at least that long, virtual µs: its first seconds do not rush by.
+/// The shortest span of a timeline, in virtual µs, so that its first seconds do not rush by.
 const SPAN_US_MIN: f64 = 30e6;
-/// Quiet time is folded to that length, and moments that crowd are drawn that far apart.
+/// A longer time without moments is folded to this length.
 const QUIET_US: u64 = 6_000_000;
+/// Crowded moments are drawn this far apart.
 const APART_US: u64 = 1_500_000;
 /// Half of the playhead's width, px: the ends of the scale.
 pub const EDGE: f64 = 7.0;
-/// Marks that are nearer than this are one, px.
+/// Marks closer than this are merged, in px.
 const MARK_GAP: f64 = 8.0;
 /// A fold needs that much room for its length in words, px.
 const FOLD_MIN: f64 = 76.0;
@@ -145,7 +146,7 @@ fn rank(moment: &Moment) -> u8 {
         MomentKind::Election => 3,
         MomentKind::Healed => 4,
         MomentKind::Isr => 5,
-        // A commit follows right on a rebalance, which has a shape of its own to be known by.
+        // A commit outranks the rebalance just before it, which its shape already identifies.
         MomentKind::Command if matches!(moment.event, Some(Event::Committed { .. })) => 6,
         MomentKind::Rebalance => 7,
         MomentKind::Command => 8,

@@ -4,7 +4,7 @@
 use crate::i18n::Text;
 use crate::playground::{GroupPast, OffsetView};
 
-/// Virtual µs without a commit after which a lag is said to stand.
+/// The time without a commit after which a group counts as stalled, in virtual µs.
 const STALL_US: u64 = 12_000_000;
 
 /// An assessment of a group's progress on a partition, made from its lag over time.

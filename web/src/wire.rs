@@ -170,7 +170,7 @@ impl<'a> Ends<'a> {
                 let (y, (a, b)) = match rail {
                     Some(rail) => (rail.y, (a, b)),
                     None if (edges.0 - edges.1).abs() < HEAD => (TOP + HEAD / 2.0, edges),
-                    // Along the upper edge of the brokers between them.
+                    // The wire runs along the upper edge of the brokers in between.
                     None => (TOP, edges),
                 };
                 Some(Line(vec![(a, y), (b, y)]))

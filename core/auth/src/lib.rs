@@ -1,4 +1,4 @@
-//! A client's half of logins, and the reading of the properties that configure them.
+//! The client's side of SASL logins, and the properties that configure them.
 //!
 //! Nothing here reads a file or a socket. TLS and signatures are in `ottla_link`; the server's half
 //! of SASL is in `ottla_node::security`.

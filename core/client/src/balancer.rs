@@ -70,7 +70,7 @@ pub enum State {
     #[default]
     Balanced,
     Moving,
-    /// Nothing moves, though something should.
+    /// Replicas need to move, but cannot.
     Blocked,
 }
 
@@ -103,7 +103,7 @@ pub struct Report {
     pub replicating: Vec<String>,
     pub cluster_id: String,
     pub has_znodes: bool,
-    /// The names of the controllers' listener, and of those that all brokers have.
+    /// The names of the controller listener and of the listeners that all brokers have.
     pub listeners: Vec<String>,
 }
 
@@ -111,11 +111,11 @@ pub struct Report {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub id: i32,
-    /// `up`, `down`, `cordoned`, `leaving`, or `controller` for one that is no broker.
+    /// `up`, `down`, `cordoned`, `leaving`, or `controller` for a node without the broker role.
     pub state: String,
     pub replicas: usize,
     pub leaders: usize,
-    /// The node's address as a broker; `voter` is that as a voter. Either may be empty.
+    /// The node's broker address; `voter` is its controller address. Either may be empty.
     pub broker: String,
     pub voter: String,
 }

@@ -93,7 +93,7 @@ impl Default for ConsumerConfig {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ConsumerOptions {
-    /// Fetching pauses while so many records wait for the caller, or `fetch.max.bytes` of them.
+    /// Fetching pauses while this many records, or `fetch.max.bytes` of them, are buffered.
     pub buffered_records_max: usize,
     /// The pause before a coordinator that has failed is looked up again, in ms.
     pub coordinator_backoff_ms: i64,
@@ -291,13 +291,13 @@ pub struct Consumer {
     compressors: Compressors,
     rebalances: Option<Rebalances>,
     chosen_commits: ExplicitCommits,
-    /// A partition was taken away with progress that no [`Consumer::take_group_offsets`] has had.
+    /// A partition was revoked before [`Consumer::take_group_offsets`] returned its progress.
     has_lost_progress: bool,
     events: Vec<ConsumerEvent>,
     /// The gaps not yet taken; `None` unless the caller has turned their reports on.
     gaps: Option<Vec<Gap>>,
     asked: SmallMap<RequestId, InFlightRequest>,
-    /// Brokers that a fetch is under way to.
+    /// The brokers with a fetch in flight.
     fetching: SmallSet<i32>,
     next_auto_commit: Instant,
     commits_under_way: usize,

@@ -1,7 +1,7 @@
 //! The verdict on a cluster's health: the controller's [`Report`] with each broker's problems.
 //!
-//! Those travel in DescribeConfigs, as a key of the broker that is requested by name and alone.
-//! Apache Kafka and earlier releases respond that they have no such key.
+//! The problems travel in DescribeConfigs, as a key of the broker that is requested by name and
+//! alone. Apache Kafka and earlier releases respond that they have no such key.
 
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::{

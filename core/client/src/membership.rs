@@ -660,7 +660,7 @@ impl Membership {
         self.events.push(MembershipEvent::Assigned(assigned));
         self.needs_join = false;
         if gave_up && self.protocol.is_some_and(Assignor::is_cooperative) {
-            // What was given up goes to others in the next rebalance.
+            // The revoked partitions go to other members in the next rebalance.
             return self.rejoin(now);
         }
         let next_heartbeat = now.plus_ms(self.config.heartbeat_interval_ms);

@@ -195,7 +195,7 @@ impl Properties {
             linger_ms: self.number("linger.ms", default.linger_ms)?,
             batch_size: self.number("batch.size", default.batch_size)?,
             compression,
-            // Without retries there is nothing to be idempotent about, unless that is asked for.
+            // Without retries, idempotence is off by default.
             enable_idempotence: self.flag("enable.idempotence", retries > 0)?,
             delivery_timeout_ms: self.number("delivery.timeout.ms", default.delivery_timeout_ms)?,
             max_request_size: self.number("max.request.size", default.max_request_size)?,

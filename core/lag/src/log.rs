@@ -37,9 +37,9 @@ pub(crate) struct Log {
 /// log end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AppendTime {
-    /// In the interval before this sample.
+    /// The record was appended in the interval before this sample.
     At(Timestamp),
-    /// At any time before the oldest sample.
+    /// The record was appended before the oldest sample.
     Before(Timestamp),
 }
 

@@ -23,7 +23,7 @@ pub fn of(world: &Machines) -> Vec<Cut> {
 pub fn at_broker(cuts: &[Cut], id: i32, is_fenced: bool) -> Option<String> {
     let name = |end: i32| if end == CLIENTS { "clients".to_owned() } else { end.to_string() };
     let outgoing = comma_separated(cuts.iter().filter(|cut| cut.0 == id).map(|cut| name(cut.1)));
-    // A cut between brokers is named at its start, unless it has got its end fenced.
+    // A cut between brokers is shown on the sender, and also on the receiver if that is fenced.
     let incoming = cuts.iter().filter(|cut| cut.1 == id && (cut.0 == CLIENTS || is_fenced));
     match (outgoing.as_str(), comma_separated(incoming.map(|cut| name(cut.0))).as_str()) {
         ("", "") => None,

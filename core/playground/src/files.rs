@@ -21,7 +21,7 @@ const PATH_BYTES_MAX: usize = 1_024;
 pub struct Files {
     /// The checkpoints of a session share each text.
     texts: SmallMap<String, Arc<str>>,
-    /// The directories that were made. Those of the files are there anyway.
+    /// The directories that were created explicitly. A file's parents exist without an entry.
     directories: SmallSet<String>,
     /// The targets of symbolic links.
     links: SmallMap<String, String>,

@@ -27,7 +27,7 @@ pub struct GroupPast {
 /// which that generation began.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareView {
-    /// Since when, virtual µs.
+    /// The start of this assignment, in virtual µs.
     pub from_us: u64,
     pub generation: i32,
     /// Topic, partition, and the id of the member that has it.

@@ -25,7 +25,7 @@ pub struct Wording {
     /// A word or two, for the timeline and under the records.
     pub mark: String,
     pub sentence: String,
-    /// Stands behind the sentence, in smaller type.
+    /// Text shown after the sentence, in smaller type.
     pub detail: String,
 }
 

@@ -22,15 +22,15 @@ const AT: &str = "--bootstrap-server localhost:9092";
 /// show.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
-    /// By id.
+    /// A broker, by id.
     Broker(i32),
-    /// By topic and index.
+    /// A partition, by topic and index.
     Partition { topic: String, index: i32 },
-    /// By its place.
+    /// A record, by topic, partition and offset.
     Record { topic: String, partition: i32, offset: i64 },
-    /// By its group and its member id.
+    /// A group member, by group id and member id.
     Member { group: String, id: String },
-    /// By the number of its flight.
+    /// A frame, by its number.
     Frame(u64),
 }
 

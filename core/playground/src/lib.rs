@@ -123,13 +123,13 @@ pub enum Input {
     Save { terminal: u8, text: Option<String> },
     /// A terminal is closed, and its program interrupted. The last one stays open.
     CloseTerminal { terminal: u8 },
-    /// A line in a recording of the second release, if the first would read it otherwise.
+    /// A line recorded by the second release, which the first would parse differently.
     #[doc(hidden)]
     CommandLine { terminal: u8, text: String },
     /// A recorded line of the second release that names Python. The first ran a stand-in for it.
     #[doc(hidden)]
     PythonLine { terminal: u8, text: String },
-    /// The Python program in a terminal has done this.
+    /// The actions of a terminal's Python program.
     #[doc(hidden)]
     Python { terminal: u8, turn: python::Turn },
     /// A [`Input::Line`] as a recording holds it today. Several lines were pasted together.

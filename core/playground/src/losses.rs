@@ -36,7 +36,7 @@ pub struct LossView {
     pub acks: Option<i16>,
     /// Records; a batch that was too long to be kept counts as one.
     pub count: usize,
-    /// The first few of them.
+    /// The first few lost records.
     pub cells: Vec<CellView>,
 }
 

@@ -44,7 +44,7 @@ pub enum MomentKind {
 /// time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
-    /// When, virtual µs.
+    /// The time of the event, in virtual µs.
     pub at_us: u64,
     pub kind: MomentKind,
     /// A short description, such as `exam-topic-0 → 2`.
@@ -81,8 +81,8 @@ pub enum Event {
     Link(Box<Headline>),
 }
 
-/// Commits that follow each other sooner are one run, virtual µs. A busy application commits every
-/// second, and a moment for each would push all others off the timeline.
+/// Commits less than this far apart share one moment, in virtual µs. A busy application commits
+/// every second, and a moment for each would push all others off the timeline.
 const COMMIT_PAUSE_US: u64 = 5_000_000;
 
 /// The most broker events that are kept; the oldest go first.
@@ -92,7 +92,7 @@ const DEEDS_MAX: usize = 300;
 /// the partition concerned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeedView {
-    /// When, virtual µs.
+    /// The time of the event, in virtual µs.
     pub at_us: u64,
     pub broker: i32,
     pub kind: DeedKind,

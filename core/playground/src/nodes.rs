@@ -20,7 +20,7 @@ const CONTROLLER_PORT: u16 = 19_092;
 pub const CONFIG: &str = "/opt/kafka/config";
 /// The first node's ZooKeeper port, opened on demand.
 const ZOOKEEPER_PORT: u16 = 2_181;
-/// More machines than that fit no picture.
+/// The most machines that fit in the picture.
 const MACHINES_MAX: usize = 9;
 /// How long a cluster may take until all its brokers serve, µs.
 const START_MAX_US: u64 = 60_000_000;

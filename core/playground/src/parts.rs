@@ -103,7 +103,7 @@ pub trait Process: Any + Debug + Send {
 /// A Connect or SQL command, as it was typed in a terminal.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// Without a path, `ottla` and `.sh`.
+    /// The command's name, without a path, `ottla` or `.sh`.
     pub name: String,
     pub arguments: Vec<String>,
     /// The terminal's working directory.
@@ -115,7 +115,7 @@ pub struct Command {
 /// The state of a Connect or SQL command in a terminal: waiting to start, running or ended.
 #[derive(Clone, Debug)]
 pub enum PartJob {
-    /// Until the playground starts it, with the input that has come meanwhile.
+    /// A command that has not started yet, with the input received so far.
     Typed(Command, Vec<ToolEvent>),
     Running(Box<dyn Process>),
     Ended(i32),
@@ -232,7 +232,7 @@ impl PartJob {
 }
 
 impl Job {
-    /// Returns the process behind this terminal job if it runs a Connect or SQL program. Those
+    /// Returns the process behind this terminal job if it runs a Connect or SQL program. These
     /// optional components of the playground are called parts.
     pub(crate) fn part(&self) -> Option<&dyn Process> {
         if let Self::Part(job) = self { job.process() } else { None }

@@ -31,7 +31,7 @@ const RECENT_MAX: usize = 32;
 /// a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
-    /// How many more of its events it has been given since its last turn.
+    /// The number of events that the program has received since its last turn.
     pub(crate) seen: usize,
     pub(crate) actions: Vec<Action>,
 }
@@ -74,7 +74,7 @@ pub(crate) enum Action {
 /// The reason why the playground ends a Python program, such as an interpreter that failed to load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stop {
-    /// It came with a link, or the visitor has changed its past.
+    /// The program came with a link, or the visitor has changed its past.
     Replayed,
     NotLoaded,
     OldBrowser,
@@ -98,7 +98,7 @@ pub(crate) struct Client {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Frame {
     Whole(Vec<u8>),
-    /// A recent one, with other bytes at some positions.
+    /// The index of a recent frame, and the positions and values of the bytes that differ.
     Like(u8, Vec<(u8, u8)>),
 }
 

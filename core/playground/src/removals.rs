@@ -1,4 +1,4 @@
-//! [`Removal`]: records leave a log, as the traces of its leader tell.
+//! [`Removal`]: the removal of records from a log, found in its leader's traces.
 
 use ottla_base::ids::TopicPartition;
 use ottla_base::trace::TraceEvent;

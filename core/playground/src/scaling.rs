@@ -9,7 +9,7 @@ use ottla_protocol::{Str, Uuid};
 use super::headline::{Headline, comma_separated, count_with_noun, truncate_text};
 use super::{Machines, view};
 
-/// Partitions whose moves end closer together are told as one reassignment, virtual µs.
+/// Moves that finish within this time are reported as one reassignment, in virtual µs.
 const TOGETHER_US: u64 = 3_000_000;
 /// Moves that are remembered; the oldest go first.
 const MOVES_MAX: usize = 100;

@@ -66,7 +66,7 @@ pub struct TimelineView {
     pub begins_us: u64,
     /// How far this branch has run.
     pub ends_us: u64,
-    /// What happened, in order.
+    /// The events on the timeline, in order.
     pub moments: Vec<Moment>,
     /// Other branches: where they part from this one or an older one, and how far they have run.
     pub others: Vec<(u64, u64)>,

@@ -128,7 +128,7 @@ pub struct Terminal {
     steps: StepCount,
     /// The lines of a command that goes on in the next one.
     unfinished: Option<String>,
-    /// The broker for whose end its program waits.
+    /// The broker whose shutdown the running command waits for.
     stopping: Option<i32>,
     /// The arguments of its last tool.
     arguments: Vec<String>,
@@ -136,7 +136,8 @@ pub struct Terminal {
     named_topic: Option<String>,
     /// The readings of a closed terminal still count for a lesson.
     is_closed: bool,
-    /// As in a `state.dir`: with it an instance aborts the transaction that its last run left open.
+    /// The process id that Streams would keep in `state.dir`. It lets an instance abort the
+    /// transaction that its last run left open.
     streams_process_id: Option<Uuid>,
     /// False while it replays a link from before the playground had Python.
     pub has_python: bool,
@@ -288,7 +289,7 @@ impl Terminal {
     }
 
     /// Handles a typed line: passes it to the running program, queues it if the terminal is busy,
-    /// or runs it as a command. Of a list such as `a; b`, only `a` starts here;
+    /// or runs it as a command. In a list such as `a; b`, only `a` starts here;
     /// `Terminal::run_next` starts the rest.
     pub fn line(&mut self, world: &mut Machines, files: &mut Files, text: &str, dialect: Dialect) {
         if dialect == Dialect::Current && text.contains('\n') {

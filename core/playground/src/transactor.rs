@@ -11,7 +11,7 @@ use ottla_tools::failure::{refusal, undelivered};
 use ottla_tools::machine::Machine;
 use ottla_tools::{ToolCx, ToolEvent};
 
-/// The most that a broker allows by default: learners take their time.
+/// The longest transaction timeout that a broker allows by default, since learners take their time.
 const TIMEOUT_MS: i32 = 900_000;
 /// Its name in a terminal.
 pub const PROGRAM: &str = "transactional-producer";

@@ -24,9 +24,9 @@ pub struct VerdictView {
     pub group: String,
     pub topic: String,
     pub partition: i32,
-    /// As Burrow writes it.
+    /// The status, spelled as in Burrow.
     pub status: String,
-    /// In the page's language.
+    /// The reason for the status, in the page's language.
     pub reason: String,
 }
 

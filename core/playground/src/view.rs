@@ -119,7 +119,7 @@ impl PartitionView {
     }
 }
 
-/// A replica's log. That of a stopped broker is shown as the broker left it.
+/// A replica's log. A stopped broker's log is shown as the broker left it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaView {
     pub broker: i32,
@@ -290,7 +290,7 @@ pub enum LineKind {
 /// terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Place {
-    /// By id.
+    /// A broker, by id.
     Broker(i32),
     /// The program in a terminal, by the terminal's number.
     Terminal(u8),

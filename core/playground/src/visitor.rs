@@ -22,7 +22,7 @@ pub enum Harm {
     Kill,
     Stop,
     Pause,
-    /// Nothing reaches it.
+    /// The broker is cut off from the network.
     Cut,
     /// Its machine loses power.
     Unplug,

@@ -19,8 +19,8 @@
 //!
 //! A released struct cannot gain fields. So a message with `released:N` keeps its struct up to
 //! version N, and gets a second one with all versions in the module `v4_4`. The first lacks the
-//! fields that are `new`, and has the name that a field `was:`. Nor can a released enum gain
-//! variants, so a new API or record type stands `as:` a variant that exists.
+//! fields that are `new`, and has the name that a field `was:`. A released enum cannot gain
+//! variants either, so a new API or record type stands `as:` a variant that exists.
 
 use std::{fs, path::Path};
 

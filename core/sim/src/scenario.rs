@@ -771,7 +771,7 @@ mod tests {
         }
     }
 
-    /// What a power loss then takes would be missed otherwise.
+    /// Otherwise the checkers would miss the records that a later power loss takes.
     #[test]
     fn a_broker_that_ends_at_once_when_it_is_to_stop_was_looked_at_before() {
         let mut scenario = Scenario::new(1, None);

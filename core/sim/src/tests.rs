@@ -160,7 +160,7 @@ fn what_is_produced_is_consumed_in_a_group_and_survives_a_crash() {
     assert_eq!(read.len(), 25, "{read:?}");
 }
 
-/// Of 20 acknowledged records, how many a power loss leaves.
+/// Returns how many of 20 acknowledged records survive a power loss.
 fn left_by_a_power_loss(sync: &str, seed: u64) -> i64 {
     let setting = Setting { value: sync.to_owned(), origin: Origin::SingleNode };
     let config = BrokerConfig::resolve([("ottla.log.sync".to_owned(), setting)], true).unwrap().config;

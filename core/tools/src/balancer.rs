@@ -215,7 +215,7 @@ impl BalancerTool {
             let response: UnregisterBrokerResponse = reply.decode()?;
             return match ErrorCode::of(response.error_code) {
                 ErrorCode::None => self.report_progress(cx, &Report::default()),
-                // A node that was only a controller has left with its vote.
+                // A controller-only node has no broker registration to remove.
                 ErrorCode::BrokerIdNotRegistered if !self.progress.is_empty() => {
                     self.report_progress(cx, &Report::default())
                 }

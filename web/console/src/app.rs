@@ -34,7 +34,7 @@ fn App() -> Html {
 
     let route = Route::current();
     let open = PAGES.iter().find(|page| page.path == route.path);
-    // A page begins anew with another name, or in another language.
+    // The key resets a page's state when its `name` parameter or the language changes.
     let key = format!("{} {} {}", is_korean(), route.path, route.get("name"));
     let body = is_known.show(|_| {
         let view = open.map_or_else(not_found, |page| (page.view)());

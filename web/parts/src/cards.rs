@@ -3,7 +3,7 @@
 use ottla_playground::parts::Card;
 use ottla_playground::{CellView, ReplicaView, View};
 
-/// A cell shows no more letters.
+/// The most characters that a cell shows.
 const LETTERS_MAX: usize = 80;
 
 /// Builds the card for one row of a table, with each cell's text truncated.

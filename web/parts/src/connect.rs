@@ -19,7 +19,7 @@ use self::process::{Incoming, Outgoing, WorkerProcess};
 use crate::curl::{self, Curl};
 use crate::failure_exit;
 
-/// Every checkpoint of the timeline holds a copy of each.
+/// The most workers. Every checkpoint of the timeline holds a copy of each.
 const WORKERS_MAX: usize = 6;
 
 /// The playground's simulated Connect workers: the REST calls in flight, the files that they share,

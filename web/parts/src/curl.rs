@@ -39,7 +39,7 @@ const FLAGS: [(&str, char); 7] = [
 #[derive(Clone, Debug)]
 pub(crate) struct Curl {
     pub(crate) port: u16,
-    /// Until it is sent.
+    /// `None` once the request is sent.
     pub(crate) request: Option<Request>,
     pub(crate) answer: Option<Result<Response, Unreachable>>,
     shows_head: bool,

@@ -42,7 +42,7 @@ const QUERIES_MAX: usize = 8;
 /// The SQL tab displays it, and lessons check their goals against it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queries {
-    /// The last of each kind, and the process that has asked.
+    /// The last result of each kind of query, and the process that ran it.
     answers: BTreeMap<Kind, (QueryResult, ProcessId)>,
     /// The start offsets of each query that did not begin at the earliest ones, by its id.
     starts: BTreeMap<String, Offsets>,

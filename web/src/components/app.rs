@@ -258,7 +258,7 @@ pub struct App {
     serial: u64,
     /// The last line that a button has run.
     ran: Option<AttrValue>,
-    /// Done once the page is drawn anew.
+    /// A function to call after the next render.
     afterwards: Option<fn()>,
     active: u8,
     /// A terminal that was asked for and has not been seen yet.

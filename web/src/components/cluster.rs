@@ -20,7 +20,7 @@ use crate::playground::{
 use crate::readers::Reader;
 use crate::{clients, wire};
 
-/// Of a topic with more partitions only those in sight are drawn.
+/// A topic with more partitions than this draws only the visible ones.
 const DRAWN_PARTITIONS_MAX: usize = 24;
 
 /// The properties of the component that draws the cluster diagram.
@@ -213,7 +213,7 @@ fn topic(props: &ClusterProps, annotations: &Annotations, topic: &TopicView, is_
 /// them.
 #[derive(Debug, Default, PartialEq)]
 pub struct Highlight {
-    /// The replica that shows them.
+    /// The broker whose replica shows the highlighted records.
     pub broker: i32,
     pub offsets: Vec<i64>,
     pub mark: String,

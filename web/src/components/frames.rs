@@ -90,7 +90,7 @@ struct FrameProps {
 #[component]
 fn Frame(props: &FrameProps) -> Html {
     let FrameProps { lang, frame } = props;
-    // The innermost field with a value says most.
+    // The last field named `value` is selected at first.
     let chosen = use_state(|| frame.fields.iter().rposition(|field| field.name == "value").unwrap_or(0));
     let field = frame.fields.get(*chosen).cloned().unwrap_or_default();
     let is_chosen = |at: usize| (field.from as usize..field.to as usize).contains(&at);

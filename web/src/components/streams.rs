@@ -24,9 +24,9 @@ const MARGINS: f64 = 32.0;
 /// Narrower columns wrap instead, without wires. The picture grows while they stay wide.
 const COLUMN_MIN: f64 = 150.0;
 const COLUMN_WIDE: f64 = 380.0;
-/// The height of a word count.
+/// The height of the word count example's picture.
 const HEIGHT: f64 = 462.0;
-/// A lower room has no place for changelogs under the output topics.
+/// The least height at which changelogs fit under the output topics.
 const HIGH: f64 = 560.0;
 const COLUMNS_MAX: usize = 24;
 const HEAD: &str = "m-4-6l4 6 4-6";

@@ -12,7 +12,7 @@ use crate::pace;
 use crate::playground::{MomentKind, TimelineView};
 use crate::timeline::{EDGE, Fold, Scale, marks};
 
-/// The height of the line.
+/// The vertical position of the line.
 const Y: f64 = 28.0;
 /// The slider reaches past the present, for a browser clamps its value to the last maximum.
 const AHEAD_US: u64 = 3_000_000;
@@ -51,7 +51,7 @@ pub fn Timeline(props: &TimelineProps) -> Html {
     }
     shapes.push(path("handle", "M# #v14l-4 4v4h8v-4l-4-4", &[scale.x(now_us), Y - 7.0]));
 
-    // The pointer works on the folded scale; the slider, which is even, serves the keyboard.
+    // The pointer uses the folded scale, and the keyboard uses the linear slider.
     let drag = may_emit(&props.on_seek, move |event: PointerEvent| {
         let line: Element = event.target_unchecked_into();
         if event.type_() == "pointerdown" {

@@ -49,7 +49,7 @@ pub enum Tab {
 }
 
 impl Tab {
-    /// With their names in the address.
+    /// The tabs, with their names in the URL.
     pub(crate) const BAR: [(Tab, &str); 7] = [
         (Tab::Cluster, "cluster"),
         (Tab::SpaceTime, "spacetime"),

@@ -17,7 +17,7 @@ use crate::session::Destination;
 
 /// Fetch by name, without sessions of its own: a fetch names all partitions of its broker.
 const FETCH_VERSIONS: (i16, i16) = (4, 12);
-/// From this version on a fetch names topics by id, so it cannot read a namesake (KIP-516).
+/// From this version on a fetch names topics by id, so it cannot read a recreated topic (KIP-516).
 const TOPIC_ID_VERSION: i16 = 13;
 
 /// A tally of the partitions that got data in one Fetch response, used to keep the fetch order
@@ -171,7 +171,7 @@ impl Consumer {
                         self.back_off(now, partition);
                     }
                     ErrorCode::UnknownTopicId => {
-                        // The id that was taken for the newer one may be the deleted topic's.
+                        // The topic id that seemed newer may be the deleted topic's.
                         self.positions
                             .entry(partition.clone())
                             .and_modify(|position| position.previous_topic_id = None);
@@ -281,7 +281,7 @@ impl AbortedTransactions {
     fn of(data: &PartitionData) -> Self {
         let aborted = data.aborted_transactions.iter().flatten();
         let mut ahead: Vec<_> = aborted.map(|txn| (txn.first_offset, txn.producer_id)).collect();
-        // Brokers name them in the order in which they ended.
+        // Brokers list aborted transactions in the order in which they ended.
         ahead.sort_unstable();
         Self { ahead: ahead.into(), open: SmallSet::new() }
     }

@@ -1,5 +1,5 @@
-//! A member's partitions through rebalances, and the news of them for a caller that has to flush
-//! and commit before it loses one.
+//! Tracks a member's partitions through rebalances, and notifies a caller that has to flush and
+//! commit before it loses one.
 
 use std::collections::VecDeque;
 
@@ -103,7 +103,7 @@ impl Consumer {
             Rebalance::Assigned(_) => {}
             Rebalance::Revoking(_) => rebalances.awaits_caller = true,
             Rebalance::Lost(_) => {
-                // It is too late to commit them.
+                // It is too late to commit the partitions that were being revoked.
                 rebalances.news.retain(|change| !matches!(change, Rebalance::Revoking(_)));
                 rebalances.awaits_caller = false;
             }
@@ -160,7 +160,7 @@ impl Consumer {
             self.session.want_topics(now, Topics::Named(membership.metadata_topics()), true);
         }
         if std::mem::take(&mut self.suspended) && is_classic && generation_id > self.generation_id + 1 {
-            // Others may have read on in the generations between.
+            // Other members may have consumed these partitions in the missed generations.
             self.lose_all_partitions();
         }
         self.generation_id = generation_id;

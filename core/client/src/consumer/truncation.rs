@@ -99,7 +99,7 @@ impl Consumer {
             Err(failure) => {
                 for (partition, epoch) in asked {
                     match (&failure, self.positions.get_mut(partition)) {
-                        // An old broker cannot say: the position is taken for right.
+                        // An old broker cannot validate the position, so it is assumed to be valid.
                         (Failure::UnsupportedVersion { .. }, Some(position)) => {
                             position.validated_epoch = *epoch;
                         }

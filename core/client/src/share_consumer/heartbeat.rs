@@ -72,8 +72,8 @@ impl Heartbeat {
                 FindCoordinatorRequest { key: self.group_id.clone(), ..Default::default() },
             ),
             Some(coordinator) => {
-                // With its topics a heartbeat is always answered with the assignment, so none is
-                // lost.
+                // A heartbeat that names its topics always gets the assignment, so a lost response
+                // does no harm.
                 let request = ShareGroupHeartbeatRequest {
                     group_id: self.group_id.clone(),
                     member_id: self.member_id.clone(),

@@ -208,7 +208,7 @@ impl Line {
                 .ok()
                 .and_then(|_| batch.records(compressors).ok()?.map(Result::ok).collect());
             let records: Vec<_> = records.unwrap_or_else(|| {
-                // Another member may be able to read it.
+                // Another member may be able to read the batch.
                 missing = AcknowledgeType::Release;
                 inbox.events.push(ShareEvent::Fatal(ErrorCode::CorruptMessage));
                 Vec::new()

@@ -128,7 +128,7 @@ impl Brokers {
         }
     }
 
-    /// Lets so much time pass. What the brokers do not answer by themselves `answer` may.
+    /// Lets `ms` pass. `answer` may respond to the requests that the brokers do not handle.
     pub fn pass(
         &mut self,
         client: &mut impl Client,

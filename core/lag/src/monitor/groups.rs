@@ -237,8 +237,8 @@ impl Groups {
     }
 
     /// Records the members of each described streams group, with the partitions that they consume.
-    /// Those follow from their active tasks: task `0_3` consumes partition 3 of every source topic
-    /// of subtopology 0.
+    /// The partitions follow from their active tasks: task `0_3` consumes partition 3 of every
+    /// source topic of subtopology 0.
     fn record_streams_groups(&mut self, response: StreamsGroupDescribeResponse) {
         for group in response.groups.into_iter().filter(|group| group.error_code == 0) {
             let subtopologies =

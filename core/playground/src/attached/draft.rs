@@ -37,7 +37,7 @@ pub struct Draft {
     ends: BTreeMap<TopicPartition, (i64, i64)>,
     /// Each replica's log end offset, as its broker last reported it.
     own_ends: BTreeMap<(i32, TopicPartition), i64>,
-    /// The newest records, and the end that they were read for.
+    /// Each partition's newest records, with its end offset when they were fetched.
     tails: BTreeMap<TopicPartition, (i64, Vec<CellView>)>,
 }
 

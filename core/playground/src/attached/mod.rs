@@ -114,7 +114,7 @@ impl Attached {
             self.playground.world.see(line, *node, frame, true);
         }
         self.playground.world.arrive(process, event);
-        // This is no step of the world, so the output would wait for the next timer.
+        // Collect the output now, or it would wait for the world's next timer.
         self.playground.collect_output_and_moments();
     }
 
@@ -156,7 +156,7 @@ impl Attached {
         if let Some(view) = self.observer.take_view() {
             self.update_view(view);
         }
-        // Its own world has no events unless a terminal is busy.
+        // The simulated world has no events to trigger sampling unless a terminal is busy.
         self.playground.sample_groups();
         let news = self.playground.take_moments();
         if !news.is_empty() {

@@ -19,8 +19,7 @@ pub struct ShareGoal {
     kind: ShareCondition,
 }
 
-/// What a share group must do to meet a playground lesson's goal, such as release a record or
-/// accept a redelivered record.
+/// A lesson's goal for a share group, such as releasing a record or accepting a redelivered one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ShareCondition {
     /// `shared GROUP COUNT`: COUNT running members have accepted records of one partition.

@@ -14,9 +14,9 @@ use super::{Action, Client, Process, RecentFrames, Stop, Turn};
 use crate::recording::decode_base64url;
 use crate::{INTERRUPTED, Input, Playground, Recorded, Session, to_base64url};
 
-/// The clock waits so long for a program that computes, in real ms. Ctrl-C then ends it.
+/// How long the clock waits for a busy program, in real ms. After that Ctrl-C kills it.
 const BUSY_MS_MAX: f64 = 1_500.0;
-/// All that a program may send and print, since the session keeps it.
+/// The most bytes that a program may send and print, since the session keeps them all.
 const BYTES_MAX: usize = 16 << 20;
 
 /// The Python interpreters that the page runs for a session's programs, kept in step with the
@@ -48,7 +48,7 @@ struct Interpreter {
     id: u32,
     process: u32,
     state: State,
-    /// Its command and the files, until it is ready for them.
+    /// The command and the files to send once the interpreter is ready.
     unsent: String,
     seen: usize,
     actions: Vec<Action>,

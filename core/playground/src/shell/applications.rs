@@ -17,7 +17,7 @@ const POLL_INTERVAL_MS: u32 = 300_000;
 /// The consumer commits automatically, and has a short session timeout.
 const CONSUMER: &str = "--bootstrap-server localhost:9092 --from-beginning \
     --command-property enable.auto.commit=false --command-property session.timeout.ms=6000";
-/// It sends at once, and retries as an application's producer does.
+/// The producer sends at once, and retries as an application's producer does.
 const PRODUCER: &str = "--bootstrap-server localhost:9092,localhost:9093,localhost:9094 \
     --command-property linger.ms=0 --command-property retries=2147483647";
 const WITH_KEYS: &str = "--reader-property parse.key=true --reader-property key.separator=:";

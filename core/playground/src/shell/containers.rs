@@ -8,7 +8,7 @@ use crate::files::Files;
 /// The options of Docker and Compose that take no value. All others are followed by one.
 const FLAGS: &str = "--rm --detach --interactive --tty --no-TTY --privileged --init --build --force-recreate \
     --no-deps --remove-orphans --volumes --wait --follow --all --force --quiet --timestamps --no-cache --version";
-/// The letters of such options.
+/// The short forms of the options that take no value.
 const FLAG_LETTERS: &str = "ditTPaq";
 /// Words in the names of containers that run beside Kafka.
 const COMPANIONS: &str = "ui cat kcat manager drop registry rest connect exporter ksql ksqldb app producer \
@@ -266,7 +266,7 @@ fn skip_options(mut words: &[String]) -> &[String] {
 /// Returns the container names among the arguments of a Docker subcommand such as `logs` or `stop`.
 fn container_names(arguments: &[String]) -> Vec<&str> {
     let is_value = |at: usize| match at.checked_sub(1).map(|before| arguments[before].as_str()) {
-        // It is a timeout for `stop`, but asks `logs` for timestamps.
+        // `-t` is a timeout for `stop`, but turns on timestamps for `logs`.
         Some("-t") => arguments[at].parse::<u32>().is_ok(),
         before => matches!(
             before,

@@ -81,7 +81,7 @@ impl Terminal {
         };
         let is_kafka = |path: &str| self.resolve(files, path.trim_end_matches("/*")) == KAFKA;
         if sources.iter().any(|from| is_kafka(from) || super::setup::is_archive(from)) {
-            // A further name leads to the installation, too.
+            // The destination becomes a link to Kafka's installation.
             let path = self.resolve(files, to);
             if entries(world, files, &path).is_none() {
                 files.link(path, KAFKA).unwrap_or_else(|reason| self.fail(1, &reason));

@@ -44,9 +44,9 @@ pub enum Origin {
 pub enum Feeding {
     #[default]
     NotBegun,
-    /// It has read some of them, so the next command ends its input.
+    /// The program has read some pasted lines, so the next command ends its input.
     Begun,
-    /// Its input was ended, or the visitor was told to end it.
+    /// The program's input was closed, or the visitor was told to close it.
     Ended,
 }
 
@@ -282,7 +282,7 @@ pub fn without_prompt(line: &str) -> &str {
     let is_prompt = match sign {
         _ if name.contains(['\'', '"', '\n']) => false,
         ">" if name.starts_with("PS ") || name.get(1..3) == Some(":\\") => !name.contains(" -"),
-        // Without a blank these are a redirection and a variable, unless a command follows.
+        // Without a space, `>` redirects and `$` begins a variable, unless a command follows.
         ">" if name.is_empty() => commands::is_known(command) && (is_spaced || command.contains(['/', '\\'])),
         "$" if name.is_empty() => is_spaced || commands::is_known_by_name(command),
         "#" if name.is_empty() => false,

@@ -248,7 +248,7 @@ pub fn entries(world: &Machines, files: &Files, directory: &str) -> Option<Small
     let directories =
         DIRECTORIES.split_whitespace().chain(in_home.iter().map(String::as_str)).chain(files.directories());
     let mut found = on_disks(world, directory);
-    // Each user's home is there.
+    // Every user name has a home directory.
     let is_home = |user: &str| user.split_once('/').is_none_or(|(_, folder)| IN_HOME.contains(&folder));
     if ["/home", "/Users"].iter().any(|homes| below(homes, directory).is_some_and(is_home)) {
         found.get_or_insert_default();

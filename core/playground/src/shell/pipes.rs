@@ -86,7 +86,7 @@ pub struct Pipe {
     failure: Option<i32>,
     /// The command reads a file or a pipe, not the keyboard.
     pub has_input: bool,
-    /// That input, until a command has taken it.
+    /// The text of the file or pipe, until a command reads it.
     pub input: Option<String>,
     /// The text for the sink.
     held: String,

@@ -1,7 +1,7 @@
 //! The steps of a tutorial that download, install or start Kafka.
 //!
-//! Each succeeds with one line which says that the tab does not need it. The same commands fail
-//! when they are about something else, which the tab really lacks.
+//! Each succeeds and prints that the tab does not need it. A step that installs or starts other
+//! software fails, since the tab lacks it.
 
 use super::containers::option;
 use super::options::Options;
@@ -13,7 +13,7 @@ use crate::operation::Operation;
 
 /// Parts of the names of Kafka, and of what a machine needs to run it.
 const SOFTWARE: &str = "kafka zookeeper confluent jdk jre java temurin corretto zulu scala docker containerd";
-/// Packages that tutorials install on the way to those.
+/// Utility packages that tutorials install along with Kafka.
 const HELPERS: &str = "wget curl tar gzip unzip vim nano git jq python python3 python3-pip python3-venv net-tools \
     netcat nc telnet ca-certificates gnupg lsb-release software-properties-common apt-transport-https yum-utils";
 const PACKAGE_MANAGERS: &str =

@@ -76,7 +76,7 @@ pub fn draw(world: &Machines, terminals: &[Terminal], sheet: Sheet) -> Option<Sk
             first.and_then(|(_, first)| listeners.iter().position(|listener| listener.name == first.name));
         let y = LISTENERS + ROW * row.unwrap_or(0) as i64;
         let bootstrap = format!("{}:{}", truncate_text(&client.host), client.port);
-        // Another broker's port leads into the network, and not to this one.
+        // A connection to another broker's port is drawn only up to the network's edge.
         let end = first.map(|(to, _)| if to == id { edge - 9 } else { edge });
         sketch.text("group end", sketch.width, 44, client.name);
         draw_connection(&mut sketch, ["1.", "bootstrap", &bootstrap], y + 19, end);

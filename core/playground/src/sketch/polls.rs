@@ -80,7 +80,7 @@ impl Polls {
     pub(super) fn draw(&self, sheet: Sheet) -> Option<Sketch> {
         let mut sketch = Sketch::for_sheet(sheet);
         let work_ms = self.0.iter().map(|poll| poll.pace.work_ms).max()?;
-        // A limit far behind the work would leave no room for that.
+        // The axis omits a poll interval so long that it would dwarf the processing time.
         let limits = self.0.iter().map(|poll| poll.pace.poll_interval_ms).filter(|ms| *ms <= 3 * work_ms);
         let axis = Axis::new(&sketch, 0, limits.fold(work_ms * 5 / 4, i64::max));
         sketch.text("dim", 0, 14, sheet.localize("poll한 뒤의 시간(초)", "seconds since the poll"));

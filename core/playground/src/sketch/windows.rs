@@ -11,7 +11,7 @@ use crate::view::{self, View};
 const WINDOWS_MAX: usize = 24;
 /// Records of one instant that are drawn on top of each other.
 const STACK_MAX: usize = 4;
-/// Windows that overlap stand in so many rows at most.
+/// The most rows for overlapping windows.
 const ROWS_MAX: usize = 6;
 const AXIS: i64 = 66;
 const FIRST_ROW: i64 = 90;

@@ -16,7 +16,7 @@ use ottla_streams::state::InMemory;
 use ottla_streams::{State, StreamsConfig, Topology};
 use ottla_tools::{ToolCx, ToolEvent};
 
-/// Every checkpoint of the timeline holds a copy of each thread.
+/// The most stream threads. Every checkpoint of the timeline holds a copy of each.
 const THREADS_MAX: u64 = 8;
 const KILLED: i32 = 137;
 

@@ -10,7 +10,7 @@ use crate::Machines;
 use crate::shell::client_process;
 use crate::view::text;
 
-/// A store shows so many rows: the newest among the first that are read.
+/// The most rows shown for a store: the newest among the first that are read.
 const ROWS_MAX: usize = 24;
 const ROWS_READ_MAX: usize = 500;
 
@@ -31,11 +31,11 @@ pub struct ApplicationView {
 pub struct SubtopologyView {
     pub id: u32,
     pub sources: Vec<String>,
-    /// Operations, in runs in which each forwards to the next.
+    /// Chains of operations, in which each forwards to the next.
     pub chains: Vec<Vec<String>>,
     /// The topics of its sinks, then its changelogs.
     pub outputs: Vec<String>,
-    /// The active ones that an instance has.
+    /// The active tasks that are assigned to an instance.
     pub tasks: Vec<TaskView>,
 }
 

@@ -392,7 +392,7 @@ fn session_config(plan: &Plan) -> SessionConfig {
     SessionConfig {
         bootstrap: [1, 2, 3].map(address).into(),
         request_timeout_ms: plan.request_timeout_ms,
-        // Clients learn of added partitions only by this.
+        // Clients learn of added partitions only from periodic metadata refreshes.
         metadata_max_age_ms: if plan.may_meet(Fault::AddPartitions) || plan.may_meet(Fault::RecreateTopic) {
             5_000
         } else {

@@ -24,8 +24,8 @@ fn a_few_seeds_keep_every_promise() {
     assert!(resumed > 10 && exercised.len() == Promise::ALL.len(), "{resumed} {exercised:?}");
 }
 
-/// What a server writes first says who votes: one that has lost that, and not its directory, would
-/// be an ensemble of its own. The power loss of this seed leaves it so.
+/// A server's first records name the voters. This seed's power loss takes them and leaves the
+/// directory, and the server must not then form an ensemble of its own.
 #[test]
 fn a_server_that_loses_its_power_while_it_is_founded_joins_the_others() {
     let Ensemble { mut world, .. } = Ensemble::start(&mut Rng::from_seed(33), Planted::new(None));

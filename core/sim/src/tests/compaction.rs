@@ -86,7 +86,7 @@ fn only_the_newest_of_each_key_is_kept_and_read() {
     for n in 293..300 {
         assert!(read.iter().any(|value| value.starts_with(&format!("{n}, "))), "{n}");
     }
-    // What groups commit is compacted, too, once there is enough of it.
+    // The offsets topic is compacted too, once it has enough commits.
     assert!(log(&world, "__consumer_offsets").iter().any(|log| log.config().compact));
 
     // The checkpoint is Kafka's, and the next start goes on from there.
@@ -161,7 +161,7 @@ struct Killed {
     writer: ProcessId,
     /// Key of each record that was sent, by number.
     sent: Vec<u64>,
-    /// Records that a power loss took. Those that the producer sends again may come back.
+    /// Records that a power loss took. A producer's retry may bring them back.
     lost: BTreeSet<usize>,
 }
 
@@ -203,7 +203,7 @@ impl Killed {
         self.table_below(|_| i64::MAX)
     }
 
-    /// The same of the records below an offset.
+    /// Builds the table of keys from each log's records below the offset that `end` returns.
     fn table_below(&self, end: impl Fn(&Log<SimDisk>) -> i64) -> BTreeMap<u64, usize> {
         let (_, host) = self.world.hosts().next().unwrap();
         let Some((node, mut store)) = host.all_open() else { return BTreeMap::new() };

@@ -119,7 +119,7 @@ pub struct World<S: Disk, P> {
     slow: SmallMap<(i32, i32), Network>,
     /// Hosts that new connections do not reach.
     astray: SmallMap<i32, Astray>,
-    /// Hosts are yet to be added, so an unknown name does not lead to the only one on its port.
+    /// More hosts will be added, so an unknown name must not resolve to the only host on its port.
     pub(crate) is_growing: bool,
     /// The paused hosts, each with the end of its pause.
     paused: SmallMap<i32, Instant>,

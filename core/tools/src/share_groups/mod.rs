@@ -34,7 +34,7 @@ use super::{Environment, Exit, Output, ToolCx};
 /// A run of `kafka-share-groups`, which handles one group at a time.
 #[derive(Clone, Debug)]
 struct ShareGroups {
-    /// Its `execute` is off, so that [`Reset`] only plans.
+    /// The command with `execute` turned off, so that [`Reset`] only plans.
     command: Command,
     executes: bool,
     topics: Vec<Str>,

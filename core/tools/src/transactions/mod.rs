@@ -1,5 +1,5 @@
-//! `kafka-transactions`: the commands that query coordinators. Those that begin with a partition's
-//! producers are in [`producers`].
+//! `kafka-transactions`: the commands that query coordinators. The commands that begin with a
+//! partition's producers are in [`producers`].
 
 mod options;
 mod producers;

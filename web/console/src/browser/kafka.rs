@@ -23,7 +23,7 @@ pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const LATEST: i64 = -1;
 /// The `timeout_ms` of a change: less than the time after which a link gives a request up.
 pub(crate) const CHANGE_TIMEOUT_MS: i32 = 20_000;
-/// The topic of offsets may have to be created first.
+/// The most coordinator lookups. `__consumer_offsets` may have to be created first.
 const COORDINATOR_ATTEMPTS: usize = 10;
 
 thread_local! {

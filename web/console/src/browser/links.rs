@@ -16,7 +16,7 @@ use super::{clock, window};
 /// As `request.timeout.ms` of Kafka's clients.
 const TIMEOUT_MS: i64 = 30_000;
 const TICK_MS: u32 = 1_000;
-/// A WebSocket's message has no need of a frame's length.
+/// The size of a frame's length prefix, which a WebSocket message omits.
 const LENGTH_PREFIX: usize = 4;
 
 #[wasm_bindgen(raw_module = "./host.js")]

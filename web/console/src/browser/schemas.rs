@@ -18,7 +18,7 @@ use crate::model::words::t;
 
 /// The most cached schemas and failures. Bytes of another format may look like countless ids.
 const SCHEMAS_MAX: usize = 200;
-/// The references of one schema, with theirs.
+/// The most references of one schema, including indirect ones.
 const REFERENCES_MAX: usize = 100;
 
 #[wasm_bindgen(raw_module = "./host.js")]

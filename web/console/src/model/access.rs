@@ -13,7 +13,7 @@ pub(crate) const ALLOW: i8 = 3;
 /// The name of the only resource of the type cluster.
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
 
-/// By number.
+/// The names of ACL operations, indexed by their code.
 pub(crate) const OPERATIONS: [&str; 16] = [
     "Unknown",
     "Any",

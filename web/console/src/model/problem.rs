@@ -16,7 +16,7 @@ pub(crate) type Outcome<T> = Result<T, Problem>;
 pub(crate) enum Problem {
     /// A broker or the server does not answer; the text is a sentence.
     Unreachable(String),
-    /// With the broker's sentence.
+    /// A Kafka error code, with the broker's message.
     Kafka(ErrorCode, String),
     Denied(Acl),
     /// The status and the message of a refusal.

@@ -22,7 +22,7 @@ const NOTES_MAX: usize = 20;
 pub(crate) struct Results {
     /// Names and types.
     pub(crate) columns: Vec<(String, String)>,
-    /// Of a push query, the newest first.
+    /// A push query's rows are ordered newest first.
     pub(crate) rows: VecDeque<Rc<Row>>,
     /// The rows that have come, also those that are not kept.
     pub(crate) count: usize,

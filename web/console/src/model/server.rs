@@ -16,7 +16,7 @@ pub(crate) struct Server {
     /// The address of `api/`.
     pub api: String,
     pub version: String,
-    /// A node of Ottla, as opposed to `ottla console` before any Kafka.
+    /// Whether the server is an Ottla node, and not `ottla console` in front of a cluster.
     pub is_node: bool,
     /// The broker that is asked first.
     pub node: i32,

@@ -29,11 +29,11 @@ pub(crate) struct Field {
 /// The HTML element of a form field: an input, a text area or a drop-down list.
 #[derive(Clone, PartialEq)]
 enum Control {
-    /// With its `type`.
+    /// An `<input>` of this `type`.
     Input(&'static str),
-    /// With its rows.
+    /// A `<textarea>` with this many rows.
     Area(usize),
-    /// With its values and their labels.
+    /// A `<select>` with these values and labels.
     Select(Vec<(String, String)>),
 }
 

@@ -10,7 +10,7 @@ use crate::model::words::t;
 
 /// The side of the drawing's square, which the styles stretch.
 const SIDE: f64 = 1000.0;
-/// A few samples do not fill the whole width.
+/// The shortest time axis, so that a few samples do not fill the whole width.
 const SPAN_MS_MIN: i64 = 60_000;
 const LINES: [&str; 4] = ["line-1", "line-2", "line-3", "line-4"];
 

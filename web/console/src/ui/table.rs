@@ -1,4 +1,4 @@
-//! Tables that sort and filter. Of a long one only the rows in sight are drawn.
+//! Tables that sort and filter. A long table draws only its visible rows.
 
 use std::rc::Rc;
 

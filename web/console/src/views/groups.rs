@@ -76,7 +76,7 @@ fn summary(first: &GroupStatus, groups: &[GroupStatus]) -> Html {
     if first.status == Status::Ok && first.totallag == Some(0) {
         return headline(Tone::Good, t("뒤처진 그룹이 없습니다", "No group is behind"), count);
     }
-    // The list goes by status and age, so its first may lack a single record.
+    // The list is sorted by status and age, so its first group may not have the largest lag.
     let behind = groups.iter().filter(|group| group.totallag > Some(0));
     let group = behind.max_by_key(|group| (group.totallag, &group.group)).unwrap_or(first);
     let id = &group.group;

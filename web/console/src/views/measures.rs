@@ -12,7 +12,7 @@ use crate::model::health::{RemoteBytes, Storage, Throughput};
 use crate::prelude::*;
 
 pub(super) const EVERY_MS: u32 = 5_000;
-/// A broker adds up all its logs for each answer.
+/// The interval between requests for log sizes, each of which makes a broker add up all its logs.
 const STORAGE_EVERY_MS: u32 = 15_000;
 /// The first rate needs two samples.
 const FIRST_SAMPLE_MS: u32 = 1_000;

@@ -48,8 +48,8 @@ pub(super) fn Schemas() -> Html {
     page(t("스키마", "Schemas"), None, actions.unwrap_or_default(), fragment([body, dialogs.view()]))
 }
 
-/// Fetches all subjects, each with its latest version. Those beyond the registry's limit on listed
-/// schemas have only their name.
+/// Fetches all subjects, each with its latest version. Subjects beyond the registry's limit on
+/// listed schemas have only their name.
 async fn subjects() -> Outcome<Vec<Json>> {
     let names = http::get(Part::Registry, "subjects").await?;
     let latest = http::get(Part::Registry, "schemas?latestOnly=true").await.unwrap_or_default();

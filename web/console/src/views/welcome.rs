@@ -16,7 +16,7 @@ pub(super) fn Welcome() -> Html {
     let start = Callback::from(move |()| {
         told.set(Some(Ok(())));
         let (told, here) = (told.clone(), Route::current());
-        // This component goes with the first topic, and the request has to go on.
+        // The request must outlive this component, which unmounts when the first topic appears.
         wasm_bindgen_futures::spawn_local(async move {
             match http::send_api_request("POST", "demo").await {
                 Ok(()) if here == Route::current() => Route::to("flow").go(),

@@ -169,7 +169,7 @@ impl<'a> ConnectTab<'a> {
         let mut cells: Vec<_> =
             leader_replicas(self.cluster, name).flat_map(|(_, log)| records(log)).collect();
         cells.sort_by_key(|cell| cell.timestamp);
-        // With its schema in front, a value would show nothing of its own.
+        // Skip the schema, which would push the payload out of sight.
         let shown = |value: &'_ str| {
             value.find("\"payload\":").map_or(value.to_owned(), |at| format!("…{}", &value[at..]))
         };

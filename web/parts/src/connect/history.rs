@@ -52,7 +52,7 @@ pub(super) struct Job {
 pub(super) struct JobPlacement {
     pub(super) worker: ProcessId,
     pub(super) port: u16,
-    /// The port of the worker that has left it to this one.
+    /// The port of the worker from which this one took the job over.
     pub(super) taken_from: Option<u16>,
 }
 

@@ -126,7 +126,7 @@ struct Disk {
 #[derive(Debug)]
 struct DiskState {
     files: BTreeMap<String, Vec<u8>>,
-    /// These come back as changes, once the playground has them.
+    /// Pending writes, which come back as file changes once the playground has applied them.
     written: Vec<(Option<String>, String)>,
 }
 

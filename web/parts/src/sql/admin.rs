@@ -115,7 +115,7 @@ impl Admin {
                 ErrorCode::GroupIdNotFound
                 | ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::TopicAlreadyExists => Ok(true),
-                // The query's last member is on its way out.
+                // The last member of the query's group is still leaving.
                 ErrorCode::NonEmptyGroup => Ok(false),
                 error => self.coordinator.get_or_insert_with(|| Coordinator::of("".into())).accepts(error),
             };

@@ -32,7 +32,7 @@ const ROWS_KEPT: usize = 8;
 pub(super) struct LiveQuery {
     /// The records that were read and are not processed yet.
     waiting: Vec<ConsumerRecord>,
-    /// A sentence on the records before its start, and when that is due.
+    /// A hint about the records before the query's start, and the time to print it.
     hint: Option<(String, Instant)>,
     kind: LiveQueryKind,
 }

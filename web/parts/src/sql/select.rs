@@ -19,7 +19,7 @@ use super::scan::Scan;
 use super::statement::{Context, unwrap_write};
 
 pub(super) const MEMORY_BYTES_MAX: usize = 32 << 20;
-/// A join can give many more rows than a terminal keeps.
+/// The most rows of a query. A join can return many more than a terminal keeps.
 const ROWS_MAX: usize = 20_000;
 
 /// The kind of a `SELECT`: a batch query over topics, a push query, or a pull query on a table.

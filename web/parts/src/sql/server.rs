@@ -75,8 +75,8 @@ struct Run {
     upstream_version: i64,
     thread: Thread,
     table: Option<Materialization>,
-    /// The copies of a run share these with the closures of its topology. So each tick sets them,
-    /// and takes from them what is to last.
+    /// State shared by all copies of a run and its topology's closures. So each tick sets it, and
+    /// moves out the results that must last.
     outside: Arc<SimulatedEnvironment>,
     sequence: Arc<AtomicI64>,
     next_number: i64,

@@ -291,7 +291,7 @@ impl RunningStatement {
                 Some(None) if !scan.topics.is_empty() => {
                     Some(select::run_query(cx, out, &parsed.text, query, scan, None).map(|()| Step::Done)?)
                 }
-                // While the stores are not whole, the table's topic serves.
+                // While the stores are incomplete, read the table's topic instead.
                 Some(None) => {
                     Some(Step::Read(parsed.clone(), cx.scan(topics_of(query).map(String::from).collect())?))
                 }

@@ -28,7 +28,7 @@ pub(super) struct QueryView<'a> {
     pub(super) query: &'a PersistentQuery,
     pub(super) failure: Option<&'a String>,
     pub(super) read: ProcessedOffsets,
-    /// The offsets before its start.
+    /// The sum of the query's start offsets.
     pub(super) skipped: i64,
     /// The stored rows. `None` for a stream, and while a partition's store is missing.
     pub(super) table: Option<Table>,

@@ -16,7 +16,7 @@ use crate::playground::{Event, Lesson, MomentKind};
 use crate::setups::{Setup, victim};
 use crate::streams;
 
-/// Bars for the commands of a solution.
+/// The most bars drawn for the commands of a solution.
 const BARS_MAX: usize = 24;
 
 impl App {

@@ -30,7 +30,7 @@ pub enum Leaf {
 pub struct Help {
     /// The goal that the hints are about.
     pub goal: usize,
-    /// 0 to 2.
+    /// The number of hints shown, from 0 to 2.
     pub hints: u8,
     /// Steps of the second hint that are done.
     pub steps: usize,
@@ -114,7 +114,7 @@ impl App {
         let onchange = may_emit(&self.calls.on_message, |event: Event| {
             let input: HtmlInputElement = event.target_unchecked_into();
             let file = input.files()?.get(0);
-            // The same file may be chosen again once it is mended.
+            // Clearing the input lets the visitor choose the file again after correcting it.
             input.set_value("");
             file.map(Msg::File)
         });
@@ -141,7 +141,7 @@ impl App {
                         ),
                         element("label", "", vec![self.text(Text::OpenLesson).into(), file]),
                         html! { <a download="ottla.json" href={saved}>{ self.text(Text::SaveProgress) }</a> },
-                        // `boot.js` acts on it.
+                        // `boot.js` handles this button's clicks.
                         words(
                             "button",
                             "keep-offline",

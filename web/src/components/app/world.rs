@@ -368,7 +368,7 @@ impl App {
             let stays = view.terminals.iter().find(|terminal| terminal.running.is_none());
             let stays = stays.or(view.terminals.first()).map_or(0, |terminal| terminal.id);
             let others = view.terminals.iter().map(|terminal| terminal.id).filter(|id| *id != stays);
-            // So does one that the visitor has opened while the engine was loading.
+            // A terminal that the visitor opened while the engine was loading stays open too.
             let others = others.filter(|id| Some(*id) != self.opening);
             (self.minimized, self.active) = (others.collect(), self.opening.unwrap_or(stays));
         }

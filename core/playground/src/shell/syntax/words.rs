@@ -4,11 +4,11 @@ use std::mem::replace;
 
 use super::{Parser, SyntaxError};
 
-/// These end a word.
+/// The characters that end a word.
 pub const SIGNS: &str = "|&;()<>";
-/// At a line's end these continue it: bash's, cmd's, PowerShell's, and a Korean font's backslash.
+/// The line continuations of bash, cmd and PowerShell, and a Korean font's backslash.
 pub const CONTINUATIONS: [char; 4] = ['\\', '^', '`', '₩'];
-/// A blog's editor makes one of these out of two hyphens.
+/// The dashes that blog editors substitute for two hyphens.
 const DASHES: [char; 2] = ['–', '—'];
 
 /// A shell word before expansion: a sequence of literal texts and expansions such as `$NAME`.

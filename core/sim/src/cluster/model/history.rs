@@ -31,7 +31,7 @@ pub struct History {
     newest: BTreeMap<u64, i64>,
     /// By producer id: the offsets of its open transaction.
     open: BTreeMap<i64, Vec<i64>>,
-    /// By producer id: whether its open transaction commits, by a marker that a replica has had.
+    /// By producer id: whether its open transaction commits, once a marker was seen on a replica.
     verdicts: BTreeMap<i64, bool>,
 }
 

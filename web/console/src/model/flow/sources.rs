@@ -124,7 +124,7 @@ impl Flow {
     /// application.
     pub(crate) fn add_producer(&mut self, topic: &str, client_id: &str, rate: Option<f64>) {
         let of_task = |kind, prefix| self.find(kind, client_id.strip_prefix(prefix)?.rsplit_once('-')?.0);
-        // Java's has a UUID between the application's id and its thread.
+        // A Java Streams `client.id` has a UUID between the application id and the thread name.
         let application =
             client_id.split_once("-StreamThread-").and_then(|halves| halves.0.rsplitn(6, '-').last());
         let known = of_task(Kind::Source, "connector-producer-")

@@ -85,7 +85,7 @@ thread_local! {
 }
 
 impl Format {
-    /// With their names in an address.
+    /// All formats, with their names in the URL.
     pub(crate) const ALL: [(Self, &str); 6] = [
         (Self::Auto, ""),
         (Self::Text, "text"),
@@ -129,7 +129,7 @@ impl DecodeOptions {
         let header =
             record.headers.iter().rfind(|header| header.key == name).and_then(|header| header.value.as_ref());
         let (id, rest) = wire::split(header.unwrap_or(bytes)).ok()?;
-        // Ids begin at 1, and small integers with zeros.
+        // Schema ids begin at 1. A small integer's leading zeros would read as id 0.
         (!matches!(id, SchemaId::Id(..1))).then(|| Framed { id, rest, apart: header.map(|_| &bytes[..]) })
     }
 
@@ -139,7 +139,7 @@ impl DecodeOptions {
         if let Some(framed) = self.framed(record, side) {
             return match (self.decode)(framed) {
                 Ok(json) => Content::Decoded(framed.id, json),
-                // A large long begins as the id of a schema does.
+                // The first bytes of a large long can look like a schema id.
                 Err(_)
                     if side == Side::Key
                         && self.formats.key == Format::Auto
@@ -230,7 +230,7 @@ pub(crate) fn windowed_key(bytes: &[u8]) -> Option<(&str, i64)> {
 /// Returns `None` if the text has none or is not JSON.
 pub(crate) fn unescaped(text: &str) -> Option<String> {
     Json::parse(Some(text).filter(|text| text.contains("\\u") || text.contains("\\/"))?).ok()?;
-    // Only the strings are written anew, so that a search finds the spaces between them.
+    // Only the strings are rewritten, so that a search still matches the original spacing.
     let (mut plain, mut rest, mut is_escaped) = (String::new(), text, false);
     while let Some(start) = rest.find('"') {
         let length = rest[start + 1..].find(|character| {

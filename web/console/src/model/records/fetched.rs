@@ -6,7 +6,7 @@ use ottla_log::record::compression::{Codec, DecompressionLimits};
 use ottla_log::record::{Batch, BatchError, Batches, Compressors, Record, Records, batches};
 use ottla_protocol::messages::fetch_response::PartitionData;
 
-/// The most that one batch may become. A batch is unpacked in one piece, while the page waits.
+/// The most bytes of a decompressed batch. The page blocks while a batch is decompressed.
 const UNPACKED_BYTES_MAX: usize = 32 << 20;
 
 /// The next item in a partition's fetched data: a record, an offset to skip to, or an unreadable

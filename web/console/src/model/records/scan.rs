@@ -74,7 +74,7 @@ pub(crate) struct Reader {
     window_timestamp: Option<i64>,
     /// Matches for the page, the next one first.
     found: Rows,
-    /// The timestamp that the reading has come to. Records of other partitions beyond it wait.
+    /// The timestamp that this reader has reached. Other partitions' records beyond it wait.
     frontier: Option<i64>,
     fetch_bytes: i32,
     /// Fetches since the last one that brought something.
@@ -256,7 +256,7 @@ impl Reader {
             self.window_timestamp.get_or_insert(record.timestamp);
             self.window_bytes = self.window_bytes.saturating_add(estimated_size(record));
             row.into_iter().for_each(|row| self.window_matches.push_back(row));
-            // The oldest matches of a crowded window are left to the next one.
+            // If a window has too many matches, the next window reads the oldest again.
             while let Some(row) = self.window_matches.pop_excess(self.share) {
                 self.window_start = row.record.offset + 1;
             }

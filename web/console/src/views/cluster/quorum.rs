@@ -7,7 +7,7 @@ use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use super::findings::Finding;
 use crate::prelude::*;
 
-/// A voter fetches about twice a second.
+/// A voter counts as silent after this long without a fetch. It usually fetches twice a second.
 const SILENT_MS: i64 = 10_000;
 
 /// A voter of the controller quorum, with its lag in the metadata log.

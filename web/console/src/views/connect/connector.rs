@@ -7,7 +7,7 @@ use crate::model::settings::{CLASS, Setting};
 use crate::prelude::*;
 use crate::views::dialogs::{Call, ConfirmDialog, Dialogs, link_button, name_link, use_dialogs};
 
-/// The tasks of one connector mostly fail alike.
+/// The most stack traces shown, since a connector's tasks mostly fail alike.
 const TRACES_MAX: usize = 3;
 
 /// Renders the page of the connector named in the URL, with its status, tasks and configuration.

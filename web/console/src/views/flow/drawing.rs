@@ -68,7 +68,7 @@ impl FlowLayout<'_> {
     /// end is not shown.
     fn edge(&self, edge: &Edge) -> Option<(Html, (usize, usize))> {
         let (from, to, width) = (self.corner(edge.from)?, self.corner(edge.to)?, self.width());
-        // Along the flow, and across it. An edge that leads back runs beside the one that leads on.
+        // `a` runs along the flow and `c` across it. A backward edge runs beside the forward one.
         let ([(a0, c0), (a1, c1)], length, breadth) = match self.is_upright {
             true => ([from, to].map(|(x, y)| (y, x)), HEIGHT, width),
             false => ([from, to], width, HEIGHT),

@@ -30,9 +30,9 @@ struct ResetProps {
 #[derive(Clone, PartialEq)]
 struct ResetSelection {
     group: GroupId,
-    /// Empty for all on which the group has offsets.
+    /// Empty selects all topics for which the group has offsets.
     topic: String,
-    /// Empty for all of the topic.
+    /// Empty selects all partitions of the topic.
     partitions: Vec<i32>,
     target: Target,
 }

@@ -45,8 +45,8 @@ pub(super) fn Queries() -> Html {
     fragment([body, dialogs.view()])
 }
 
-/// Renders a query's id. That of a persistent query links to its consumer group, whose page shows
-/// its lag.
+/// Renders a query's id. A persistent query's id links to its consumer group, whose page shows its
+/// lag.
 fn name(query: &Json) -> Html {
     match (text(display_text(&query["id"])), display_text(&query["consumerGroupId"])) {
         (id, group) if group.is_empty() => id,

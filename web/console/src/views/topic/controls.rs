@@ -16,7 +16,7 @@ pub(super) struct ControlsProps {
 /// and the formats.
 #[component]
 pub(super) fn Controls(ControlsProps { topic, on_search }: &ControlsProps) -> Html {
-    // Whatever is changed, the records begin on their first page.
+    // Every change returns to the first page of records.
     let route = use_route().with("at", "");
     let [wanted, offset, time] = [use_state(String::new), use_state(String::new), use_state(String::new)];
     // These three are shown on demand, so that the records begin high on the page.

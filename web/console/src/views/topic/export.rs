@@ -9,7 +9,7 @@ use crate::model::records::scan::Limit;
 use crate::model::records::{Row, export};
 use crate::prelude::*;
 
-/// The file is made in memory.
+/// The limit of an export, whose file is built in memory.
 const EXPORT: Limit = Limit { rows: 100_000, bytes: 64 << 20 };
 
 /// The properties of the dialog that exports a topic's records: the selected records, all displayed

@@ -12,7 +12,7 @@ use crate::prelude::*;
 use crate::views::dialogs::link_button;
 use crate::views::topics::topic_route;
 
-/// More than the widest cell shows.
+/// The most bytes rendered in a table cell, which is more than the widest cell shows.
 const BRIEF_BYTES: usize = 400;
 /// A narrower screen has room for eight bytes on a line of a dump.
 const WIDE_PX: f64 = 700.0;
