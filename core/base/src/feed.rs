@@ -1,8 +1,7 @@
 //! The messages of a server's `/events`, and their framing: bincode behind a hash of their schema.
 //!
-//! Who listens hears [`Feed::Begins`] first, then how everything stands, as the traces that would
-//! have led there, then what happens. A view is a fold over that. Who cannot keep up hears `Begins`
-//! again and forgets what it knew.
+//! A subscriber gets [`Feed::Begins`] first, then traces that describe the current state, then new
+//! events. If it falls behind, it gets `Begins` again and discards its state.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -13,9 +12,9 @@ use crate::trace::TraceEvent;
 /// A message in the stream of trace events that a server sends at `/events`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub enum Feed {
-    /// A survey of this node follows; what was known before counts no more.
+    /// The node's current state follows. The subscriber discards any earlier state.
     Begins { node: NodeId },
-    /// Something happened, or stands like this.
+    /// A new event, or a part of the current state.
     Happened { at_ms: Timestamp, event: TraceEvent },
 }
 
@@ -53,7 +52,7 @@ pub const fn schema(sources: &[&[u8]]) -> u64 {
 /// eight little-endian bytes, then the message in bincode.
 pub fn encode<T: Serialize>(schema: u64, message: &T) -> Vec<u8> {
     let mut frame = schema.to_le_bytes().to_vec();
-    // Plain data into memory: there is nothing in it that serde could refuse.
+    // Encoding plain data into memory cannot fail.
     if let Ok(body) = bincode::serde::encode_to_vec(message, bincode::config::standard()) {
         frame.extend(body);
     }

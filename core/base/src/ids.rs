@@ -12,11 +12,11 @@ pub struct NodeId(pub i32);
 pub struct ConnectionId(pub u64);
 
 impl ConnectionId {
-    /// What the broker itself asks under, where others ask by their connections.
+    /// The id for the broker's own requests, which have no connection.
     pub const BROKER: Self = Self(u64::MAX);
-    /// The same for what serves the clients of ZooKeeper.
+    /// The id for the ZooKeeper server's own requests.
     pub const ZOOKEEPER: Self = Self(u64::MAX - 1);
-    /// The first of the ids under which shards ask.
+    /// The first id for the shards' own requests.
     const SHARDS: u64 = 1 << 63;
 
     /// Returns the pseudo connection id that identifies a shard as the sender of a request within

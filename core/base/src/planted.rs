@@ -10,7 +10,7 @@ pub enum Mutation {
     RecoveryIgnoresChecksum,
     /// Recovery leaves the last whole batch out.
     RecoveryDropsLastBatch,
-    /// Recovery does not tell producer state of what it read.
+    /// Recovery does not apply the batches it reads to the producer state.
     RecoveryForgetsProducers,
     /// The recovery point moves before the sync has ended.
     RecoveryPointTooEarly,
@@ -72,7 +72,7 @@ pub enum Mutation {
     SwapNotCompleted,
     /// Deleted files are left where they are.
     DeletedKept,
-    /// A full disk keeps the beginning of what it could not write.
+    /// A write that fails on a full disk leaves its first bytes in the file.
     ShortWriteKept,
     /// A failed sync is left to the next one.
     FailedSyncRetried,
@@ -84,7 +84,7 @@ pub enum Mutation {
     TxnIndexNotCut,
     /// Recovery does not rebuild the index of aborted transactions.
     TxnIndexNotRebuilt,
-    /// A log begins with its first segment, whatever was deleted of that.
+    /// The log start offset falls back to the first segment's base offset.
     LogStartForgotten,
     /// Recovery goes on after a segment whose end is missing.
     GapOverlooked,
@@ -190,7 +190,7 @@ pub enum Mutation {
     UploadNotVerified,
     /// A half of the journal is erased without a sync of its entries' segments.
     JournalReusedEarly,
-    /// Of several partitions that change together, a fetch hears of only one.
+    /// A fetch is notified of only one of several partitions that change together.
     WakeUpLost,
 }
 

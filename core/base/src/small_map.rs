@@ -187,7 +187,7 @@ impl<K: Ord, V> SmallMap<K, V> {
                 at
             }
         };
-        // It was found, or put there.
+        // `at` is the index of the found or inserted entry.
         #[allow(clippy::indexing_slicing)]
         &mut self.entries[at].1
     }

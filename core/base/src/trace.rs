@@ -19,8 +19,7 @@ pub enum TraceEvent {
     ResponseSent { connection: ConnectionId, api: ApiKey, bytes: usize },
     /// A connection was closed by this side.
     ConnectionClosed { connection: ConnectionId, reason: String },
-    /// A replica is here and stands like this: it was opened, leads in a new epoch, or was asked
-    /// for.
+    /// A replica's state, traced when it opens, when it leads in a new epoch, and on request.
     PartitionServed {
         partition: TopicPartition,
         leader_epoch: i32,
@@ -29,7 +28,7 @@ pub enum TraceEvent {
         high_watermark: i64,
         log_end_offset: i64,
     },
-    /// A replica left with its topic.
+    /// A replica was removed with its topic.
     PartitionRemoved { partition: TopicPartition },
     /// Records entered a log.
     RecordsAppended { partition: TopicPartition, base_offset: i64, last_offset: i64, bytes: usize },
@@ -39,8 +38,7 @@ pub enum TraceEvent {
     LogStartOffsetAdvanced { partition: TopicPartition, log_start_offset: i64 },
     /// A segment was begun.
     SegmentRolled { partition: TopicPartition, base_offset: i64 },
-    /// A log was compacted: segments of so many bytes became others of so many, and of their
-    /// records so many stayed.
+    /// A log was compacted.
     LogCleaned {
         partition: TopicPartition,
         first_dirty_offset: i64,
@@ -52,7 +50,7 @@ pub enum TraceEvent {
     },
     /// A log could not be compacted, and is left as it is until the node starts again.
     PartitionUncleanable { partition: TopicPartition, reason: String },
-    /// A log was opened after an unclean stop, and this was cut from it.
+    /// A log was recovered after an unclean shutdown, and may have been truncated.
     LogRecovered { partition: TopicPartition, log_end_offset: i64, truncated_bytes: u64, reason: String },
     /// A directory held a replica that the metadata does not know, and was renamed.
     ReplicaSetAside { partition: TopicPartition, path: String },

@@ -39,8 +39,7 @@ pub struct LogAppendInfo {
     pub last_offset: i64,
     /// The largest timestamp; −1 without one.
     pub max_timestamp: Timestamp,
-    /// The append time under LogAppendTime, else −1; of a duplicate, the timestamp of the batch
-    /// that is there.
+    /// The append time under LogAppendTime, else −1. A duplicate has the original's timestamp.
     pub log_append_time: Timestamp,
     /// The first offset of the log.
     pub log_start_offset: i64,
@@ -363,7 +362,7 @@ impl<S: LogStore> Log<S> {
         let base_offset = first_offset.max(self.log_end_offset);
         if let Some(active) = self.segments.last_mut() {
             if active.base_offset == base_offset {
-                // An empty segment that may not take the batch (its `segment.ms` is counted anew).
+                // Replacing the empty segment restarts its `segment.ms`.
                 self.segments.pop();
             } else {
                 active.write_out_indexes(store, true)?;
@@ -389,7 +388,7 @@ impl<S: LogStore> Log<S> {
             first_offset: duplicate.first_offset(),
             last_offset: duplicate.last_offset,
             max_timestamp: duplicate.timestamp,
-            // Kafka tells it whatever the topic's timestamp type.
+            // Kafka returns this timestamp even under CreateTime.
             log_append_time: duplicate.timestamp,
             is_duplicate: true,
             ..self.empty_append_info()

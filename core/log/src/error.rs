@@ -30,7 +30,7 @@ pub enum LogError {
         /// The bound that was exceeded.
         upper_bound: i64,
     },
-    /// The bytes are no batches, or batches that no append may have (CORRUPT_MESSAGE).
+    /// The batches are malformed, or may not be appended (CORRUPT_MESSAGE).
     InvalidRecords(String),
     /// The batches are larger than a segment (RECORD_LIST_TOO_LARGE).
     LargerThanSegment {

@@ -5,9 +5,8 @@
 //! that fails with [`LogError::Store`] may have left the memory ahead of the files or the files
 //! ahead of the memory; its owner takes the log directory offline and reopens it.
 //!
-//! What the other files of this directory add to it: `append` writes, `read` reads, `list_offsets`
-//! finds offsets by time, `retention` and `truncation` shorten it, `cleaner` compacts it, `flush`
-//! says what has to be synced, `recovery` opens it.
+//! Its methods are spread over `append`, `read`, `list_offsets`, `retention`, `truncation`,
+//! `cleaner`, `flush` and `recovery`.
 
 use std::collections::VecDeque;
 

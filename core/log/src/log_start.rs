@@ -14,7 +14,7 @@ use super::damage::one_bit_flips;
 use super::file_names::{self, DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_START_FILE, LOG_SUFFIX};
 use super::{LeaderEpochs, Log, LogError, LogStore, StoreError, checkpoint};
 
-/// No file that [`SavedStart::text`] has written is longer.
+/// The size limit of a file from [`SavedStart::text`].
 const FILE_BYTES_MAX: usize = 64;
 
 /// The log start offset as stored in a replica's own directory, with the leader epoch at that

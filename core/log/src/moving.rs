@@ -67,7 +67,7 @@ impl<S: LogStore> Log<S> {
             }
         }
         copy.set_high_watermark(self.high_watermark);
-        // What was planned or remembered of the other files is void.
+        // Invalidates the flushes, cleanings and read hints that refer to the old files.
         copy.generation = self.generation.wrapping_add(1);
         copy.layout = self.layout.wrapping_add(1);
         copy.flushing_up_to = 0;

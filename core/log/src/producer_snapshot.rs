@@ -117,8 +117,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, SnapshotError> {
     let (stored, checked) = rest.split_first_chunk::<4>().ok_or(SnapshotError::Malformed)?;
     let (count, entries) = checked.split_first_chunk::<4>().ok_or(SnapshotError::Malformed)?;
     let (entries, rest) = entries.as_chunks::<ENTRY_SIZE>();
-    // A count that the bytes cannot hold is Kafka's schema error; any other damage is for the
-    // checksum to tell.
+    // As in Kafka, a count that is too high is malformed. The checksum catches other damage.
     let count = usize::try_from(i32::from_be_bytes(*count)).map_err(|_| SnapshotError::Malformed)?;
     if count > entries.len() {
         return Err(SnapshotError::Malformed);

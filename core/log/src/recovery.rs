@@ -242,8 +242,8 @@ impl<S: LogStore> Recovery<S> {
                 *whole = true;
                 continue;
             }
-            // All its records may have been synced before it was completed: then its indexes' last
-            // entries were not.
+            // A roll writes the last index entries, so they may be unsynced even if all of the
+            // segment's records are synced.
             let is_last_believed = index.saturating_add(2) == first_unflushed;
             let lacks_entries = match options.clean_shutdown {
                 false => is_last_believed && !segment.has_valid_indexes(store)?,
@@ -490,7 +490,7 @@ impl<S: LogStore> Recovery<S> {
             log.recovery_point = log.recovery_point.min(log_end_offset);
         }
         if let Some(first) = self.report.rebuilt_indexes.first() {
-            // Until they are synced, a power loss can bring back what they were.
+            // Until the rebuilt indexes are synced, a power loss can bring the old ones back.
             log.recovery_point = log.recovery_point.min(*first);
         }
         let from_end = !log.config.planted.is(Mutation::EpochsPastEndKept)
@@ -574,7 +574,7 @@ impl<S: LogStore> Recovery<S> {
             if !self.options.config.planted.is(Mutation::IndexNotRebuilt) {
                 segment.reset_indexes(store)?;
             }
-            // After a new beginning, the entries that the first attempt has cut are already here.
+            // If recovery has restarted, this holds the entries that its first attempt truncated.
             let kept = &mut self.outcomes.aborted;
             kept.retain(|aborted| aborted.last_offset >= base_offset);
             if kept.is_empty() && self.repairable_below > 0 {
@@ -590,8 +590,8 @@ impl<S: LogStore> Recovery<S> {
         }
         if self.producers.map_end_offset() <= base_offset {
             self.producers.set_map_end_offset(base_offset);
-            // One for each of the last two segments, so that losing the tail once does not mean
-            // reading everything.
+            // The last two segments each get a producer snapshot, so that losing the tail once does
+            // not force a replay of the whole log.
             if self.current.saturating_add(2) >= count && base_offset > self.log.log_start_offset {
                 std::mem::swap(&mut self.log.producers, &mut self.producers);
                 let taken = self.log.take_producer_snapshot(store);

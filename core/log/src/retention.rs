@@ -41,8 +41,7 @@ impl<S: LogStore> Log<S> {
     /// how many.
     pub fn delete_old_segments(&mut self, store: &mut S, now: Now) -> Result<usize, LogError> {
         let below_start = self.count_deletable(|_, upper_bound, start| upper_bound <= start);
-        // The active segment stays for as long as it is only the log start offset that has passed
-        // it.
+        // The log start offset alone never deletes the active segment.
         let below_start = below_start.min(self.segments.len().saturating_sub(1));
         let mut deleted = self.delete_first(store, now, below_start)?;
         if !self.config.delete || self.is_tiered {
@@ -101,8 +100,7 @@ impl<S: LogStore> Log<S> {
         let deleted: Vec<_> = self.segments.drain(..count).map(|segment| segment.base_offset).collect();
         let start = self.segments.first().map_or(self.log_end_offset, |first| first.base_offset);
         debug_assert!(start <= self.high_watermark, "only segments below the high watermark are deletable");
-        // In this order, so that a crash between the two leaves no records of epochs that are
-        // forgotten.
+        // Segments are deleted first, so that a crash leaves no records without a leader epoch.
         let removed = self.delete_segments(store, now, &deleted);
         self.increment_log_start_offset(store, start)?;
         removed?;

@@ -155,9 +155,8 @@ pub enum SyncTarget<S: LogStore> {
     File(S::File),
     /// A directory's entries.
     Directory(String),
-    /// All that was written below a directory, however deep: the bytes of files and the entries of
-    /// directories. The disk is asked once, where asking for each of very many files would take
-    /// longer than writing them.
+    /// All files and directories below a directory. One sync is faster than one for each of many
+    /// files.
     Tree(String),
 }
 

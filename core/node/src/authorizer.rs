@@ -1,7 +1,7 @@
 //! The decision whether a principal may do something, as Apache Kafka's StandardAuthorizer makes
 //! it (KIP-801). Without `authorizer.class.name` everything is allowed.
 //!
-//! Which permissions a request needs is the business of `broker/gate`.
+//! `broker/gate` decides which permissions a request needs.
 
 use core::net::IpAddr;
 use std::fmt;

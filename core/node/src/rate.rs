@@ -117,7 +117,7 @@ mod tests {
         Instant(7_000_000).plus_ms(ms)
     }
 
-    /// What Apache Kafka's `Rate` and `QuotaUtils.throttleTime` say to the same.
+    /// The expected values come from Apache Kafka's `Rate` and `QuotaUtils.throttleTime`.
     #[test]
     fn a_first_use_is_measured_over_ten_windows() {
         let mut rate = Rate::default();

@@ -17,7 +17,7 @@ pub use self::content::{Content, Index, Load, Piece};
 pub use self::segment::{RemoteSegment, SegmentEvent};
 
 pub const METADATA_TOPIC: &str = "__remote_log_metadata";
-/// They hold whatever is stored or configured, since a segment is lost with its records there.
+/// These settings override the metadata topic's own, since deleting its records loses segments.
 pub(crate) const METADATA_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 

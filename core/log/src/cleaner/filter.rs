@@ -72,7 +72,7 @@ impl Filter<'_> {
             || self.keeps_retriable_batches && self.may_be_retried(header)
             || header.next_offset() == self.first_uncleanable_offset;
         let empty = || stays_when_empty.then(|| batch.without_records());
-        // Such a batch need not be decompressed.
+        // A batch whose records are all superseded need not be decompressed.
         let is_replaced = header.last_offset_delta >= 0
             && (header.base_offset..=header.last_offset())
                 .all(|offset| self.map.is_replaced(offset) == Some(true));

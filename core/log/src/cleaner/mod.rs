@@ -76,7 +76,7 @@ impl CleanerLimits {
         let share = |bytes: u64| bytes.checked_div(cleaners).unwrap_or(0);
         let memory = share(u64::try_from(dedupe_buffer_bytes).unwrap_or(0)).min(i32::MAX as u64);
         let slots = memory.checked_div(ENTRY_BYTES).unwrap_or(0);
-        // As Kafka: the product of two numbers that a double holds, cut off.
+        // Kafka also multiplies as doubles and rounds down.
         let keys = (slots as f64 * load_factor.clamp(0.0, 1.0)) as u64;
         let io_buffer = share(u64::try_from(io_buffer_bytes).unwrap_or(0));
         let chunk_bytes = usize::try_from(io_buffer / 2).unwrap_or(usize::MAX).max(CHUNK_BYTES_MIN);
@@ -109,7 +109,7 @@ pub enum Step<F> {
     },
     /// The log is clean up to [`Log::cleaned_up_to`].
     Done(CleaningStats),
-    /// The log was shortened, or is not to be compacted any more: what was begun has been undone.
+    /// The cleaning was abandoned because the log was shortened or is no longer compacted.
     Abandoned,
 }
 
@@ -307,7 +307,7 @@ impl<S: LogStore> Cleaning<S> {
                     let replaced: Vec<i64> = rewrite.sources.into_iter().collect();
                     let swapped = log.replace_segments(store, now, rewrite.target, &replaced);
                     swapped.map_err(|error| match error {
-                        // Half of it may have happened: there is no putting it off any more.
+                        // The swap may be half done, so it cannot be retried later.
                         LogError::Store(StoreError::NoSpace) => LogError::HalfDone(StoreError::NoSpace),
                         error => error,
                     })?;

@@ -43,7 +43,7 @@ impl OffsetMap {
     pub fn new([k0, k1]: [u64; 2], slots_max: usize, entries_max: usize, records: usize) -> Self {
         let slots_max = slots_max.max(1);
         let entries_max = entries_max.min(records).clamp(1, slots_max);
-        // Where there is room for it a third stays free, which keeps probes short.
+        // A third of the slots stay free if `slots_max` allows, which keeps probes short.
         let slots = entries_max.saturating_add(entries_max / 2).saturating_add(1).min(slots_max);
         Self {
             hasher: SipHasher13::new_with_keys(k0, k1),

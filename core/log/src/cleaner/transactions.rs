@@ -73,8 +73,8 @@ impl Transactions {
     pub fn saw_control(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> EndedTransaction {
         self.begin_up_to(header.last_offset());
         let Some(marker) = marker else {
-            // One without records was emptied when nothing of its transaction was left. Others are
-            // not ours to judge.
+            // An empty control batch lost its marker once its transaction had no batches left.
+            // Other control batches are kept.
             return if header.records_count == 0 {
                 EndedTransaction::Empty
             } else {

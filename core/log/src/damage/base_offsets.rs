@@ -163,7 +163,7 @@ impl<S: LogStore> Log<S> {
         for segment in segments.take_while(|segment| segment.base_offset <= start.segment_base_offset) {
             let is_read = segment.base_offset == start.segment_base_offset;
             let position = if is_read { start.position } else { segment.size };
-            // A batch whose offset has fallen lies just before the read that should have found it.
+            // If damage has lowered a batch's offset, the read starts just after that batch.
             let before = segment.blocks.iter().map(|block| block.positions.start).rfind(|at| *at < position);
             let starts = before.unwrap_or(0)..position.saturating_add(read.size);
             segment.check_blocks(store, starts).map_err(|error| error.in_dir(&self.dir))?;

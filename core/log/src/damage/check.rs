@@ -20,7 +20,7 @@ use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::scan::checksummed_part;
 use crate::{AbortedTxn, ProducerState};
 
-/// Exceeds the size of a batch with Kafka's default limits several times.
+/// The distance within which damaged ranges merge: several batches at Kafka's default size limit.
 const NEARBY_BYTES: u64 = 4 << 20;
 
 /// Returns the bytes at a range of positions, or fewer if the segment was cut short.

@@ -55,7 +55,7 @@ pub enum LegacyError {
     /// A size, a length or the magic is impossible.
     Malformed,
     CrcMismatch,
-    /// A codec that the format does not have (zstd), or none.
+    /// An unknown codec, or zstd, which the format lacks.
     UnsupportedCompression,
     /// A wrapper without messages, with too many, or with some of the other format.
     InvalidWrapper,

@@ -67,7 +67,7 @@ pub struct Device {
     durable_files: BTreeMap<u64, (u64, Content)>,
     /// The content that failed syncs should have written, by inode. Later syncs skip those pages.
     forsaken: BTreeMap<u64, Content>,
-    /// The files that were written in place, of whose pages any may reach the disk.
+    /// The files that were overwritten in place. Any of their pages may reach the disk.
     overwritten: BTreeSet<Inode>,
 }
 
@@ -107,7 +107,7 @@ impl Device {
     /// Creates a device that holds one empty, durable directory.
     pub fn with_directory(path: &str) -> Self {
         let mut disk = Self::new();
-        // The path names no file: there are none.
+        // This cannot fail on an empty device.
         _ = disk.create_dir(path);
         disk.persist_changes(|_, _| true);
         disk
@@ -171,7 +171,7 @@ impl Device {
     pub fn pending(&mut self, targets: &[SyncTarget<Device>]) -> PendingSync {
         let mut pending =
             PendingSync { number: self.next_number, files: Vec::new(), directories: Vec::new() };
-        // Of two syncs the one that began later covers more.
+        // Syncs are numbered because a later one supersedes an earlier one.
         self.next_number += 1;
         for target in targets {
             match target {
@@ -249,7 +249,7 @@ impl Device {
                     into.damaged += u64::from(self.differs(*inode, &content));
                     into.store.set_content(*inode, content.clone());
                     into.store.set_node(&path, Some(Node::File(*inode)));
-                    // A sync that was under way has not come to its end.
+                    // The new number supersedes any sync that was under way.
                     into.files.insert(inode.0, (self.next_number, content));
                 }
                 Child::Directory(id) => {
@@ -318,7 +318,7 @@ impl Device {
     /// Simulates a power loss: unsynced data is kept, lost or torn at random.
     pub fn power_loss(&mut self, rng: &mut Rng) -> Losses {
         self.next_number += 1;
-        // Of each directory's changes the first few have reached the disk.
+        // A prefix of each directory's changes has reached the disk.
         let mut waiting: BTreeMap<DirectoryId, u64> = BTreeMap::new();
         for (_, directory, _) in &self.journal {
             *waiting.entry(*directory).or_default() += 1;
@@ -336,8 +336,7 @@ impl Device {
         let entries = self.journal.len() as u64;
         self.journal.clear();
         self.forsaken.clear();
-        // Inodes that are gone are not used again: what was sliced from them is not what comes
-        // next, and a sync that was under way ends with none of the new files.
+        // Inodes are never reused, so old slices and unfinished syncs cannot refer to new files.
         let mut rebuilt = RebuiltFileSystem { store: self.cache.emptied(), ..RebuiltFileSystem::default() };
         self.rebuild("", 0, rng, &mut rebuilt);
         let RebuiltFileSystem { store, paths, files, directories, damaged } = rebuilt;

@@ -331,7 +331,7 @@ impl SimDisk {
                 SyncTarget::File(_) | SyncTarget::Tree(_) => DiskOp::Sync,
                 SyncTarget::Directory(_) => DiskOp::SyncDirectory,
             };
-            // A process that dies here leaves durable what came before.
+            // After a kill here, the earlier targets are durable.
             self.advance_planned_kill(op, |remains| {
                 let done = remains.split(targets.get(..index).unwrap_or_default());
                 remains.make_durable(done);

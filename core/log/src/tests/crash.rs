@@ -7,8 +7,7 @@ use super::*;
 use crate::memory::{Content, Node, PAGE_SIZE};
 use crate::record::batches;
 
-/// What a disk holds after a power loss: of each file the durable bytes, and of the rest whole
-/// pages in any order.
+/// Simulates a power loss: each file keeps its synced bytes, and random unsynced pages.
 fn lose_power(durable: &MemoryStore, cached: &MemoryStore, rng: &mut Rng) -> MemoryStore {
     let mut after = durable.clone();
     let new_files: Vec<_> = cached.nodes().filter(|(path, _)| durable.node(path).is_none()).collect();
@@ -166,7 +165,7 @@ fn a_gap_between_segments_ends_the_log() {
     let (mut log, report) = Log::open(&mut store, now(10), options(config)).unwrap();
     assert_eq!((log.log_end_offset(), log.segments().len()), (1, 1), "{report:?}");
     assert_eq!(contents(&mut log, &mut store), [(0, 0)]);
-    // What was cut off may come back until that is on the disk.
+    // Truncated records may come back until the truncation is synced.
     let plan =
         log.flush_due(now(10).monotonic).map(|scope| log.plan_flush(&mut store, now(10), scope).unwrap());
     // Records, their indexes, and the leader epochs.

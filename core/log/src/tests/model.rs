@@ -4,7 +4,7 @@ use ottla_base::rng::Rng;
 
 use super::*;
 
-/// What the log should hold: (base offset, last offset, size, max timestamp).
+/// The log's expected batches: (base offset, last offset, size).
 #[derive(Clone, Debug, Default)]
 struct Model {
     batches: Vec<(i64, i64, u64)>,

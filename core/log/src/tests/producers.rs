@@ -74,7 +74,7 @@ fn epochs_fence_and_begin_at_zero() {
         Err(LogError::OutOfOrderSequence { .. })
     ));
     append(&mut log, &mut store, &sequenced(9, 2, 0, 1), 0);
-    // The same numbers in another epoch are no duplicate.
+    // A sequence that repeats in another producer epoch is no duplicate.
     assert!(!append(&mut log, &mut store, &sequenced(9, 2, 1, 1), 0).is_duplicate);
     append(&mut log, &mut store, &sequenced(9, 3, 0, 1), 0);
     assert_eq!(log.producers().producer(9).unwrap().batches.len(), 1);

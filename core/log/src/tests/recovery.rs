@@ -160,7 +160,7 @@ fn what_a_completed_segment_writes_last_is_not_believed_to_be_synced() {
             assert_eq!(found.unwrap().map(|found| found.offset), Some(offset));
         }
         assert_eq!(indexes(&mut store, 0), whole);
-        // What was rebuilt has to be synced, whatever the recovery point was.
+        // Rebuilt indexes must be synced, even below the recovery point.
         assert_eq!(log.flush_due(now(0).monotonic), Some(FlushScope::All));
         let plan = log.plan_flush(&mut store, now(0), FlushScope::All).unwrap();
         assert!(plan.files.contains(log.segments()[0].time_index.file()));
@@ -238,8 +238,7 @@ fn a_log_that_ends_where_it_was_synced_is_not_scanned() {
     let is_news = |entry: &Entry| !before.contains(entry);
     let news: Vec<_> = store.list(DIR).unwrap().into_iter().filter(is_news).map(|entry| entry.name).collect();
     assert_eq!(news, ["00000000000000000024.snapshot"]);
-    // What the last life may have left unsynced beside the records goes with the first that are
-    // written.
+    // The first flush also syncs the directories and epochs, which the last run may not have.
     append(&mut opened, &mut store, &batch(2, 100, 2_020), 0);
     let plan = opened.plan_flush(&mut store, now(0), FlushScope::All).unwrap();
     assert_eq!(plan.directories, [DIR, "data"]);

@@ -174,7 +174,7 @@ fn a_deletion_that_is_interrupted_forgets_no_epoch_of_what_is_left() {
         disk.die_at(DiskOp::Rename, renames);
         assert!(log.delete_old_segments(&mut disk, now(9_000)).unwrap() > 0);
         let Some(mut remains) = disk.take_remains() else { return assert!(renames > 8) };
-        // What was flushed is believed, its epochs too.
+        // Recovery trusts the flushed records and their leader epochs.
         let opened = OpenLog { recovery_point: log.log_end_offset(), ..options(config.clone()) };
         let (log, _) = Log::open(&mut remains, now(9_000), opened).unwrap();
         for offset in log.log_start_offset()..log.log_end_offset() {

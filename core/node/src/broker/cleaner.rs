@@ -16,7 +16,8 @@ use crate::partition::{NotCleaned, Partition};
 
 /// The pause between two cleaning steps while requests arrive, in µs.
 const REST_US: u64 = 1_000;
-/// After this wait a cleaning goes on with its share. The borrower's disk may hang.
+/// The longest wait for the whole deduplication buffer, whose holder's disk may hang. The cleaning
+/// then uses its own share.
 const BUFFER_WAIT_MS: i64 = 60_000;
 
 /// The state of a shard's request to borrow all of the node's `log.cleaner.dedupe.buffer.size`. A

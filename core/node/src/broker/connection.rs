@@ -1,7 +1,7 @@
 //! A client's connection: frames in, frames out, in order.
 //!
 //! One request is executed at a time, as Apache Kafka does; only consecutive Produce requests
-//! overlap. What arrives meanwhile waits in a backlog that the shell bounds by not reading on (see
+//! overlap. Later requests wait in a backlog, which the shell bounds by pausing its reads (see
 //! [`Connection::wants_more`]).
 
 mod authentication;

@@ -99,7 +99,7 @@ pub struct Unanswered {
 pub struct Watching {
     pub session_id: i32,
     pub reader: Reader,
-    /// The request that has renewed them. Reports for earlier ones are stale.
+    /// The request that last renewed the watches. Reports for earlier requests are stale.
     pub since: u64,
     pub until: Instant,
 }
@@ -484,13 +484,13 @@ mod tests {
         let (mut sessions, max) = (sessions(), PARTITIONS_MAX as i32);
         let first = resolve(&mut sessions, &request(0, 0, 0..max - 1)).unwrap().session_id;
         assert_ne!(first, INVALID_SESSION_ID);
-        // Who has no session is served all the same.
+        // A fetch that gets no session is still served.
         let too_many = resolve(&mut sessions, &request(0, 0, 0..2)).unwrap();
         assert_eq!(
             (too_many.has_session(), sessions.active(too_many, &request(0, 0, 0..2)).len()),
             (false, 2)
         );
-        // One that grows too large is forgotten.
+        // A session that grows too large is evicted.
         let grown = resolve(&mut sessions, &request(first, 1, max..max + 2));
         assert_eq!(grown.unwrap_err(), ErrorCode::FetchSessionIdNotFound);
         for _ in 0..SESSIONS_MAX {

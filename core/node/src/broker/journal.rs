@@ -51,7 +51,7 @@ pub struct Journal<S: LogStore> {
     maintenance: Maintenance,
     /// The segments that have entries in the current half.
     segments: BTreeMap<TopicIdPartition, S::File>,
-    /// Those of the other half, until they are synced.
+    /// The segments with entries in the journal's other half, until they are synced.
     older_segments: Vec<S::File>,
     queue: VecDeque<JournalRequest<S>>,
     /// The requests that the running sync completes.

@@ -116,7 +116,7 @@ pub enum ConnectionEvent<S: LogStore> {
     Producers { request: u64, meters: crate::metrics::producers::ProducerMeters },
     /// The throttle time of a finished request whose response has not been sent yet.
     Throttled { request: u64, throttle_ms: i32 },
-    /// A shard has waited so long for its disk, with the requests that it had begun.
+    /// A shard, with its requests in progress, has waited `lasted_ms` for its disk.
     #[doc(hidden)]
     Stalled { lasted_ms: i64 },
     /// New metadata was committed.
@@ -142,7 +142,7 @@ pub enum ShardEvent {
     Transactional(Box<TransactionalWrite>),
     /// A request of a share group.
     Share { token: Token, request: Box<ShareRequest> },
-    /// The answer to an internal request of this shard. Its number keeps its released name.
+    /// The response to this shard's internal request with the number `errand`.
     Answered { errand: u64, answer: Answer },
     /// A connection has closed, so its waiting requests need no response.
     ConnectionClosed(ConnectionId),
@@ -156,7 +156,7 @@ pub enum ShardEvent {
     /// The log directories that have stalled lately, whenever that list changes.
     #[doc(hidden)]
     StalledDirectories(Vec<LogDirId>),
-    /// The shard has stood still for so long, during its last event.
+    /// The shard stalled for `paused_ms` during its last event.
     #[doc(hidden)]
     Resumed { paused_ms: i64 },
     /// The shard may use all of `log.cleaner.dedupe.buffer.size` until it gives it back.

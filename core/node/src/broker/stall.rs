@@ -17,7 +17,7 @@ use crate::machine::{Cx, Machine as _};
 pub const CLOSE_REASON: &str = "its request waits for a stalled disk";
 /// The pause between two messages about one stall.
 pub const REPEAT_MS: i64 = 1_000;
-/// A shard that has stood still for so long is told by [`ShardEvent::Resumed`].
+/// The shortest stall that [`ShardEvent::Resumed`] reports to a shard.
 pub const PAUSE_MIN_MS: i64 = 1_000;
 
 /// A file operation on a log directory that has outlasted `ottla.log.stall.timeout.ms`.

@@ -194,7 +194,7 @@ fn merged_subscription(
         "client_id" => context.client_id.as_deref().unwrap_or(""),
         "client_software_name" => name,
         "client_software_version" => version,
-        // Kafka looks at the address for its port, too.
+        // Kafka matches `client_source_port` against the address too.
         _ => context.host.trim_start_matches('/'),
     };
     let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS);

@@ -167,7 +167,7 @@ config_struct! {
         /// The version that the node registers. A simulated node has none.
         #[doc(hidden)]
         software_version: Option<&'static str> = None,
-        /// It is set when the node has read its log directories.
+        /// The shard of each partition, set once the node has read its log directories.
         #[doc(hidden)]
         shard_map: super::ShardMap = super::ShardMap::default(),
         /// `process.roles`
@@ -333,8 +333,7 @@ impl BrokerConfig {
         };
         config.software_version = self.software_version;
         config.shard_map = self.shard_map.clone();
-        // Simulations give topics defaults that no setting allows: they stay where the cluster has
-        // set nothing else.
+        // Keeps a simulation's out-of-range topic defaults, unless dynamic settings change any.
         if config.topic_defaults == TopicConfig::defaults(&self.settings) {
             config.topic_defaults.clone_from(&self.topic_defaults);
         }
@@ -356,8 +355,8 @@ impl BrokerConfig {
     }
 
     /// Builds the broker's configuration with its dynamic settings applied. On failure, it retries
-    /// without the dynamic settings for listeners and connection limits. Those are validated
-    /// separately, and a conflict among them must not block unrelated changes.
+    /// without the dynamic settings for listeners and connection limits. Those settings are
+    /// validated separately, and a conflict among them must not block unrelated changes.
     pub(crate) fn build_dynamic(settings: &Settings) -> Result<Self, ConfigError> {
         Self::build(settings).or_else(|_| {
             let mut others = settings.clone();
@@ -618,9 +617,9 @@ mod tests {
     fn what_is_not_built_refuses_the_start_away_from_its_default() {
         assert!(resolve(&[("ssl.protocol", "TLSv1.3"), ("ssl.keystore.location", "")]).is_ok());
         assert!(resolve(&[("authorizer.class.name", "org.example.Authorizer")]).is_err());
-        // What only paces asks for nothing.
+        // A timing setting does not enable Kerberos, so it is accepted.
         assert!(resolve(&[("sasl.kerberos.min.time.before.relogin", "58000")]).is_ok());
-        // Nor does what only listeners with TLS would use.
+        // A TLS setting is accepted without a TLS listener.
         let key = "listener.name.internal.ssl.keystore.password";
         let notices = resolve(&[(key, "hunter2")]).unwrap().notices;
         assert!(notices.len() == 1 && !notices[0].to_string().contains("hunter2"), "{notices:?}");

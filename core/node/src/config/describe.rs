@@ -73,7 +73,7 @@ pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
             None => settings.text(name).map(str::to_owned),
         };
         let is_read_only = key.is_none_or(|k| k.update_mode == UpdateMode::ReadOnly);
-        // A listener's own key is as secret as the key that it stands for.
+        // A key with a listener prefix is as sensitive as the plain key.
         config_entry(name, super::settings::find(name).map(|(key, _)| key), value, synonyms, is_read_only)
     };
     names.iter().map(describe).collect()
@@ -215,7 +215,7 @@ fn config_entry(
     synonyms: Vec<DescribedSynonym>,
     read_only: bool,
 ) -> DescribedConfig {
-    // Kafka hides what it does not know: it might be a secret of some plugin.
+    // Kafka hides the values of unknown keys, which may be a plugin's secrets.
     let is_sensitive = key.is_none_or(ConfigKey::is_sensitive);
     let hide = |value: Option<String>| value.filter(|_| !is_sensitive);
     DescribedConfig {
@@ -244,7 +244,7 @@ fn synonyms_of(settings: &Settings, name: &str, key: Option<&'static ConfigKey>)
     layer(ConfigSource::DynamicBrokerConfig, &|n| settings.broker.get(n).cloned());
     layer(ConfigSource::DynamicDefaultBrokerConfig, &|n| settings.cluster.get(n).cloned());
     layer(ConfigSource::StaticBrokerConfig, &|n| fixed.get(n).map(|text| (*text).to_owned()));
-    // Of keys that are only set at run time Kafka has no default to show.
+    // Kafka shows no default for dynamic-only keys.
     let is_dynamic = |n: &str| table::DYNAMIC_ONLY.iter().any(|key| key.name == n);
     layer(ConfigSource::DefaultConfig, &|n| {
         let key = table::key(Scope::Broker, n).filter(|_| !is_dynamic(n))?;

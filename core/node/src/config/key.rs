@@ -1,5 +1,4 @@
-//! What a configuration key is: its name, type, default, bounds, who may change it and what we do
-//! with it.
+//! A configuration key's name, type, default, bounds, update mode and support status.
 
 /// The type of a key's value, as Kafka names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

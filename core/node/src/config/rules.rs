@@ -95,8 +95,7 @@ fn check_advertised(config: &BrokerConfig) -> Result<(), RuleViolation> {
         if !config.listeners.iter().any(|l| l.name == *name) {
             return violation(KEY, format!("{KEY} has {name}, which is not in listeners"));
         }
-        // Only what was written: the default takes the host from `listeners`, where it means "every
-        // interface".
+        // Only explicit values are checked: the default copies a wildcard host from `listeners`.
         let written = !config.listeners.contains(advertised);
         if written && matches!(advertised.host.as_str(), "0.0.0.0" | "::") {
             return violation(KEY, format!("{KEY} has {}, which no client can reach", advertised.host));

@@ -69,7 +69,7 @@ pub fn broker_synonyms(name: &str) -> Vec<&str> {
         .map(|(_, synonyms)| *synonyms)
         .find(|s| s.len() > 1 && s.iter().any(|(n, _)| *n == name));
     match family {
-        // The flush scheduler's period is what an interval falls back on, not the reverse.
+        // The flush interval falls back on the scheduler's interval, but not the reverse.
         Some(_) if name == "log.flush.scheduler.interval.ms" => vec![name],
         Some(family) => family.iter().map(|(n, _)| *n).collect(),
         None => vec![name],

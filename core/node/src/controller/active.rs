@@ -33,8 +33,8 @@ impl<S: LogStore> MetadataReplica<S> {
         leader_id: Option<i32>,
         epoch: i32,
     ) -> EffectsResult<S> {
-        // A replica is said to lead once all earlier records are committed. The only voter has
-        // begun before that.
+        // The quorum announces a leader once all earlier records are committed. A sole voter is
+        // already active by then.
         if self.log.leader_epoch() == Some(epoch) && self.quorum().epoch_start_offset().is_some() {
             return Ok(Vec::new());
         }

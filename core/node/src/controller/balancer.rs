@@ -55,9 +55,9 @@ const HEAL_THRESHOLD: &str = "confluent.balancer.heal.broker.failure.threshold.m
 #[derive(Clone, Debug, Default)]
 pub(super) struct Balancer {
     due: Option<Instant>,
-    /// No step comes before this.
+    /// The earliest time of the next step.
     earliest: Instant,
-    /// The end of the log at the last look at the goals.
+    /// The log end offset when the goals were last checked.
     seen_offset: i64,
     down_since: SmallMap<i32, Instant>,
     pub sizes: DiskUsageTracker,

@@ -37,7 +37,7 @@ pub fn broker_registration(
     let amended = registered.filter(|broker| broker.incarnation_id == request.incarnation_id);
     let mut records = Vec::new();
     if amended.is_none() {
-        // What an older version of the request leaves out is no proof of a clean stop.
+        // Older request versions lack the previous epoch, so the shutdown counts as unclean.
         let is_clean = registered.is_some_and(|broker| broker.epoch == request.previous_broker_epoch)
             || cluster.planted.is(Mutation::StaleCleanShutdownTrusted);
         records = leadership::replace(cluster, request.broker_id, is_clean);

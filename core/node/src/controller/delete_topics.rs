@@ -36,7 +36,7 @@ pub fn delete_topics(
     }
     let mut doomed: BTreeMap<Uuid, Str> = BTreeMap::new();
     let mut named_twice: BTreeSet<Uuid> = BTreeSet::new();
-    // Ids first: a name that leads to one of them is refused, and nothing happens to the topic.
+    // Ids come first, so that a topic given by both id and name is refused and kept.
     let (by_id, by_name): (Vec<_>, Vec<_>) = asked.into_iter().partition(|topic| topic.name.is_none());
     for DeleteTopicState { topic_id, .. } in by_id {
         if topic_id == Uuid::ZERO {

@@ -125,8 +125,7 @@ impl<'a> PartitionChange<'a> {
         if sorted(&elr) != sorted(&before.elr) {
             record.eligible_leader_replicas = Some(elr);
         }
-        // Without a list of eligible replicas the last one in sync stays in the ISR, for it to lead
-        // again.
+        // Without ELR, the last in-sync replica stays in the ISR so that it can lead again.
         if record.isr.is_none() && (has_elr || !self.isr.is_empty()) && self.isr != before.isr {
             record.isr = Some(self.isr.clone());
         }

@@ -22,7 +22,7 @@ pub fn place(
         let sentence = format!("Unable to replicate the partition {replication_factor} time(s): {reason}");
         ApiError::new(ErrorCode::InvalidReplicationFactor, sentence)
     };
-    // A broker that is about to stop gets nothing; one that has stopped may be back soon.
+    // A broker in controlled shutdown gets no replicas; a fenced one may be back soon.
     let stays = |broker: &&BrokerRegistration| broker.fenced || !broker.in_controlled_shutdown;
     let removed = Goals::stored(image).removed;
     let usable =

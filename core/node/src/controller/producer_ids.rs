@@ -53,7 +53,7 @@ impl ProducerIds {
         }
         let answer = |token| match self.block.next() {
             Some(id) => (token, ControllerResponse::NextProducerId(id)),
-            // As Apache Kafka tells clients: to be tried again.
+            // Apache Kafka returns this retriable error too.
             None => (token, ControllerResponse::Failed(ErrorCode::CoordinatorLoadInProgress)),
         };
         std::mem::take(&mut self.waiting).into_iter().map(answer).collect()

@@ -35,7 +35,7 @@ impl<S: LogStore> MetadataReplica<S> {
     /// metadata transaction is open.
     fn publish(&mut self, cx: &mut Cx<'_, S, impl ControllerMessage>, high_watermark: i64) {
         let state = self.log.committed();
-        // A metadata transaction shows when it ends (KIP-868).
+        // A metadata transaction is published only when it ends (KIP-868).
         let has_news =
             !self.unseen.is_empty() || self.quorum().kraft_version() != self.kraft_version_published;
         if state.in_transaction() || self.has_published && !has_news {

@@ -33,9 +33,9 @@ struct Rack {
 #[derive(Debug, Default)]
 struct BrokerRotation {
     brokers: Vec<i32>,
-    /// Where the next partition begins.
+    /// The index of the next partition's first broker.
     start: usize,
-    /// How many the next partition has taken already.
+    /// The number of brokers that the next partition has already taken.
     taken: usize,
 }
 

@@ -1,8 +1,7 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860).
 //!
-//! A partition that moves has its new replicas first and those on their way out at the end of its
-//! list, all of them at work. Once the new ones are in sync the old ones go: with the change of the
-//! ISR that makes it so, see [`PartitionChange`].
+//! During a reassignment, the replica list has the target replicas first and those being removed
+//! last. The ISR change that brings the new ones in sync removes the old: see [`PartitionChange`].
 
 use ottla_base::tree::BTreeSet;
 use ottla_base::tree::IntoTree as _;
@@ -45,7 +44,7 @@ pub fn alter_partition_reassignments(
     let response = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: request.allow_replication_factor_change,
         responses,
-        // Kafka's answer to a request for nothing is that of the protocol's defaults.
+        // For a request without topics, Kafka sends an empty message instead of null.
         error_message: request.topics.is_empty().then(Str::default),
         ..AlterPartitionReassignmentsResponse::default()
     };

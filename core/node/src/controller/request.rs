@@ -242,8 +242,7 @@ impl ControllerRequest {
                     ..ListPartitionReassignmentsResponse::default()
                 })
             }
-            // Tokens are asked for in envelopes, which say themselves that this is not the active
-            // controller.
+            // Delegation token requests come in envelopes, whose responses carry NOT_CONTROLLER.
             Self::NextProducerId
             | Self::CreateDelegationToken(..)
             | Self::RenewDelegationToken(..)

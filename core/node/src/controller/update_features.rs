@@ -53,7 +53,7 @@ pub fn update_features(
 ) -> (FeatureChanges, UpdateFeaturesResponse) {
     let mut changes = FeatureChanges::default();
     let mut results = Vec::new();
-    // Other features depend on the level that holds after the whole request.
+    // Other features are checked against the `metadata.version` that the request results in.
     let asked = request.feature_updates.iter().rfind(|update| *update.feature == *METADATA_VERSION);
     let metadata_level =
         asked.map_or(cluster.image.features.level(METADATA_VERSION), |update| update.max_version_level);
@@ -102,7 +102,7 @@ fn update_feature(
         let sentence = format!("Invalid update version {level} for feature {name}. {reason}");
         Err(ApiError::new(ErrorCode::InvalidUpdateVersion, sentence))
     };
-    // The flag that version 0 has in place of the type allows nothing, as in Kafka.
+    // As in Kafka, version 0's `AllowDowngrade` flag is ignored.
     let upgrade_type = match update.upgrade_type {
         UPGRADE | SAFE_DOWNGRADE | UNSAFE_DOWNGRADE => update.upgrade_type,
         _ => return refuse("The controller does not support the given upgrade type.".to_owned()),

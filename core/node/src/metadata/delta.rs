@@ -131,7 +131,7 @@ impl MetadataDelta {
                     }
                 }
             }
-            // It changes all the time, and configures nothing.
+            // The store tokens change often, and configure nothing.
             MetadataRecord::Config(record) if record.name == super::store_tokens::KEY => {}
             MetadataRecord::Config(record) => {
                 let resource =

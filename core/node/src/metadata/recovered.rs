@@ -1,4 +1,4 @@
-//! What a cluster remembers of `ottla recover`, and how far its counters jump there.
+//! The stored outcome of `ottla recover`, and the jumps in epochs, offsets and ids that it makes.
 
 use std::ops::Range;
 

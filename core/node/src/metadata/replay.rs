@@ -145,7 +145,7 @@ impl MetadataImage {
             MetadataRecord::RemoveDelegationToken(record) => {
                 _ = self.delegation_tokens.remove_mut(&record.token_id);
             }
-            // ZooKeeper is history: Kafka 4 reads the record and forgets it.
+            // Kafka 4 ignores the ZooKeeper migration state too.
             MetadataRecord::ZkMigrationState(_)
             | MetadataRecord::NoOp(_)
             | MetadataRecord::BeginTransaction(_)
@@ -383,8 +383,8 @@ impl MetadataImage {
             self.features.finalized.remove_mut(&record.name);
             return Ok(());
         }
-        // A level that Kafka 4.4 has is kept even where this build does not act on it: whether the
-        // node may run with it is asked when it opens, once all records are known.
+        // Replay accepts every level of Kafka 4.4. The node checks its own support when it opens,
+        // after the last record.
         let known = KNOWN
             .iter()
             .any(|(name, max)| *record.name == **name && (1..=*max).contains(&record.feature_level));

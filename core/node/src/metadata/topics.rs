@@ -49,7 +49,7 @@ pub struct PartitionRegistration {
     pub partition_epoch: i32,
     /// Eligible leader replicas outside the ISR (KIP-966).
     pub elr: Vec<i32>,
-    /// The last members of ISR and ELR that went.
+    /// The last replicas to leave the ISR and the ELR.
     pub last_known_elr: Vec<i32>,
 }
 
@@ -58,7 +58,7 @@ impl PartitionRegistration {
     /// election, so that the new leader may lack committed records.
     pub(crate) fn is_uncleanly_elected_after(&self, old: &Self) -> bool {
         let is_elected = self.leader != old.leader && self.leader != NO_LEADER;
-        // The only replica has all that there is, also after a crash.
+        // Electing a sole replica loses no records, even after a crash.
         is_elected && self.replicas.len() > 1 && self.leader_recovery_state != 0
     }
 

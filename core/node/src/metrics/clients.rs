@@ -99,7 +99,7 @@ fn read_metric(metric: Bytes, samples: &mut Vec<Sample>) -> Result<(), Malformed
     for field in Fields(metric) {
         match field? {
             (1, Value::Bytes(text)) => name = string(text)?,
-            // A gauge, a sum.
+            // Field 5 is a gauge, and field 7 a sum.
             (5 | 7, Value::Bytes(kind)) => {
                 for field in Fields(kind) {
                     match field? {

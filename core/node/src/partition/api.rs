@@ -400,7 +400,7 @@ pub struct MarkerPart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnEnd {
     pub producer_id: i64,
-    /// The epoch that ends it.
+    /// The producer epoch of the marker.
     pub producer_epoch: i16,
     /// Commit or abort, and by which coordinator.
     pub marker: EndTxnMarker,
@@ -437,7 +437,7 @@ pub struct DescribedLogs {
     /// The remote bytes of the tiered partitions that it leads.
     #[doc(hidden)]
     pub remote: Vec<(TopicIdPartition, u64)>,
-    /// The cause and the sentence of each of its problems.
+    /// The cause and the message of each of the shard's problems.
     #[doc(hidden)]
     pub problems: Vec<(&'static str, String)>,
 }

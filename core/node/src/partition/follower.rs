@@ -43,7 +43,7 @@ pub struct LeaderData {
     pub diverging: Option<(i32, i64)>,
 }
 
-/// What a follower does after applying a fetch response: keep fetching, retry later, or stop
+/// A follower's next step after applying a fetch response: keep fetching, retry later, or stop
 /// because the replica has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Followed {

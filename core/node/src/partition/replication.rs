@@ -85,7 +85,7 @@ impl<S: LogStore> Partition<S> {
         let is_being_added =
             registration.adding_replicas.contains(&node_id) && !registration.is_electable(node_id);
         if matches!(self.role, Role::Idle) && is_being_added && self.is_compacted() {
-            // Its files may date from an earlier assignment, after which no cleaner waited for it.
+            // Files from an earlier assignment may lack tombstones that the others have removed.
             self.doubtful_from = Some(self.log.log_start_offset());
         }
     }

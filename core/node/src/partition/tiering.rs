@@ -287,7 +287,7 @@ impl<S: LogStore> Partition<S> {
         if let Err(error) = self.log.increment_log_start_offset(cx.store, log.first_copied(end)) {
             self.handle_log_failure(cx, &error);
         }
-        // Their markers were among the lost records, and no coordinator will send them again.
+        // The markers of open transactions were lost, and no coordinator will send them again.
         for open in self.producers().into_iter().filter(|producer| producer.current_txn_start_offset >= 0) {
             let is_commit = last.committed_later.contains(&open.producer_id);
             let marker = EndTxnMarker { is_commit, coordinator_epoch: open.coordinator_epoch };
@@ -479,7 +479,7 @@ impl<S: LogStore> Partition<S> {
         epochs.truncate_from_end(offsets.end);
         epochs.truncate_from_start(offsets.start);
         if epochs.latest().is_none() {
-            // Records from before Kafka 0.11 have none, and Apache Kafka needs one.
+            // Records from before Kafka 0.11 have no leader epoch, but Apache Kafka needs one.
             epochs.assign(0, offsets.start);
         }
         let committed_later = self

@@ -111,8 +111,8 @@ fn features_to_format_with() {
 /// A metadata log that Apache Kafka 4.3.1 wrote: topics, configurations, quotas, credentials,
 /// access control entries, features, and a controlled shutdown at its end.
 const LOG: &[u8] = include_bytes!("testdata/metadata.log");
-/// What Kafka's own image writer makes of that log: for each `metadata.version` its level, how many
-/// records, and each with its length.
+/// Kafka's snapshots of `LOG`, one for each `metadata.version`: the level, the record count, and
+/// the length-prefixed records.
 const IMAGES: &[u8] = include_bytes!("testdata/image.bin");
 
 fn load_kafkas_log() -> MetadataImage {
@@ -243,7 +243,7 @@ fn who_is_told_of_others_begins_no_cluster() {
     }
 }
 
-/// What a power loss leaves of a file that was being written: zeros, a beginning or nothing.
+/// A power loss may leave a file zeroed, truncated or empty.
 #[test]
 fn what_a_start_was_writing_when_the_power_was_lost() {
     let config = BrokerConfig::default();

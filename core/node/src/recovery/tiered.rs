@@ -37,7 +37,7 @@ pub struct Bucket<'a> {
     pub owns_all: bool,
     /// Whether the store's marker is newer than this node's metadata.
     pub is_newer: bool,
-    /// For each topic, the place of its last upload among all.
+    /// The position of each topic's last upload in the order of all uploads.
     last_uploads: BTreeMap<Uuid, usize>,
     read: ReadRecords<'a>,
 }
@@ -242,7 +242,7 @@ impl Draft<'_> {
     fn adopt_topics(&mut self, bucket: &Bucket<'_>, known: &LocalMetadata) {
         let (mut adopted, mut foreign, mut namesakes) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let mut partitions = Vec::from_iter(&bucket.segments);
-        // Of two topics with one name, the later one gets it.
+        // If two topics share a name, the one with the later upload gets it.
         partitions.sort_by_key(|(id, _)| Reverse(bucket.last_uploads.get(&id.topic_id)));
         for (id, segments) in partitions {
             let (name, is_tiered) = (&segments[0].topic, self.image.is_tiered(id.topic_id));

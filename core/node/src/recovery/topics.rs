@@ -237,7 +237,7 @@ fn without_lost_replicas(
     let whole = replicas.iter().find(|id| !old.adding_replicas.contains(id)).unwrap_or(&replicas[0]);
     let mut candidates = [&old.isr, &old.elr, &old.last_known_elr].into_iter().map(|ids| surviving(ids));
     let isr = candidates.find(|left| !left.is_empty()).unwrap_or(vec![*whole]);
-    // Survivors that have crashed leave the ISR as they register. Then this one is elected.
+    // Crashed survivors leave the ISR as they register. The last known leader is then elected.
     let last_leader = if isr.contains(&old.leader) { old.leader } else { isr[0] };
     let directory =
         |id: &i32| old.directory_of(*id).filter(|_| has_files(*id)).unwrap_or(DIRECTORY_MIGRATING);

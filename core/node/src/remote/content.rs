@@ -209,7 +209,7 @@ fn parse_chunk(bytes: Bytes, position: u64, allowed: Range<i64>) -> Result<Conte
             Err(error) => break error.to_string(),
         };
         if batch.base_offset < offset {
-            // Either of the two may have the wrong offset.
+            // Either this batch or the previous one may have the wrong offset.
             ends.pop();
         }
         if batch.base_offset < offset || !(batch.base_offset..allowed.end).contains(&batch.last_offset()) {

@@ -188,7 +188,7 @@ impl RemoteLog {
         let known = log.leader_epochs().earliest().map(|entry| (entry.epoch, entry.start_offset));
         let (mut epoch, mut start) = known.unwrap_or((i32::MAX, log.log_end_offset()));
         let mut falling = Vec::new();
-        // Of several lines of epochs, the one with the latest epoch has replaced the others.
+        // Where the segments' epoch histories diverge, the one with the latest epoch wins.
         while start > log.log_start_offset() {
             let near = self
                 .ending_above(start - 1)

@@ -264,7 +264,7 @@ impl Fetcher {
         self.syncing.clear();
         let ripe: Vec<_> = self.paused.iter().take_while(|(at, _)| *at <= now).copied().collect();
         for (at, id) in ripe {
-            // It stays in its state, so that the next pause is longer.
+            // The partition keeps its `Paused` state, so that its next pause is longer.
             self.paused.remove(&(at, id));
             self.changed.insert(id);
         }

@@ -526,7 +526,7 @@ fn in_directory(first: ottla_protocol::Uuid) -> PartitionChangeRecord {
     PartitionChangeRecord { directories: Some(vec![first, directory(2), directory(3)]), ..unchanged() }
 }
 
-/// What was said, once where it was said again.
+/// Takes the directories that brokers have reported, without consecutive duplicates.
 fn placed(cluster: &mut Cluster) -> Vec<(i32, ottla_protocol::Uuid)> {
     cluster.placed.dedup();
     std::mem::take(&mut cluster.placed)

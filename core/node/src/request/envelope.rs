@@ -88,7 +88,7 @@ pub fn seal<R: Request>(request: &R, version: i16, context: &RequestContext) -> 
     output.put_i16(0);
     principal.encode(&mut output, 0).ok()?;
     Some(EnvelopeRequest {
-        // Without its length.
+        // Strips the length prefix.
         request_data: inner.into_bytes().ok()?.slice(4..),
         request_principal: Some(output.into_bytes().ok()?),
         client_host_address,
@@ -99,7 +99,7 @@ pub fn seal<R: Request>(request: &R, version: i16, context: &RequestContext) -> 
 /// frame, or an error. Returns `None` if encoding fails.
 pub fn close(correlation_id: i32, inner: Result<Bytes, ErrorCode>) -> Option<Encoder> {
     let response = match inner {
-        // Without its length.
+        // Strips the length prefix.
         Ok(frame) => {
             EnvelopeResponse { response_data: Some(frame.slice(4.min(frame.len())..)), error_code: 0 }
         }

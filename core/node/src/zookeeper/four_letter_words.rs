@@ -77,7 +77,8 @@ impl<S: LogStore> ZooKeeper<S> {
                 );
                 // ZooKeeper's default session timeouts are 2 to 20 ticks.
                 writeln!(text, "tickTime={}", least / 2)?;
-                // In ZooKeeper's place the port is a listener as Kafka's are.
+                // On a node that replaces ZooKeeper, the port has a Kafka listener's connection
+                // limit.
                 let connections = match self.config.zookeepers_place() {
                     Some(_) if self.config.max_connections_per_ip == i32::MAX => 0,
                     Some(_) => self.config.max_connections_per_ip,

@@ -189,7 +189,7 @@ mod tests {
             let mut bytes = length.to_be_bytes().to_vec();
             bytes.extend_from_slice(b"abcd");
             assert_eq!(Reader::new(&bytes).buffer(), Err(Malformed), "{length}");
-            // Of elements there are none if their number is below zero.
+            // A negative length means an empty vector.
             let expected = if length < 0 { Ok(Vec::new()) } else { Err(Malformed) };
             assert_eq!(Reader::new(&bytes).vector(|reader| reader.int()), expected, "{length}");
         }

@@ -1,11 +1,10 @@
 //! ZooKeeper: its client protocol (3.4 to 3.9), its znodes and sessions, without IO.
 //!
-//! [`ZooKeeper`] is the machine that serves the clients of one node. What they write is decided by
-//! the leader of a log of its own (`replica`, `decisions`, `operations`), which alone gives out
-//! zxids; what they read comes from the tree that is committed here. In the znodes that were
-//! Kafka's it writes down what the metadata says, and a client's write there is the controller's to
-//! decide (`kafka_tree`, `inquiries`). A client's requests are answered in order, a read sees the
-//! client's writes before it, and a watch fires before the reply that shows why.
+//! [`ZooKeeper`] serves the clients of one node. The leader of the znodes' log decides writes and
+//! assigns zxids (`replica`, `decisions`, `operations`); reads use this node's committed tree.
+//! Kafka's znodes mirror the metadata, and writes to them go to the controller (`kafka_tree`,
+//! `inquiries`). A client's requests are answered in order, a read sees the client's earlier
+//! writes, and a watch fires before any response that shows the change.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used, clippy::expect_used)]
 #![cfg_attr(

@@ -150,8 +150,7 @@ impl Tree {
     /// deeper descendants.
     fn starting_with(&self, prefix: String) -> impl Iterator<Item = (&str, &Znode)> {
         let from = prefix.clone();
-        // Every key that begins with it comes before the prefix with its last letter, `\0` or `/`,
-        // one higher.
+        // The range ends at the prefix with its last character, `\0` or `/`, incremented.
         let mut end = prefix;
         let last = end.pop().map_or('\u{1}', |last| if last == '/' { '0' } else { '\u{1}' });
         end.push(last);

@@ -97,7 +97,7 @@ fn write_ask(writer: &mut Writer, ask: &Ask) {
         Ask::OpenPromisedSession { id, password, timeout_ms } => {
             writer.int(5).long(*id).buffer(Some(password)).int(*timeout_ms);
         }
-        // The others are the leader's own.
+        // `Mirror` and `Remove` arise only on the leader, and are never forwarded.
         Ask::Sync | Ask::Mirror | Ask::Remove { .. } => _ = writer.int(4),
     }
 }

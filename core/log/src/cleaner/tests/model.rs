@@ -34,8 +34,7 @@ struct Model {
 }
 
 impl Model {
-    /// What a cleaning of `from..to` leaves at `now_ms`. The last segment that it writes anew
-    /// reaches up to `reach`.
+    /// Compacts the model by the keys in `from..to`. The last rewritten segment ends at `reach`.
     fn clean(&mut self, (from, to, reach): (i64, i64, i64), now_ms: i64, delete_retention_ms: i64) {
         let mut last = BTreeMap::new();
         for batch in self.batches.iter().filter(|batch| !batch.is_aborted) {
@@ -68,7 +67,7 @@ impl Model {
         self.batches.iter().flat_map(|batch| batch.records.clone()).collect()
     }
 
-    /// What a reader who reads everything that is committed knows in the end.
+    /// Returns the last value of each key, as a `read_committed` consumer sees it.
     fn table(&self) -> BTreeMap<String, String> {
         let mut table = BTreeMap::new();
         for batch in self.batches.iter().filter(|batch| !batch.is_aborted) {
@@ -151,7 +150,7 @@ fn seen(log: &Log<MemoryStore>, store: &mut MemoryStore) -> Vec<Expected> {
     records(log, store).into_iter().map(expected).collect()
 }
 
-/// What must be known of producers whatever was cleaned.
+/// Returns the producer state that compaction must preserve.
 fn producers(log: &Log<MemoryStore>) -> Vec<(i64, i16, i32, i64, Option<i64>)> {
     let of = |(id, entry): (i64, &ProducerEntry)| {
         let (sequence, offset) = (entry.last_sequence(), entry.last_offset());

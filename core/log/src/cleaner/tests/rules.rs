@@ -373,8 +373,7 @@ fn reads_and_appends_go_on() {
             end
         );
     }
-    // What was read is still there, and the place that was remembered is not where the next batch
-    // is.
+    // The earlier slice is still readable, and its stale read hint is ignored.
     assert_eq!(store.read_slice(&slice).unwrap(), bytes);
     let next = log.read(&mut store, 4, 1, FetchIsolation::HighWatermark, true, before.next.as_ref()).unwrap();
     let next = store.read_slice(&next.records.unwrap()).unwrap();

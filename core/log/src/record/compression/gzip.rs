@@ -10,9 +10,9 @@ use super::DecompressError;
 use super::window::{BlockError, OutputLimit};
 use crate::crc::{CrcAlgorithm, checksum};
 
-/// ID1, ID2, and the only method.
+/// ID1, ID2, and the compression method (deflate).
 const MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
-/// Behind the deflated bytes: their CRC-32 and their number, both little endian.
+/// The trailer holds the CRC-32 and the size of the uncompressed data, both little endian.
 const TRAILER_BYTES: usize = 8;
 const LEVEL_DEFAULT: i32 = 6;
 const LEVEL_MAX: i32 = 9;
@@ -23,7 +23,7 @@ const COMMENT: u8 = 16;
 
 pub(super) fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
     let level = level.filter(|level| *level >= 0).map_or(LEVEL_DEFAULT, |level| level.min(LEVEL_MAX));
-    // What kind of compressor it was: the slowest, the fastest, or another.
+    // The XFL byte: 2 for the best compression, 4 for the fastest.
     let kind = match level {
         LEVEL_MAX => 2,
         1 => 4,
@@ -55,14 +55,14 @@ pub fn decompress_with(
     output: &mut Vec<u8>,
 ) -> Result<(), DecompressError> {
     let bound = OutputLimit::after(output, output_max);
-    // The size in the last trailer, as far as it is likely, and the margin of the decoder's fast
+    // The first allocation is the last trailer's size, capped, plus a margin for the decoder's fast
     // loop.
     let size = input.last_chunk().map_or(0, |trailer| u32::from_le_bytes(*trailer) as usize);
     let mut first_step = size.min(input.len().saturating_mul(32)).saturating_add(300);
     let mut rest = input;
     loop {
         let Some(deflated) = after_header(rest) else {
-            // What follows the first member and is none is ignored, as it is in Java.
+            // As in Java, trailing bytes that begin no gzip member are ignored.
             return if rest.len() < input.len() { Ok(()) } else { Err(DecompressError::Corrupt) };
         };
         let before = output.len();
@@ -178,7 +178,7 @@ mod tests {
         encoder.write_all(b"text").unwrap();
         let member = encoder.finish().unwrap();
         assert_eq!(unpacked(&member), Ok(b"text".to_vec()));
-        // The same with a checksum of the header: behind the three bytes, the name and the comment.
+        // Adds a header checksum after the extra field, the name and the comment.
         let mut checked = member;
         checked[3] |= HEADER_CRC;
         let end = 10 + 2 + 3 + 5 + 8;

@@ -92,7 +92,7 @@ pub(super) fn decompress(
     let mut cursor = Cursor::new(input);
     loop {
         decompress_frame(&mut cursor, &bound, output).map_err(|stop| bound.error(stop))?;
-        // What follows a frame and is none is ignored, as it is in Java.
+        // As in Java, trailing bytes that begin no frame are ignored.
         if !begins_frame(cursor.rest()) {
             return Ok(());
         }

@@ -1,9 +1,9 @@
 //! Compression of batches: the codecs that Kafka names, as values that the shell lends.
 //!
 //! [`Compressors::default`] holds codecs in pure Rust that give the same bytes on every target; the
-//! simulator and the page use them. A native server may put its own in their place (they
-//! keep contexts, and are faster). Whatever decompresses keeps to the bound that it is given: a few
-//! bytes from a client never become more memory than [`DecompressionLimits`] allow.
+//! simulator and the page use them. A native server may put its own in their place (they keep
+//! contexts, and are faster). Every decompressor keeps to the bound that it is given: a few bytes
+//! from a client never become more memory than [`DecompressionLimits`] allow.
 
 mod gzip;
 mod lz4;

@@ -40,7 +40,7 @@ pub(super) fn decompress(
     let _versions: [u8; 8] = cursor.array().ok_or(DecompressError::Corrupt)?;
     let mut room = output_max;
     while !cursor.is_empty() {
-        // Less than a length is no block, and ignored, as it is in Java.
+        // As in Java, trailing bytes too few for a block length are ignored.
         let Some(length) = cursor.array::<4>() else { break };
         let compressed = cursor.take(u32::from_be_bytes(length) as usize).ok_or(DecompressError::Corrupt)?;
         room = decompress_block(compressed, room, output_max, output)?;

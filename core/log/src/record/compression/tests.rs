@@ -101,8 +101,8 @@ fn damaged_input_is_an_error_or_other_bytes_and_never_a_panic() {
     }
 }
 
-/// What every target must give: the simulator's runs are compared across targets. A codec that is
-/// updated may change its number.
+/// The simulator's runs are compared across targets, so compressed bytes must match. Updating a
+/// codec may change its expected value.
 #[test]
 fn the_bytes_are_the_same_everywhere() {
     let digests: Vec<u64> = codecs()

@@ -18,7 +18,7 @@ pub enum ValidationError {
     /// There is no whole batch.
     NoBatch,
     MoreThanOneBatch,
-    /// The format does not go with the version of the request.
+    /// The request's version does not allow this magic.
     UnexpectedMagic {
         magic: i8,
         produce_version: i16,

@@ -40,7 +40,7 @@ const RECORD_TOO_LARGE: ValidationError = ValidationError::Records(RecordError::
 pub struct BatchRules {
     /// `max.message.bytes`: the largest batch, header included.
     pub batch_bytes_max: usize,
-    /// `compression.type` and its level; `None` is `producer`: as it comes.
+    /// `compression.type` and its level; `None` keeps the producer's codec.
     pub compression: Option<Compression>,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
@@ -229,7 +229,7 @@ impl Walk {
         let rules = &BatchRules { timestamp_after_max_ms: i64::MAX, ..BatchRules::default() };
         let batch =
             Batch::read(records).ok().filter(|batch| batch.size_in_bytes() <= rules.batch_bytes_max)?;
-        // Several run at once, and before the batch's size and checksum are checked.
+        // The limit is lower because these scans run in parallel, on unvalidated batches.
         let limits = DecompressionLimits {
             bytes_max: compressors.limits.bytes_max.min(8 << 20),
             ..compressors.limits

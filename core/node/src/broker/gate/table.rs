@@ -17,7 +17,7 @@ pub fn apply(gate: &mut RequestAuthorizer<'_>) -> Result<Authorization, String> 
             gate.check(needs_and_says::<DescribeClusterRequest>(Alter))
         }
 
-        // These tell nothing of the cluster's resources.
+        // These APIs reveal nothing about the cluster's resources.
         ApiKey::ApiVersions
         | ApiKey::SaslHandshake
         | ApiKey::SaslAuthenticate
@@ -125,7 +125,7 @@ pub fn apply(gate: &mut RequestAuthorizer<'_>) -> Result<Authorization, String> 
             gate.check(needs::<ReadShareGroupStateSummaryRequest>(ClusterAction))
         }
 
-        // These have names, but no messages.
+        // These ZooKeeper-era APIs have keys, but no message definitions.
         ApiKey::LeaderAndIsr | ApiKey::StopReplica | ApiKey::UpdateMetadata | ApiKey::ControlledShutdown => {
             Err(gate.request.refusal())
         }

@@ -36,7 +36,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         1 => Isolation::ReadCommitted,
         _ => return Ok(Outcome::Reply(request.respond(&invalid_isolation_response(&asked), []))),
     };
-    // A replica asks for where the log ends.
+    // A replica may see offsets up to the log end.
     let isolation = if asked.replica_id == CONSUMER { isolation } else { Isolation::LogEnd };
     let mut fan_out = FanOut::over(env.config, env.shards);
     let mut topics: BTreeMap<&Str, usize> = BTreeMap::new();

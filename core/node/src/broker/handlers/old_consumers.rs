@@ -34,7 +34,7 @@ pub fn down_convert_all<S: LogStore>(
     let magic = if version < TIMESTAMPS_VERSION { MAGIC_V0 } else { MAGIC_V1 };
     let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions).zip(wanted);
     let with_records = Vec::from_iter(partitions.filter(|(answer, _)| !answer.records.is_empty()));
-    // Each gets a share: these consumers name their partitions in the same order every time.
+    // Each partition gets a share, since these consumers always list them in the same order.
     let share = CONVERTED_MAX / with_records.len().max(1);
     let mut slices = slices.into_iter();
     for (answer, wanted) in with_records {

@@ -222,9 +222,9 @@ fn validate_request(asked: &ProduceRequest, version: i16) -> Result<Option<Produ
 /// Tells whether this broker, in controlled shutdown, may forward batches to the new leaders of its
 /// former partitions.
 ///
-/// It never forwards what another broker has forwarded. Nor does it for a client that gets its
-/// metadata on this connection: that client needs an error to refresh it, while others refresh
-/// elsewhere once they are disconnected.
+/// It does not forward a batch twice, or for a client that gets its metadata on this connection.
+/// That client needs an error to refresh it, while others refresh elsewhere once they are
+/// disconnected.
 fn may_pass_on<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> bool {
     let is_broker = || request.context.client_id.as_deref().is_some_and(fetcher::is_client_id);
     // With ACLs the next leader would judge this broker's principal, and not the client's.

@@ -120,7 +120,7 @@ fn handle_state_request<R: StateApi, S: LogStore>(
     });
     let expected = parts.len();
     for part in parts {
-        // A shard refuses for a coordinator that it does not have.
+        // Without a coordinator, shard 0 responds with the error.
         let found = internal_topics::coordinator(env.image(), SHARE_STATE_TOPIC, &part.key.to_string());
         let (shard, partition) = found.map_or((ShardId(0), -1), |(id, _)| (env.shard_of(id), id.partition));
         send_to_shard(env, request, shard, ShareRequest::Coordinate { partition, request: part });

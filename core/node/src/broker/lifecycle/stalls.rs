@@ -40,7 +40,7 @@ pub(super) struct Stalls {
 #[derive(Clone, Debug, Default)]
 struct StalledDirectory {
     id: Uuid,
-    /// The shards that have waited for it. After a move they have replicas elsewhere too.
+    /// The shards that stalled on this directory. After a move they have replicas elsewhere too.
     shards: SmallSet<ShardId>,
     reported_at: Instant,
     hangs_until: Instant,
@@ -81,7 +81,7 @@ impl StalledDirectory {
         let can_be_spared = partition.leader != NO_LEADER && others >= if hangs { 1 } else { min_isr.max(1) };
         let reported = partition.directory(me)?;
         if !can_be_spared {
-            // A return has to wait for the report that it takes back.
+            // A replica can return only once the metadata shows its directory as lost.
             let real = (reported == DIRECTORY_LOST).then(|| self.left.remove(&id))??;
             self.needed.insert(id);
             return Some(real);

@@ -26,7 +26,7 @@ struct Harness {
     now: Now,
     image: MetadataImage,
     offset: i64,
-    /// What was asked of the controller and is not answered.
+    /// The requests that the controller has not answered yet.
     asked: Vec<(u64, ControllerRequest)>,
     /// That clients may go, that the controller is to stop, that shards are to stop.
     said: Vec<&'static str>,
@@ -212,7 +212,7 @@ fn a_broker_that_leaves_is_told_at_once_that_its_leaders_are_known() {
     let said = harness.beat(|_| ());
     assert_eq!(said.current_metadata_offset, harness.offset);
     assert_eq!(harness.due_ms(), Some(FAST_INTERVAL_MS), "once");
-    // What comes while a heartbeat is under way is said by the next one, at once.
+    // Metadata that arrives during a heartbeat triggers the next heartbeat at once.
     harness.wait(FAST_INTERVAL_MS);
     harness.publish(&[leaving(2)]);
     harness.beat(|_| ());

@@ -71,7 +71,7 @@ impl World {
         }
     }
 
-    /// What the shards were told of the directory `d`.
+    /// Returns the states of the directory `d` that were sent to the shards.
     fn told(&mut self) -> Vec<(u16, LogDirState)> {
         let told = |effect| match effect {
             Effect::Tell(Message::Shard(shard, ShardEvent::LogDir { log_dir: LogDirId(0), state })) => {

@@ -67,9 +67,8 @@ impl<S: LogStore> Node<S> {
         }
     }
 
-    /// Advances the simulated disk stalls, and returns the messages to deliver. Those are the
-    /// held-back events of shards whose stall has ended, and periodic reports of stalls that
-    /// continue.
+    /// Advances the simulated disk stalls, and returns the messages to deliver: the held-back
+    /// events of shards whose stall has ended, and periodic reports of stalls that continue.
     pub(super) fn tick_stalls(&mut self, now: Instant) -> VecDeque<Message<S>> {
         let mut messages = VecDeque::new();
         for (id, stalled) in self.stalled.take_if(|_, stalled| stalled.until <= now) {

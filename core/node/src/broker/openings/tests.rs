@@ -69,7 +69,7 @@ impl<S: LogStore> World<S> {
         self.handle(ShardEvent::Metadata(self.published.clone()));
     }
 
-    /// What a clean stop leaves.
+    /// Simulates a clean shutdown.
     fn stop_cleanly(&mut self) {
         self.checkpoint();
         self.store.write_replacing("data/.kafka_cleanshutdown", b"").unwrap();
@@ -268,7 +268,7 @@ fn a_long_recovery_leaves_turns_to_others() {
     }
     world.produce(1, 10);
     world.restart();
-    // Who is asked for goes first.
+    // A partition that a client asks for is opened first.
     assert_eq!(world.end(1), Err(ErrorCode::NotLeaderOrFollower));
     let mut turns = 0;
     while world.end(0).is_err() {

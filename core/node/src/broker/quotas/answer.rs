@@ -61,7 +61,7 @@ mod tests {
         Request { id: 0, api, key: api.key(), version, correlation_id: 7, context, amendment: None }
     }
 
-    /// What an answer says after it was told to say 1,234 ms.
+    /// Returns the response with its throttle time set to 1,234 ms.
     fn told<R: Response>(version: i16, answer: &R) -> R {
         let request = request(R::API_KEY, version);
         let frame = set_throttle_time(&request, request.respond::<R, ()>(answer, []), 1_234);

@@ -181,7 +181,7 @@ mod tests {
         let mut rates = ConnectionRates::new(&BrokerConfig::default());
         let (now, later) = (Instant(5_000_000), Instant(5_000_000).plus_ms(900));
         let limits = ConnectionLimits { broker: Some(10), listener: None, host: Some(2) };
-        // Eleven windows: as many as ten seconds allow may come at once.
+        // With eleven windows, ten seconds' worth of connections may arrive at once.
         for _ in 0..20 {
             assert_eq!(rates.accept(now, "L", limits), 0);
             assert_eq!(rates.admit(now, "L", HOST, limits), Ok(()));

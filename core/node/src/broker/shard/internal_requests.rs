@@ -162,7 +162,7 @@ impl<S: LogStore> Shard<S> {
         match action {
             Action::WriteMarkers(markers) => self.send_markers(cx, from, &markers),
             Action::DeleteRecordsBelow(offset) => {
-                // After a failure the log is only longer than it has to be, until the next time.
+                // A failure is harmless: the next deletion covers these records too.
                 _ = self.partitions.get_mut(&from).map(|log| log.delete_records(cx, offset));
                 self.mark_changed(from);
             }

@@ -25,7 +25,7 @@ impl<S: LogStore> Shard<S> {
     /// Discounts a stall of `paused_ms` from the shard's clock. Followers and group members could
     /// not reach the shard meanwhile, so that time must not count towards their timeouts.
     pub(super) fn discount_stall(&mut self, paused_ms: i64) {
-        // The rest keeps timers running on a disk that is slow all the time.
+        // A part of each stall still counts, so that timers advance on a disk that is always slow.
         self.paused_us += (paused_ms - PAUSE_MIN_MS / 2).max(0).unsigned_abs() * 1_000;
     }
 

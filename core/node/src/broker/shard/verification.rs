@@ -86,10 +86,10 @@ impl Verifications {
     /// marker has just ended the transaction there. A marker that bumps the producer epoch needs no
     /// invalidation, since the log itself then refuses late writes.
     pub(super) fn record_marker(&mut self, partition: TopicIdPartition, end: TxnEnd) {
-        // The log knows the producer now. Once it has forgotten it, any sequence is a first one.
+        // The log checks this producer's sequences from now on.
         let producer = Producer { id: end.producer_id, epoch: end.producer_epoch };
         self.first_sequences.remove(&(producer, partition));
-        // A marker with an epoch of its own makes the log refuse such a write.
+        // If the marker bumps the producer epoch, the log itself refuses late writes.
         if i16::from(end.transaction_version) < EPOCH_BUMP_VERSION
             && let Some(queue) = self.queues.get_mut(&end.producer_id)
         {

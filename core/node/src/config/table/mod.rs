@@ -18,7 +18,7 @@ macro_rules! keys {
             update_mode: UpdateMode::$mode,
             status: $status,
             internal: $internal,
-            // A page shows none of it.
+            // The browser never shows this documentation.
             documentation: if cfg!(all(target_arch = "wasm32", not(test))) { "" } else { concat!($($doc),+) },
         }),*];
     };
@@ -46,7 +46,7 @@ mod transaction;
 /// Why the type of a key store or trust store is accepted without effect.
 pub(super) const STORE_FORMAT: &str = "JKS, PKCS12 and PEM are recognized by their content";
 
-/// What a row is written with.
+/// The imports and constants that the tables' rows use.
 mod rows {
     pub(super) use super::super::key::Bounds::*;
     pub(super) use super::super::key::Status::*;
@@ -100,7 +100,7 @@ const BROKER: &[&[ConfigKey]] = &[
     metrics::KEYS,
     internal::KEYS,
 ];
-/// What Kafka takes at run time only.
+/// The keys that Kafka accepts only as dynamic configuration.
 pub(super) const DYNAMIC_ONLY: &[ConfigKey] = replication::THROTTLE_KEYS;
 const TOPIC: &[&[ConfigKey]] = &[entity::TOPIC_KEYS, entity::TOPIC_INTERNAL_KEYS];
 const GROUP: &[&[ConfigKey]] = &[entity::GROUP_KEYS, entity::GROUP_INTERNAL_KEYS];
@@ -130,7 +130,7 @@ pub fn key(scope: Scope, name: &str) -> Option<&'static ConfigKey> {
 /// Returns the key that a misspelt `name` probably means: the closest one within an edit distance
 /// of two, or three for a long name.
 pub(super) fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
-    // Hostile names are not worth the work.
+    // Longer names are skipped, which bounds the work.
     const NAME_BYTES_MAX: usize = 100;
     if name.len() > NAME_BYTES_MAX {
         return None;

@@ -53,7 +53,6 @@ pub(super) struct Plan {
 /// A broker's availability as the balancer sees it. Only a broker that is `Up` is given replicas.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum BrokerStatus {
-    /// Only such a broker gets replicas.
     Up,
     Cordoned,
     Unreachable,
@@ -77,7 +76,8 @@ pub(super) struct Broker {
     pub replicas: i64,
     pub preferred: i64,
     incoming: usize,
-    /// The copies of tiered replicas count apart once one is stuck, since the store may be why.
+    /// Incoming tiered replicas, counted separately once one is stuck, since the remote store may
+    /// be the cause.
     incoming_tiered: Option<usize>,
     used_bytes: i64,
     /// The capacity of the broker's disks, in bytes; 0 if it is unknown.
@@ -353,7 +353,7 @@ fn brokers(
     PlannerInput { cluster: Cluster { image, .. }, goals, lost, disks }: &PlannerInput<'_>,
 ) -> (Vec<Broker>, usize) {
     let staying = || image.brokers().filter(|broker| !goals.removed.contains(&broker.id));
-    // Half of the brokers at once is more likely an outage that passes.
+    // If half of the brokers are down at once, the outage is probably temporary.
     let heals =
         goals.is_automatic && staying().filter(|broker| broker.fenced).count() * 2 < staying().count();
     let names =

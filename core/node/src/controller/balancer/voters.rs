@@ -50,7 +50,7 @@ pub(crate) fn next_change<S: LogStore>(
     let Some(quorum_now) = quorum.describe(now) else { return Ok(None) };
     let replicas = || quorum_now.voters.iter().chain(&quorum_now.observers);
     let is_live = |replica: &&ReplicaView| {
-        // Of a node's old disk and its new one, only one fetches.
+        // After a disk replacement, only the node's replica that fetched last counts.
         !replicas().any(|other| {
             other.key.id == replica.key.id && other.last_fetch_timestamp > replica.last_fetch_timestamp
         }) && now.wall.saturating_sub(replica.last_caught_up_timestamp) < quorum.config().fetch_timeout_ms
@@ -76,7 +76,7 @@ pub(crate) fn next_change<S: LogStore>(
     let next = candidates
         .iter()
         .min_by_key(|(key, _)| staying.iter().filter(|voter| rack(voter.key.id) == rack(key.id)).count());
-    // Two voters bear no more failures than one.
+    // Two voters tolerate no more failures than one.
     let wanted = if staying.len() + candidates.len() >= COPIES { COPIES } else { 1 };
     let stale = staying.iter().find(|voter| {
         staying.len() == COPIES && !is_live(voter) && renewed.iter().any(|(key, _)| key.id == voter.key.id)

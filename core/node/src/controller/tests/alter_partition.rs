@@ -9,7 +9,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use super::harness::{Harness, TOPIC};
 use crate::controller::{ControllerRequest, ControllerResponse};
 
-/// What broker 1 asks as the leader of partition 0, in the epochs that hold.
+/// Builds broker 1's request for partition 0, with the current epochs.
 pub fn asked(harness: &Harness, isr: &[i32]) -> AlterPartitionRequest {
     let partition = harness.partition(0);
     let member = |id: &i32| BrokerState {

@@ -97,7 +97,7 @@ fn a_token_for_another_with_a_shorter_life() {
     assert_eq!((&*token.principal_name, &*token.token_requester_principal_name), ("c", "a"));
     assert_eq!((token.expiry_timestamp_ms, token.max_timestamp_ms), (1_500, 1_500));
     assert_eq!(renew(&mut harness, "User:c", &token.hmac, -1), (0, 1_500));
-    // Who asked for it is not who it is for.
+    // The requester is not the token's owner, and may not renew it.
     assert_eq!(
         renew(&mut harness, "User:a", &token.hmac, -1),
         refused(ErrorCode::DelegationTokenOwnerMismatch)

@@ -230,7 +230,7 @@ pub fn directory(broker: i32) -> Uuid {
     Uuid::from_u128(500_000 + u128::from(broker.unsigned_abs()))
 }
 
-/// What the broker `id` sends in its `life`.
+/// Builds the registration of broker `id` in the incarnation `life`.
 pub fn registration(id: i32, life: u128) -> BrokerRegistrationRequest {
     let feature = |name: &str, max_supported_version| Feature {
         name: name.into(),

@@ -70,7 +70,7 @@ fn credentials_come_and_go() {
     assert_eq!(harness.image().scram.size(), 1);
 }
 
-/// What ZooKeeper's clients write down: no password follows from it.
+/// ZooKeeper's clients write derived keys, from which the salted password cannot be recovered.
 #[test]
 fn known_keys_are_taken_as_they_are() {
     let mut harness = Harness::new();

@@ -66,7 +66,7 @@ pub(super) struct ClassicGroup {
     subscribed_topics: Option<BTreeSet<Str>>,
     /// A member came during the initial rebalance since its deadline was last extended.
     pub new_member_added: bool,
-    /// What the join phase does at its deadline.
+    /// The action to take at the join phase's deadline.
     pub join_phase: JoinTimeoutAction,
     awaiting_join_count: usize,
     /// How many members support each protocol.

@@ -157,7 +157,7 @@ impl GroupCoordinator {
             self.forget_group(id);
             records.push(GroupRecord::GroupMetadata { group: id.clone(), value: None });
         } else if idle && written {
-            // The log says everything that there is to know.
+            // The group can be loaded from the replicated state again.
             self.forget_group(id);
         }
         true

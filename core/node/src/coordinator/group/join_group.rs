@@ -81,7 +81,7 @@ impl GroupCoordinator {
         let metadata_max =
             usize::try_from(self.config.member_metadata_max_bytes.max(raised.unwrap_or(0))).unwrap_or(0);
         if metadata.fold(0, usize::saturating_add) > metadata_max {
-            // What Apache Kafka answers when it cannot store a group.
+            // Apache Kafka returns this error when it cannot store a group.
             return refuse(&request.member_id, ErrorCode::UnknownServerError);
         }
         if let Some(draft) = self.draft_nonempty_consumer_group(cx, &request.group_id) {
@@ -182,7 +182,7 @@ impl ClassicGroupContext<'_> {
         }
         if self.group.is_pending(member_id) {
             if request.group_instance_id.is_some() {
-                // A static member is never sent away for an id.
+                // A static member never gets MEMBER_ID_REQUIRED, so it cannot be pending.
                 return self.refuse_join(waiting, Str::default(), ErrorCode::UnknownServerError);
             }
             return self.add_member(client, waiting, request, member_id.detached());
@@ -192,7 +192,8 @@ impl ClassicGroupContext<'_> {
         }
         let unchanged = self.group.member(member_id).is_some_and(|member| member.matches(&request.protocols));
         match self.group.state() {
-            // A member that repeats its join missed the answer; a follower that does is up to date.
+            // An unchanged join needs no rebalance: the member missed the response, or is a
+            // follower in a stable group.
             ClassicGroupState::CompletingRebalance if unchanged => {
                 let response = success_response(self.group, member_id);
                 self.reply(waiting.token, GroupResponse::JoinGroup(response));

@@ -350,7 +350,7 @@ impl Coordinator for GroupCoordinator {
         if let Some(group) = cx.tip.modern_group(id) {
             return self.modern_deadline_passed(cx.now, id, group, &timer);
         }
-        // A group whose first records were not written has left its notes.
+        // Soft state may remain from a group whose first write failed.
         self.notes.remove(id);
         if !self.groups.contains_key(id) {
             return Decision::none();

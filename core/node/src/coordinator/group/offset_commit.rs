@@ -171,7 +171,7 @@ fn commit_value(
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_ref().map(Str::detached).unwrap_or_default(),
-        // In version 1 a client may say when.
+        // In version 1 the client may set the commit timestamp.
         commit_timestamp: if partition.commit_timestamp < 0 { now } else { partition.commit_timestamp },
         expire_timestamp,
         topic_id,

@@ -1,4 +1,4 @@
-//! What a coordinator answers that cannot commit, as one that was replaced and does not know it.
+//! The responses of a coordinator that cannot commit, as when it was replaced without noticing.
 
 use ottla_base::ids::ConnectionId;
 use ottla_base::rng::Rng;

@@ -58,7 +58,7 @@ fn nothing_is_committed_before_all_in_sync_have_fetched() {
     assert_eq!(it.fetched(at_ms(2), &fetch(3, 11, 12)), Ok(true));
     assert_eq!(it.committed_offset(at_ms(2), 12, 12, 1), Some(11));
     assert_eq!(it.fetched(at_ms(3), &fetch(3, 11, 12)), Ok(false));
-    // What the leader itself does not vouch for.
+    // The leader's own offset limits the high watermark too.
     assert_eq!(it.committed_offset(at_ms(3), 5, 12, 1), Some(5));
 }
 

@@ -43,7 +43,7 @@ enum RecordState {
     Acknowledged,
     /// The record awaits the write of its dead letter. The cause is not persisted.
     Archiving(Option<DeadLetterCause>),
-    /// Rejected, delivered too often, or no record for a consumer.
+    /// The record was rejected, reached the delivery limit, or is not meant for consumers.
     Archived,
 }
 

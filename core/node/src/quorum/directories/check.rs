@@ -26,7 +26,7 @@ const NAMED_MAX: usize = 3;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose<'a> {
     Start,
-    /// The operator asks for the empty ones to be formatted.
+    /// The operator asks to format the empty directories.
     Format(&'a FirstVoters),
 }
 

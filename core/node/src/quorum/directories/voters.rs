@@ -26,7 +26,7 @@ pub(super) fn check(config: &BrokerConfig, stored: &StoredMetadata) -> Result<()
     let is_safe = if stored.voters.is_none() && (known.contains(&own) || ids.contains(&own)) {
         ids == known || !ids.is_empty() && ids == stored.voters_of_last_run
     } else {
-        // The list only says where to look, unless its new controllers can elect one of their own.
+        // Here the list only locates the quorum. It is safe unless new controllers are a majority.
         let retired = RecoveryOutcome::of(&stored.image).unwrap_or_default().retired;
         let has_run = |id: i32| {
             id == own

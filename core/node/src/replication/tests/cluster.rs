@@ -63,7 +63,7 @@ pub struct Cluster {
     deaf: BTreeSet<i32>,
     /// So many rounds of frames are carried at a time; `None`: all there are.
     pub rounds: Option<usize>,
-    /// What the controller refuses proposals with.
+    /// The error with which the controller refuses ISR proposals.
     pub refuse: Option<ErrorCode>,
     answers: BTreeMap<u64, DataResponse<MemoryStore>>,
     group_answers: BTreeMap<u64, GroupResponse>,
@@ -81,7 +81,7 @@ impl Cluster {
         Self::of("t", Planted::default(), configure)
     }
 
-    /// The same with a partition of this topic, and perhaps a planted bug.
+    /// Creates a cluster with one partition of `topic`, and an optional planted bug.
     pub fn of(topic: &str, planted: Planted, configure: impl Fn(&mut BrokerConfig)) -> Self {
         let config = |node_id| {
             let mut config = BrokerConfig {
@@ -518,7 +518,7 @@ impl Cluster {
         self.produce_keyed(broker, acks, None, bytes)
     }
 
-    /// The same with a key.
+    /// Produces a record with an optional key, and returns the request's number.
     pub fn produce_keyed(&mut self, broker: i32, acks: i16, key: Option<&[u8]>, bytes: usize) -> u64 {
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(self.now.wall, key, Some(&vec![1; bytes]), &[]);
@@ -530,7 +530,7 @@ impl Cluster {
         )
     }
 
-    /// What became of an append.
+    /// Returns the result of an append, once it has one.
     pub fn produced(&mut self, number: u64) -> Option<Result<Produced, ProduceError>> {
         match self.answer(number)? {
             DataResponse::Produced(mut answers) => answers.pop().map(|(_, answer)| answer),

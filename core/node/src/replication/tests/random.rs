@@ -17,14 +17,14 @@ const STEPS: usize = 120;
 struct Run {
     cluster: Cluster,
     rng: Rng,
-    /// Of each broker.
+    /// The broker epochs, by broker id.
     epochs: BTreeMap<i32, i64>,
     /// Appends under way, by the number of their question: the size of the record, which tells it
     /// from others.
     under_way: BTreeMap<u64, usize>,
     /// Offsets that were acknowledged by all, and the sizes of their records.
     acknowledged: BTreeMap<i64, usize>,
-    /// What consumers have read.
+    /// The sizes of the records that consumers have read, by offset.
     seen: BTreeMap<i64, usize>,
     next_size: usize,
 }

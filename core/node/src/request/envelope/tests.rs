@@ -105,7 +105,7 @@ fn what_cannot_be_had_is_refused_as_kafka_does() {
     }
 }
 
-/// What a controller's connection answers: the error of the envelope, or why it was closed.
+/// Returns the controller's error code for an envelope, or its reason for closing the connection.
 fn answered(frame: Bytes) -> Result<i16, String> {
     let config = BrokerConfig { controller_listener_names: vec!["CONTROLLER".into()], ..Default::default() };
     let published = Published::first(MetadataImage::default(), -1, -1, 0);

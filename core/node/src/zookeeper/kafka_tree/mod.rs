@@ -85,8 +85,8 @@ const TOKENS: &str = "/delegation_token";
 const FEATURE: &str = "/feature";
 const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 
-/// Where clients announce what they have written. The write itself has taken effect by then, and
-/// the announcement is removed after a quarter of an hour, as Kafka 2.0 did.
+/// The parents of change notifications. The change has already taken effect, and its notification
+/// is removed after 15 minutes, as in Kafka 2.0.
 pub const NOTIFICATIONS: [&str; 3] = ["/config/changes", "/kafka-acl-changes", "/kafka-acl-extended-changes"];
 pub const NOTIFICATION_MS: i64 = 15 * 60_000;
 

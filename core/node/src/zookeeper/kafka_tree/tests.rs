@@ -66,7 +66,7 @@ impl Tree {
         verdict(self.image.as_ref().expect("metadata"), &write, &znode)
     }
 
-    /// What the controller is asked for a write.
+    /// Returns the controller request that a write becomes.
     fn asked(&self, path: &str, data: &str) -> ControllerRequest {
         match self.verdict(Write::SetData { path, data: data.as_bytes() }) {
             Verdict::Ask(mut requests) if requests.len() == 1 => requests.remove(0),

@@ -20,7 +20,7 @@ pub fn set_aside(tree: &Tree) -> Vec<Change> {
         return Vec::new();
     }
     let subtrees = MIRRORED_LATER.into_iter().chain([TOKENS]).flat_map(|root| tree.below(root));
-    // With children these are some application's.
+    // If these znodes have children, they belong to an application.
     let single = [FEATURE, PRODUCER_ID_BLOCK].into_iter().filter(|path| tree.children(path).next().is_none());
     let has_data = |path: &String| tree.get(path).is_some_and(|znode| znode.stat().data_length > 0);
     let stored = subtrees.chain(single.map(str::to_owned)).filter(has_data);

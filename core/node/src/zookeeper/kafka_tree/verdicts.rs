@@ -89,7 +89,7 @@ fn decide_deletion(image: &MetadataImage, path: &str) -> Verdict {
     match acls::Resource::at(path) {
         Some(resource) => decide_acls_write(image, &resource, &[]),
         None if is_directory_znode(path) || is_broker_internal(path) => Verdict::Plain,
-        // A client that gives up what it asked for finds it gone already.
+        // A client cannot cancel a task for the controller by deleting its znode.
         None => Verdict::Refuse(Code::NoAuth),
     }
 }

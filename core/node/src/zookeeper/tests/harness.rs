@@ -21,7 +21,7 @@ use crate::config::BrokerConfig;
 use crate::machine::{Chunk, Cx, Effect, Effects, SyncCompletion, SyncOutcome};
 use crate::quorum::{FormatOptions, format};
 
-/// What a client has got and not looked at.
+/// The frames that a client has received but not read.
 type Inbox = VecDeque<Bytes>;
 
 pub struct Server {
@@ -203,7 +203,7 @@ impl Server {
         self.greet(connection, last_zxid_seen, timeout_ms, old)
     }
 
-    /// The same as a client that has yet to log in.
+    /// Opens or resumes a session as a client that has yet to log in.
     pub fn open_without_login(&mut self, old: Option<Session>) -> Option<Session> {
         self.next_connection += 1;
         let connection = ConnectionId(self.next_connection);

@@ -1,6 +1,6 @@
 //! zstd (RFC 8878) in pure Rust.
 //!
-//! The decompressor is our own, for what it must promise: no panic on any bytes, and no block or
+//! The decompressor is our own, so that it can guarantee no panic on any bytes, and no block or
 //! frame that becomes more than its bound, which is checked before each copy. Dictionaries are not
 //! supported; nothing in Kafka sends them. The compressor is ruzstd's, at its one level.
 

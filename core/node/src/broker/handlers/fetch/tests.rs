@@ -19,7 +19,7 @@ use crate::metadata::{MetadataImage, Published};
 use crate::partition::api::Bounds;
 
 const MAX_WAIT_MS: i32 = 500;
-/// What a shard says of a partition without records.
+/// A shard's report on an empty partition.
 const NOTHING: Readable = Readable {
     is_loading: false,
     is_idle: true,

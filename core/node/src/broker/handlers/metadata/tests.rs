@@ -82,7 +82,7 @@ impl World {
         effects.drain().collect()
     }
 
-    /// Who leads, if it is said now.
+    /// Handles an event, and returns the first partition's leader if a response is sent.
     fn tell(&mut self, now: Instant, event: ConnectionEvent<MemoryStore>) -> Option<i32> {
         Some(self.answer(now, event)?.topics[0].partitions[0].leader_id)
     }

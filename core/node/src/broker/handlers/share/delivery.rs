@@ -70,7 +70,7 @@ pub fn begin<S: LogStore>(
 ) -> Outcome<S> {
     let is_fetch = request.api == ApiKey::ShareFetch;
     let mut step = SessionStep { epoch: asked.share_session_epoch, added: Vec::new(), forgotten: Vec::new() };
-    // A partition that is named again has one list, which its leader takes whole or not at all.
+    // A repeated partition's acknowledgements are merged, and succeed or fail together.
     let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for topic in &asked.topics {
         for it in &topic.partitions {

@@ -30,7 +30,7 @@ pub fn init(config: &BrokerConfig, asked: &InitProducerIdRequest) -> Option<Vali
     } else if asked.enable2_pc && !config.transaction_two_phase_commit_enable {
         refuse(ErrorCode::TransactionalIdAuthorizationFailed)
     } else if asked.keep_prepared_txn {
-        // Apache Kafka 4.4 does not have this half of KIP-939 either.
+        // Apache Kafka 4.4 does not support `keepPreparedTxn` (KIP-939) either.
         refuse(ErrorCode::UnsupportedVersion)
     } else if timeout_ms.is_some_and(|ms| !(1..=config.transaction_max_timeout_ms).contains(&ms)) {
         refuse(ErrorCode::InvalidTransactionTimeout)

@@ -155,7 +155,7 @@ impl Draft {
         if member_epoch == STATIC_LEAVE_EPOCH {
             let away = CurrentAssignment {
                 epoch: member_epoch,
-                // Its successor holds them from its first epoch on.
+                // The returning instance owns these partitions from the join epoch on.
                 assigned: member.current.assigned.keys().map(|unit| (unit.clone(), JOIN_EPOCH)).collect(),
                 revoking: BTreeMap::new(),
                 ..*member.current
@@ -212,7 +212,7 @@ impl Draft {
             CurrentAssignment { epoch: JOIN_EPOCH, previous_epoch: JOIN_EPOCH, ..(*current).clone() };
         let target = self.group.target(&owner).clone();
         if owner != *member_id && self.group.members.contains_key(member_id) {
-            // The id had a place of its own, whose partitions need a new owner.
+            // Another member had this id, and its partitions need a new owner.
             self.update_epoch(true);
         }
         self.erase(&owner);

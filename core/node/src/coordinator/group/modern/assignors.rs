@@ -176,7 +176,7 @@ impl Pool {
             && most > least + 1
         {
             let Some(&place) = self.held[&from].iter().rfind(|place| !self.held[&to].contains(place)) else {
-                // Its load comes from other pools.
+                // This member's excess load comes from other pools.
                 by_load.pop_last();
                 continue;
             };

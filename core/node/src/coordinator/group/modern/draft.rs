@@ -332,7 +332,7 @@ impl Draft {
     /// passed since the last one.
     pub fn is_assignment_due(&self) -> bool {
         let last = self.group.target_epoch.timestamp;
-        // A timestamp in the future is of another clock, and delays nothing.
+        // A future timestamp comes from another clock, and causes no delay.
         let pause = || last..last.saturating_add(self.setting("assignment.interval.ms").into());
         self.group.needs_targets() && (last == 0 || !pause().contains(&self.now.wall))
     }

@@ -78,7 +78,7 @@ impl<'a> Plan<'a> {
         let (total, members) = (self.placed.len() + tasks.len(), self.seats.len().max(1));
         let quota = total / members;
         let above = self.seats.iter().filter(|seat| seat.target.len() > quota).count();
-        // So many members may have one task more than the quota.
+        // The number of members that may still get one task above the quota.
         let mut spare = (total % members).saturating_sub(above);
         // In this order a member that has too many keeps some tasks of every subtopology.
         tasks.sort_by_key(|(subtopology, partition)| (*partition, *subtopology));

@@ -144,7 +144,7 @@ impl Draft {
             response.partitions_by_user_endpoint =
                 Some(endpoints::partitions_by_endpoint(&self.group, self.image()));
         }
-        // A member's right to create topics must not serve a topology that it has not brought.
+        // A member's permissions may create topics only for its own topology.
         let create =
             if topology_epoch == self.group.topology.epoch { layout.missing.clone() } else { Vec::new() };
         Ok(GroupResponse::StreamsGroupHeartbeat { response, acceptable_recovery_lag, create })

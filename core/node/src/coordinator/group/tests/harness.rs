@@ -76,7 +76,7 @@ pub struct Harness {
     answers: BTreeMap<Token, GroupResponse>,
 }
 
-/// What a client says when it joins.
+/// The values that a client sends in JoinGroup.
 #[derive(Clone, Debug)]
 pub struct Member {
     pub group: &'static str,

@@ -39,7 +39,7 @@ impl Actor {
     }
 }
 
-/// What must hold over a whole run.
+/// The state for checking invariants over a whole run.
 #[derive(Default)]
 struct Promises {
     generation_id: i32,

@@ -1,4 +1,4 @@
-//! BeginQuorumEpoch (KIP-595): a leader says that it leads; to a voter by its key (KIP-853).
+//! BeginQuorumEpoch (KIP-595, KIP-853): a new leader announces itself to a voter.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::begin_quorum_epoch_request::{

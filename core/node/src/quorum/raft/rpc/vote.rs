@@ -1,4 +1,4 @@
-//! Vote (KIP-595), to a voter by its key (KIP-853), and as a question only (pre-vote, KIP-996).
+//! Vote (KIP-595), with voter keys (KIP-853) and pre-votes (KIP-996).
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::vote_request::{PartitionData, TopicData, VoteRequest};
