@@ -93,7 +93,7 @@ fn print_lag(arguments: &[String]) -> Result<(), String> {
                 .filter(|_| failing_since.is_some_and(|since| since.elapsed() >= UNREACHABLE_MAX))
                 .map(Err);
         };
-        // A closed pipe is the reader's choice.
+        // A closed pipe is not an error.
         let is_read = |text: String| std::io::stdout().write_all(text.as_bytes()).is_ok();
         match options.show(report).map(is_read) {
             Ok(true) if options.watches => None,

@@ -10,7 +10,7 @@ use tokio::net::TcpSocket;
 #[derive(Debug)]
 pub(crate) struct ReservedPort {
     pub address: SocketAddr,
-    /// Other systems would refuse that server too, so there the port is only known to be free.
+    /// The reserving socket, or `None` on systems where it would keep the server from binding.
     _socket: Option<TcpSocket>,
 }
 

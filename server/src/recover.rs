@@ -56,7 +56,7 @@ fn parse(arguments: &[String]) -> Result<(Options, Vec<String>), String> {
                     options.lost.get_or_insert_default().push(id);
                 }
             }
-            // `ottla format` names its file so.
+            // `ottla format` takes its file by this option.
             ("--config", _) => of_node.push(value()?.to_owned()),
             ("--join", _) => {
                 return Err(

@@ -112,7 +112,7 @@ fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
     let binary = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new(binary);
     command.arg0(name).args(arguments).stdin(Stdio::null()).stdout(file).stderr(errors);
-    // A Ctrl-C in this terminal is not for it.
+    // Its own process group shields the daemon from this terminal's Ctrl-C.
     command.process_group(0).spawn().map_err(|error| format!("{name}: {error}"))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -29,7 +29,7 @@ pub fn configured(settings: &[(&str, &str)]) -> BrokerConfig {
 /// header; `close` by closing.
 pub struct Echo {
     file: (FileStore, File),
-    /// What the file holds.
+    /// The file's contents.
     pub content: Vec<u8>,
     /// Frames wait while this is set.
     pub held: AtomicBool,
@@ -112,7 +112,7 @@ impl Echo {
         })
     }
 
-    /// What `slice …` is answered with.
+    /// Returns the expected response to `slice …`.
     pub fn sliced(&self, request: &str) -> Vec<u8> {
         let mut expected = request.as_bytes().to_vec();
         for range in request["slice ".len()..].split(' ') {

@@ -96,7 +96,7 @@ impl<S: Durable> Running<S> {
         self.dispatcher.end();
     }
 
-    /// What a killed process leaves: nothing flushed, nothing written any more.
+    /// Stops as a killed process would, without flushing or writing anything more.
     pub fn kill(self) {
         self.stop.send_replace(true);
         self.dispatcher.end();

@@ -147,7 +147,7 @@ fn a_second_cluster_and_a_second_broker_of_one_number_are_told_so() {
         "{sentence}"
     );
 
-    // Those without a number are given one, and keep it.
+    // A broker without an id gets one, and keeps it across restarts.
     for _ in 0..2 {
         let _numbered = start_broker(directory.path(), "numbered", second, &connect("/kafka"));
         await_port(second);
@@ -251,7 +251,7 @@ fn start_container(directory: &Path, name: &str, more: &[(&str, &str)]) -> Serve
     spawn(directory, name, command.envs(more.iter().copied()))
 }
 
-/// The same of a node that is a controller too. Its name is its number.
+/// Starts a combined broker and controller, named after its node id.
 fn start_voter(directory: &Path, id: &str, port: u16, more: &[(&str, &str)]) -> Server {
     let listeners = format!("PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{port}", free_port());
     let own = [

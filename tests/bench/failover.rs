@@ -19,7 +19,7 @@ use crate::load::Producer;
 use crate::replicated::REPLICATION;
 
 const TOPIC: &str = "failover";
-/// What the Java client writes to while a leader hangs: one partition for each node.
+/// The Java client's topic while a leader hangs. It has one partition for each node.
 const SPREAD: &str = "spread";
 /// Producers run for so long before something is done to the cluster. For five seconds after its
 /// first Metadata answer, a broken connection does not make franz-go ask again (`MetadataMinAge`).

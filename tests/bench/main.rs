@@ -119,7 +119,7 @@ fn main() {
     print_table(others, ottla, rounds, records);
 }
 
-/// What one round says of one broker.
+/// One broker's measurements in one round.
 #[derive(Debug, Clone, Copy)]
 struct Figures {
     produce_cpu_per_gb: f64,

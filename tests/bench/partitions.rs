@@ -29,7 +29,7 @@ const LOAD: Duration = Duration::from_secs(5);
 const LOADERS: usize = 4;
 const BATCH_BYTES: usize = 10_000;
 
-/// What many partitions cost one broker.
+/// The measurements of one broker with many partitions.
 #[derive(Debug, Clone, Copy)]
 struct Figures {
     stopped: Duration,
@@ -97,7 +97,7 @@ fn of(kind: Kind, topics: i32) -> Figures {
     peer.kill();
     let after_kill = start(&mut peer, topics);
     println!("  after kill -9 with {loaded_mb:.0} MB: {after_kill:.3?}");
-    // What was recovered is checkpointed; then a few are written to.
+    // Wait until the recovered logs are checkpointed, then write to a few.
     thread::sleep(CHECKPOINTS);
     let some_mb = load(&peer, topics, SOME);
     peer.kill();

@@ -19,7 +19,7 @@ pub const REPLICATION: &[(&str, &str)] = &[
 /// How long a cluster that has nothing to do is looked at.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// What one round says of one cluster.
+/// One cluster's measurements in one round.
 #[derive(Clone, Copy, Debug)]
 struct Figures {
     cpu_per_gb: f64,

@@ -1,4 +1,4 @@
-//! The same program under Callgrind.
+//! Runs this benchmark under Callgrind.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};

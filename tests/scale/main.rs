@@ -90,7 +90,6 @@ fn timed<T>(act: impl FnOnce() -> T) -> (T, Duration) {
     (act(), before.elapsed())
 }
 
-/// What this process holds in memory.
 fn resident_bytes() -> u64 {
     let statm = fs::read_to_string("/proc/self/statm").expect("/proc");
     let pages: u64 = statm.split(' ').nth(1).and_then(|pages| pages.parse().ok()).expect("pages");

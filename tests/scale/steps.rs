@@ -104,7 +104,7 @@ fn partition(topic: i32, partition_id: i32) -> PartitionRecord {
     }
 }
 
-/// What a node does with a snapshot.
+/// Loads a metadata snapshot as a node does.
 #[inline(never)]
 pub fn load(snapshot: &[Bytes]) -> MetadataState {
     let mut state = MetadataState::new(MetadataImage::empty("scale"));
@@ -154,7 +154,7 @@ pub fn plan(leader: &Leader, lost: Vec<i32>) -> usize {
     balancer::next_moves(leader.follower.image(), &config, lost).len()
 }
 
-/// What was written, encoded as it goes to disk, committed at once.
+/// A metadata log that encodes records as for the disk, and commits them at once.
 #[derive(Debug, Default)]
 pub struct Log {
     written: Vec<MetadataRecord>,

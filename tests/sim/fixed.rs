@@ -9,7 +9,7 @@ use ottla_core::sim::cluster::Trim;
 use super::kinds;
 use super::runner::{Kind, each, run_guarded, seeds};
 
-/// What found something, one line each: the kind of world, the seed, and what it found.
+/// The seeds that have found bugs, one per line: the kind of world, the seed, and the bug.
 const FOUND: &str = include_str!("seeds.txt");
 
 /// The kinds with the words that name them, and how many seeds of each are played.

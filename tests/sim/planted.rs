@@ -64,7 +64,7 @@ fn stored() -> BTreeMap<String, u64> {
 /// Plants each bug in its `seeds` until a checker speaks; the seeds that showed them, if all were
 /// caught.
 fn catch(kinds: &[Kind], seeds: impl Fn(&Kind, &str) -> Vec<u64> + Sync) -> Option<BTreeMap<String, u64>> {
-    // What a planted bug makes of a node may well be a panic: it is told as what caught it.
+    // A planted bug may make a node panic, which is reported as catching the bug.
     std::panic::set_hook(Box::new(|_| {}));
     let started = Instant::now();
     let caught = Mutex::new(BTreeMap::new());

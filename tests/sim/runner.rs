@@ -23,11 +23,11 @@ const PAIRS_TOLD: usize = 60;
 
 /// A kind of world.
 pub struct Kind {
-    /// What the worlds are called.
+    /// The name of this kind of world.
     pub name: &'static str,
     /// The words that ask for it on the command line.
     pub option: &'static str,
-    /// What may be done to them.
+    /// The faults that can be injected.
     pub faults: Vec<String>,
     /// The names of the guarantees checked in them.
     pub checkers: Vec<String>,
@@ -53,7 +53,7 @@ pub enum Coverage {
     Pairs,
 }
 
-/// What a seed has shown.
+/// The result of running one seed.
 #[derive(Default)]
 pub struct Shown {
     /// A digest of everything that happened.
@@ -62,11 +62,11 @@ pub struct Shown {
     pub faults: BTreeMap<String, u64>,
     /// How often each checker had something to check.
     pub exercised: BTreeMap<String, u64>,
-    /// What else is counted, always the same in the same order.
+    /// Further counters, with the same names and order in every run.
     pub counts: Vec<(&'static str, u64)>,
     /// The checkers that found a promise broken, and what they say.
     pub violations: Vec<(String, String)>,
-    /// What happened last, where a promise was broken.
+    /// The last events before a violation.
     pub journal: Vec<String>,
     /// All of it, for the page.
     pub recording: Option<String>,
@@ -77,7 +77,7 @@ pub fn named<T: std::fmt::Debug>(counts: &BTreeMap<T, u64>) -> BTreeMap<String, 
     counts.iter().map(|(what, count)| (format!("{what:?}"), *count)).collect()
 }
 
-/// What all runs together have shown.
+/// The combined results of all runs.
 #[derive(Default)]
 struct Sum {
     all: Shown,
@@ -104,7 +104,7 @@ impl Sum {
         for (sum, (what, count)) in self.all.counts.iter_mut().zip(shown.counts) {
             *sum = (what, sum.1 + count);
         }
-        // The same in whatever order the seeds end.
+        // The sum does not depend on the order in which the seeds finish.
         self.all.hash = self.all.hash.wrapping_add(shown.hash);
         if seconds > self.slowest.0 {
             self.slowest = (seconds, seed);

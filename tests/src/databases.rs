@@ -199,7 +199,7 @@ impl MariaDb {
         self.restart_with(&[]);
     }
 
-    /// The same with more options.
+    /// Restarts the server on the same data, with additional options.
     pub fn restart_with(&mut self, options: &[&str]) {
         self.stop();
         let folder = folder_with("mariadbd", ["/usr/sbin".into()]);

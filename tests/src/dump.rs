@@ -1,4 +1,4 @@
-//! The same files dumped by Apache Kafka's `kafka-dump-log` and by Ottla's.
+//! Compares the output of Apache Kafka's `kafka-dump-log` with Ottla's.
 
 use std::path::Path;
 

@@ -34,7 +34,7 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is below the top").to_path_buf()
 }
 
-/// What `cargo xtask test` installed for the tests: jars, a Python environment, npm packages.
+/// Returns the folder where `cargo xtask test` installs jars, Python and npm packages.
 pub fn tools() -> PathBuf {
     root().join(".tools")
 }

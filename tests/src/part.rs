@@ -44,7 +44,7 @@ impl Part {
         })
     }
 
-    /// The same for any program, which is made from its URL and its working directory.
+    /// Starts the program that `command` builds from the part's URL and working directory.
     pub fn start_command(command: impl FnOnce(&str, &Path) -> Command) -> Self {
         let ([port], directory) = (free_ports(), new_directory());
         let url = format!("http://127.0.0.1:{port}");
@@ -64,13 +64,13 @@ impl Part {
         });
     }
 
-    /// The same with a list of planted panics.
+    /// Restarts the process with failpoints that panic.
     pub fn restart_with_failpoints(&mut self, list: &str) {
         self.command.env("OTTLA_FAILPOINTS", list);
         self.restart();
     }
 
-    /// The same without waiting.
+    /// Restarts the process without waiting until it is healthy.
     pub fn spawn(&mut self) {
         self.kill();
         self.process = Some(Supervised::start(&self.command, &self.directory.join("output"), false));

@@ -11,7 +11,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 /// How long a client program may take. A busy machine needs minutes for the longest.
 const PROGRAM_MAX: Duration = Duration::from_secs(600);
 
-/// What a program printed and how it ended.
+/// A program's exit code and output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
     pub code: Option<i32>,
@@ -92,7 +92,7 @@ impl Dialogue {
         answer
     }
 
-    /// What follows that line.
+    /// Reads the next `bytes` bytes of output.
     pub fn more(&mut self, bytes: usize) -> String {
         let mut read = vec![0; bytes];
         self.output.read_exact(&mut read).expect("it answers");
@@ -146,7 +146,7 @@ pub fn java(class: &str, arguments: &[&str]) -> Command {
     java_with(&class_path(), class, arguments)
 }
 
-/// The same with a class path of the caller's.
+/// Builds a Java command with the given class path.
 pub fn java_with(class_path: &str, class: &str, arguments: &[&str]) -> Command {
     let logging = crate::root().join("tests/peers/log4j2.properties");
     let mut java =
@@ -171,7 +171,7 @@ pub fn compiled_for_java_11(class_path: &str, program: &str) -> String {
     format!("{classes}:{class_path}")
 }
 
-/// What the Java programs of the tests print of other programs' output.
+/// Decodes program output that the Java test drivers print as Base64.
 pub fn from_base64(text: &str) -> String {
     let bytes = BASE64_STANDARD.decode(text.trim()).expect("base64");
     String::from_utf8_lossy(&bytes).into_owned()

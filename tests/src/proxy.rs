@@ -19,7 +19,7 @@ pub struct Proxy(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     address: SocketAddr,
-    /// Of each direction.
+    /// The delay in each direction.
     delay: Duration,
     /// A connection's requests are read no further than this.
     request_bytes_max: AtomicUsize,

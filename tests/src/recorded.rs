@@ -29,7 +29,7 @@ pub enum Source {
     Record,
 }
 
-/// What `OTTLA_TEST_KAFKA` asks for.
+/// Returns the source that `OTTLA_TEST_KAFKA` selects.
 pub fn source() -> Source {
     match env::var("OTTLA_TEST_KAFKA").as_deref() {
         Ok("live") => Source::Live,
@@ -44,7 +44,7 @@ pub fn text(name: &str, asked: &[&str], ask: impl FnOnce() -> String) -> String 
     text_of(KAFKA, name, asked, ask)
 }
 
-/// The same of another release.
+/// Returns the given release's response to `asked`, as text.
 pub fn text_of(release: &str, name: &str, asked: &[&str], ask: impl FnOnce() -> String) -> String {
     let asked: Vec<&[u8]> = asked.iter().map(|part| part.as_bytes()).collect();
     let answer = answer(release, name, &asked, || [(String::new(), ask().into_bytes())].into());

@@ -28,7 +28,7 @@ impl Wire {
         Self::connect_within(address, ANSWER_MAX)
     }
 
-    /// The same with another patience for answers.
+    /// Connects with the given response timeout.
     pub fn connect_within(address: SocketAddr, answer_max: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, Duration::from_secs(5))?;
         stream.set_nodelay(true)?;
@@ -75,7 +75,7 @@ pub fn frame<R: Request>(request: &R, version: i16) -> io::Result<Bytes> {
     Ok(encoder.into_bytes().map_err(io::Error::other)?.slice(4..))
 }
 
-/// What the frame of a response says.
+/// Decodes a response frame.
 pub fn response<R: Request>(frame: Bytes, version: i16) -> io::Result<R::Response> {
     let mut decoder = Decoder::new(frame);
     let header = R::API_KEY.response_header_version(version);
@@ -102,9 +102,8 @@ pub fn brokers_known(address: SocketAddr) -> u32 {
     }
 }
 
-/// Waits until brokers go by everything that their quorum has committed: what a request changed is
-/// committed when it is answered, and seen in the answers of others a moment later. Who does not
-/// answer is not waited for.
+/// Waits until the brokers have applied all committed metadata, which they do a moment after a
+/// change is acknowledged. Unreachable brokers are skipped.
 pub fn until_published(brokers: &[SocketAddr]) {
     const SOON: Duration = Duration::from_secs(3);
     let started = Instant::now();

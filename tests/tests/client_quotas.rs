@@ -1,6 +1,5 @@
-//! The same random use by the same clients to Apache Kafka's managers of client quotas and to ours,
-//! on one clock: they give the same limits and have clients wait as long
-//! (`tests/quotas/QuotaPeer.java`).
+//! Compares Apache Kafka's client quota managers with ours under the same random load and clock.
+//! Limits and throttle times must match (`tests/quotas/QuotaPeer.java`).
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -69,7 +68,7 @@ struct World {
     mutations: MutationQuotas,
     windows: Windows,
     script: String,
-    /// What was asked, and our answer.
+    /// Each request, with our response.
     expected: Vec<(String, String)>,
 }
 

@@ -39,7 +39,7 @@ fn produce(brokers: &str, is_over: &AtomicBool) -> u64 {
     let mut written = 0;
     'load: while !is_over.load(Ordering::Relaxed) {
         for _ in 0..20 {
-            // What it says at its end tells why it takes no more.
+            // The producer's final output shows why it stopped reading.
             if writeln!(input, "{written}").is_err() {
                 break 'load;
             }
@@ -170,7 +170,7 @@ impl Page {
         response::<R>(answer, version).expect("a response")
     }
 
-    /// Who leads the first partition of the topic.
+    /// Returns the leader of the topic's first partition.
     fn leader(&mut self) -> i32 {
         let topic = MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };

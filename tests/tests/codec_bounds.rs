@@ -15,7 +15,7 @@ use crate::{heap, messages};
 
 /// A structure of few bytes on the wire is at most so many times as large in memory.
 const BYTES_PER_BYTE_MAX: usize = 96;
-/// Of a tree: a node for each byte of an array of bytes, with its name and value.
+/// The bound for a tree, which has a node with a name and value for each byte of a byte array.
 const TREE_BYTES_PER_BYTE_MAX: usize = 640;
 /// An error with its path, a first block of a growing list.
 const BYTES_MIN: usize = 4096;
@@ -57,9 +57,9 @@ fn mutated_frames() {
                 );
                 if let Ok(written) = messages::again(&entry, version, frame.clone()) {
                     accepted += 1;
-                    // At most as many bytes: lengths and tags may have had longer forms than they
-                    // need. What was no text is three bytes now, where it was one at least, and may
-                    // have lengthened its length.
+                    // Re-encoding may shorten lengths and tags. It grows only where invalid UTF-8
+                    // becomes a three-byte replacement character, which may also lengthen the
+                    // length prefix.
                     let marks = written.windows(3).filter(|bytes| *bytes == "\u{fffd}".as_bytes()).count();
                     assert!(written.len() <= frame.len() + 3 * marks, "{name} v{version}: {written:?}");
                 }

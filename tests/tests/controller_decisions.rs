@@ -1,6 +1,6 @@
-//! The same random requests to Apache Kafka's managers of brokers, replicas, quotas, credentials
-//! and delegation tokens and to our controller's decisions: they write the same records and give
-//! the same answers (`tests/controller/ControllerPeer.java`).
+//! Sends the same random requests to Apache Kafka's managers of brokers, replicas, quotas,
+//! credentials and delegation tokens and to our controller's decisions: they write the same records
+//! and give the same answers (`tests/controller/ControllerPeer.java`).
 //!
 //! Known to differ, and left out: where new replicas go (it is drawn), the order of eligible
 //! replicas and of records of different partitions, that Apache Kafka lets a session outlive the
@@ -82,7 +82,7 @@ fn decisions_are_those_of_apache_kafka() {
     }
 }
 
-/// What we did, in the form in which Apache Kafka tells.
+/// Our result, in the format of Apache Kafka's output.
 struct Expected {
     kind: &'static str,
     what: String,
@@ -173,7 +173,7 @@ struct World {
     sweep_due_ms: i64,
     /// Without a secret there are no delegation tokens.
     has_tokens: bool,
-    /// What clients know of those that were given.
+    /// The HMACs of the issued delegation tokens.
     hmacs: Vec<Bytes>,
     brokers: BTreeMap<i32, Broker>,
     script: String,
@@ -281,7 +281,7 @@ impl World {
         self.ask_with(kind, version, request, to_ours, |_| String::new())
     }
 
-    /// The same, with more words for Apache Kafka.
+    /// Sends a request, and adds `words` to its line in Apache Kafka's script.
     fn ask_with<R: Request + std::fmt::Debug>(
         &mut self,
         kind: &'static str,
@@ -403,8 +403,7 @@ impl World {
     /// Another controller takes over, with the log and nothing else.
     fn fail_over(&mut self) {
         let unfenced: Vec<i32> = self.image().unfenced_brokers().map(|broker| broker.id).collect();
-        // Those that are not heard of any more would lose their sessions at once, in an order of
-        // chance.
+        // The sessions of several dead brokers would expire together, in no fixed order.
         if unfenced.iter().filter(|id| !self.brokers[id].is_alive).count() > 1 {
             return;
         }

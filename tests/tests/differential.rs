@@ -1,5 +1,5 @@
-//! The same requests to Apache Kafka and to Ottla, valid, at their bounds and invalid, at every
-//! version that both advertise: the answers must agree in all but ids, times and sentences.
+//! Sends the same requests to Apache Kafka and to Ottla, valid, at their bounds and invalid, at
+//! every version that both advertise: the answers must agree in all but ids, times and sentences.
 //!
 //! One file per API family. A family is a list of scenarios; a scenario is a conversation on one
 //! connection ([`session::Session`]), held with each broker, and the two transcripts are compared
@@ -42,7 +42,7 @@ use ottla_tests::recorded;
 use session::{Session, advertised, advertised_by_kafka, versions_of_both};
 use transcript::Transcript;
 
-/// What the families compare; everything that is advertised must be among it.
+/// The APIs that the families compare. Every advertised API must be listed.
 const COMPARED: &[ApiKey] = &[
     ApiKey::Produce,
     ApiKey::Fetch,
@@ -134,8 +134,8 @@ fn every_advertised_api_is_compared() {
 /// A conversation with a broker.
 pub type Scenario = (&'static str, fn(&mut Session));
 
-/// Runs each scenario on both brokers, once for each version that one of `apis` has. What Apache
-/// Kafka says to it is recorded.
+/// Runs each scenario on both brokers, once for each version that one of `apis` has. Apache Kafka's
+/// responses are recorded.
 fn family(name: &str, apis: &[ApiKey], scenarios: &[Scenario]) {
     static SECOND_KAFKA: LazyLock<Peer> = LazyLock::new(|| Peer::start_shared(Kind::Kafka, &[]));
     let versions = versions_of_both(advertised(Peer::shared(Kind::Ottla).address()), advertised_by_kafka());

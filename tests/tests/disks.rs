@@ -175,7 +175,7 @@ fn end(writer: &mut Writer, partition: i32) -> ErrorCode {
     ErrorCode::from_code(ends.topics[0].partitions[0].error_code).expect("an error code of Kafka's")
 }
 
-/// What clients are told of a partition: by the metadata, and when they write or ask for its end.
+/// A partition's state in the responses to Metadata, Produce and `ListOffsets`.
 #[derive(Debug, PartialEq, Eq)]
 struct Told {
     metadata: ErrorCode,

@@ -5,7 +5,7 @@ use std::{env, thread};
 use ottla_core::rng::Rng;
 use ottla_tests::fuzz::ENTRIES;
 
-/// Of each entry; `OTTLA_FUZZ_COUNT` deepens a run, `OTTLA_FUZZ_SEED` repeats one.
+/// The inputs per target. `OTTLA_FUZZ_COUNT` deepens a run, `OTTLA_FUZZ_SEED` repeats one.
 const COUNT: u64 = 300;
 
 #[test]

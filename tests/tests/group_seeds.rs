@@ -6,8 +6,8 @@
 //! the order of a hash map (who leads next, which of two equal protocols), a seed ends early; a few
 //! do.
 //!
-//! What both said is kept as the story of each seed; without a live Apache Kafka ours has to tell
-//! the same one again.
+//! The responses for each seed are recorded. Without a live Apache Kafka, ours must match the
+//! recording.
 //!
 //! `OTTLA_GROUP_SEEDS=from..to` chooses the seeds.
 
@@ -108,7 +108,7 @@ fn name(seed: u64) -> String {
     format!("seed-{seed}")
 }
 
-/// What both sides have answered to the requests of a seed, or only ours.
+/// Returns the responses to a seed's requests, from both sides or only from ours.
 fn told(seed: u64, kafka: Option<Kafka>) -> String {
     let mut run = Run::new(name(seed), kafka, seed);
     let mut rng = Rng::from_seed(seed);
@@ -227,7 +227,7 @@ impl Run {
         Outcome::Different
     }
 
-    /// What the client remembers of an answer.
+    /// Updates a client's state from a response.
     fn learn(&mut self, side: usize, client: usize, answer: &GroupResponse) {
         let GroupResponse::JoinGroup(joined) = answer else { return };
         let member_id = joined.member_id.to_string();

@@ -1,7 +1,7 @@
 //! Thousands of hostile clients beside ordinary ones. No client exhausts the server's memory, and
 //! nothing is lost.
 //!
-//! Of time nothing is asserted but that there is an end: how long the others wait is printed.
+//! The only timing assertion is that requests finish. Other clients' wait times are printed.
 
 mod attackers;
 
@@ -83,7 +83,7 @@ fn others_are_served() {
         let (acknowledged, took) = producer.join().expect("it is served");
         let read = client.read_from("good", partition, 0);
         let values: Vec<_> = read.iter().map(|record| record.value.clone().unwrap_or_default()).collect();
-        // What was sent again because the first answer was late may be there twice.
+        // A record that was retried after a late response may appear twice.
         for value in &acknowledged {
             assert!(values.iter().any(|there| *there == value.as_bytes()), "{value} is lost");
         }
@@ -125,7 +125,7 @@ fn long_requests_that_come_at_once_take_turns() {
 
 fn batch(value: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
-    // Of now, or it is deleted for its age.
+    // Use the current time, or retention would delete the batch.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis();
     builder.append(now as i64, None, Some(value), &[]);
     builder.build(&Compressors::default())

@@ -24,7 +24,7 @@ use self::nemesis::Nemesis;
 
 const TOPIC: &str = "jepsen";
 const PARTITIONS: i32 = 3;
-/// Of each partition.
+/// The producers per partition.
 const PRODUCERS: u64 = 2;
 const SECONDS: u64 = 25;
 /// A sixth of a producer's default, so that faults outlast it and transactions are aborted.

@@ -38,7 +38,7 @@ const CLEANER: &[(&str, &str)] = &[("log.cleaner.backoff.ms", "50")];
 const COMPACTING: &[(&str, &str)] =
     &[("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0.01")];
 
-/// What a producer knows: the number that was acknowledged at each offset, and how many it sent.
+/// A producer's acknowledged numbers by offset, and how many it sent.
 struct Sent {
     acknowledged: BTreeMap<i64, u64>,
     count: u64,
@@ -74,7 +74,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
             // A different moment each time, so that it falls into different places.
             thread::sleep(Duration::from_millis((round as u64 * 37) % 200));
             peer.kill();
-            // What a broker has to mend when it starts is no fault.
+            // Damage that a broker recovers from at startup must pass the check.
             let checked = peer.checked();
             assert_eq!(checked.code, Some(0), "{}{}", checked.out, checked.err);
             peer.restart();

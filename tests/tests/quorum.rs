@@ -48,7 +48,7 @@ fn another_leader(quorum: &mut Cluster) -> (usize, usize) {
     (before.leader_id, after.leader_id)
 }
 
-/// What the log of a controller holds, as far as all have it.
+/// Reads the first segment of a controller's metadata log.
 fn log(quorum: &Cluster, id: usize) -> Vec<u8> {
     let path = quorum.data(id).join("__cluster_metadata-0/00000000000000000000.log");
     std::fs::read(path).expect("a log")
@@ -59,8 +59,7 @@ fn are_the_same(quorum: &Cluster, ids: impl Iterator<Item = usize>) {
     let logs: Vec<_> = ids.map(|id| log(quorum, id)).collect();
     let shortest = logs.iter().map(Vec::len).min().expect("logs");
     assert!(shortest > 0);
-    // Of the records. Apache Kafka preallocates nothing here, and a log may lack what was written
-    // last.
+    // Compare the common prefix: a log may lack the last records, and none is preallocated.
     assert!(
         logs.iter().all(|log| log[..shortest] == logs[0][..shortest]),
         "logs of {shortest} bytes and more"
@@ -114,7 +113,7 @@ fn snapshots_are_fetched_from_ottla_and_from_apache_kafka() {
         let follower = (1..=3).find(|id| quorum.kind(*id) != leader).expect("one of the other kind");
         assert!(quorum.stop(follower), "a clean stop");
         let end = quorum.until("what is committed", |_| true).high_watermark;
-        // What a snapshot stands for goes once it is not the oldest any more.
+        // The records that a snapshot covers are deleted once a later snapshot is the oldest.
         let oldest = |end: i64| {
             configure(&quorum, leader_id);
             checkpoints(&quorum, leader_id).into_keys().next().filter(|oldest| *oldest > end)
@@ -169,8 +168,8 @@ fn upgrade(quorum: &Cluster, level: &str) -> String {
     (1..=3).fold(said, |said, id| said.replace(&format!("Controller {id} "), "Controller ID "))
 }
 
-/// What the active controller says to a broker that knows `metadata.version` up to this level, or
-/// not at all.
+/// Returns the active controller's response to a broker that supports `metadata.version` up to
+/// `max`, or not at all.
 fn registration(quorum: &Cluster, leader_id: usize, max: Option<i16>) -> String {
     let feature = |max_supported_version| Feature {
         name: "metadata.version".into(),

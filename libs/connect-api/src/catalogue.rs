@@ -21,8 +21,8 @@ const HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderCon
 const URL_PATHS: [&str; 7] =
     ["sslrootcert", "sslcert", "sslkey", "serverSslCert", "trustStore", "keyStore", "passfile"];
 
-/// The plugins available to a Connect worker: the built-in ones and those of `plugin.path`. Of its
-/// methods, only `load` blocks.
+/// The plugins available to a Connect worker: the built-in ones and those of `plugin.path`. Only
+/// `load` blocks.
 #[derive(Clone, Debug, Default)]
 pub struct Catalogue {
     pub(crate) connectors: Classes<Arc<dyn Connector>>,

@@ -63,7 +63,7 @@ impl Files for System {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let rotation = |entry: fs::DirEntry| {
             let other = entry.file_name().into_string().ok().filter(|other| is_rotation(&name, other))?;
-            // Of two with the same time, app.log.2 is older than app.log.1.
+            // If their times are equal, app.log.2 is older than app.log.1.
             let number = other.rsplit('.').next()?.parse::<u16>().ok();
             Some((
                 entry.metadata().ok()?.modified().ok()?,

@@ -8,7 +8,7 @@ use ottla_pattern::JavaPattern;
 
 /// The default time limit for connecting and logging in.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// A call that waits for a server looks this often whether its task is to stop.
+/// How often a call that waits for a server checks whether its task is stopping.
 pub(crate) const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection that is silent for this long is probed, so that a vanished server is noticed.
 pub(crate) const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);

@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 
 /// Returns whether the `Host` header names this server: by an IP address, a loopback name or one of
-/// `own_names`. Those must be in lower case.
+/// `own_names`, which must be in lower case.
 pub fn is_own(headers: &HeaderMap, own_names: &[String]) -> bool {
     let name = host_of(authority(headers)).trim_end_matches('.').to_ascii_lowercase();
     name.parse::<IpAddr>().is_ok() || is_loopback(&name) || own_names.contains(&name)

@@ -121,7 +121,7 @@ struct ColumnStatistics {
 /// A CSV column with its name, position and inferred type.
 pub(crate) struct Column {
     pub(crate) name: String,
-    /// Its place in a row.
+    /// The column's index in a row.
     pub(crate) index: usize,
     /// `None` for text.
     reading: Option<Interpretation>,
@@ -131,7 +131,7 @@ pub(crate) struct Column {
     pub(crate) empty: u64,
     /// The first value as it is written.
     pub(crate) first: Option<String>,
-    /// Sentences on what the user may not expect.
+    /// Notes on conversions that may surprise the user.
     pub(crate) notes: Vec<String>,
 }
 

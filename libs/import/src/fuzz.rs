@@ -5,7 +5,7 @@ use crate::document::{Document, Record};
 use crate::input::Input;
 use crate::options::Options;
 
-/// By names that are unique in the workspace. An entry panics where something is wrong.
+/// The fuzz targets, by names that are unique in the workspace. A target panics on a bug.
 pub const ENTRIES: &[(&str, fn(&[u8]))] = &[("import-file", file)];
 
 /// Any file is refused, or gives records that are JSON objects.

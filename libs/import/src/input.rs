@@ -10,7 +10,7 @@ use crate::Result;
 use crate::options::Options;
 
 const CHUNK_BYTES: usize = 64 << 10;
-/// A smaller file is read too quickly for a bar.
+/// The smallest file that gets a progress bar.
 const BAR_BYTES_MIN: u64 = 4 << 20;
 /// The first bytes of the files that are most often mistaken for text.
 const SIGNATURES: [(&[u8], &str); 4] = [

@@ -11,7 +11,7 @@ use crate::options::Options;
 use crate::summary::Field;
 use crate::{Result, quoted};
 
-/// The summary lists no more fields. A file may use its data as the names.
+/// The most fields that the summary lists, since a file may use data as field names.
 const FIELDS_MAX: usize = 100;
 
 type Object<'a> = BTreeMap<String, &'a RawValue>;

@@ -18,7 +18,7 @@ const BATCH_OVERHEAD_BYTES: usize = 100;
 /// The default of `max.message.bytes`, for a user who may not describe the topic's settings.
 const MESSAGE_BYTES_DEFAULT: usize = 1_048_588;
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-/// The records between two looks at the signals and the clock.
+/// The number of records between checks of the signals and the clock.
 const RECORDS_PER_TURN: u64 = 1024;
 
 /// Builds the Kafka client's configuration from `--command-config`, `--bootstrap-server` and the
@@ -141,7 +141,7 @@ impl Sender {
             let record = record?;
             if number.is_multiple_of(RECORDS_PER_TURN) {
                 tokio::task::yield_now().await;
-                // A terminal has a bar.
+                // A terminal shows a progress bar instead.
                 if Instant::now() >= report_at && !io::stderr().is_terminal() {
                     eprintln!("Sent {} of {total} records.", self.stored);
                     report_at = Instant::now() + REPORT_INTERVAL;

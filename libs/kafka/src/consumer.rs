@@ -69,7 +69,7 @@ struct ConsumerState {
     failures: VecDeque<(Option<Place>, Error)>,
     /// The error with which the group has permanently refused this consumer.
     fatal: Option<Error>,
-    /// The outcomes of commits. Those of dropped futures stay until the next commit.
+    /// The outcomes of commits. If a future is dropped, its outcome stays until the next commit.
     commits: BTreeMap<CommitId, Result<(), ErrorCode>>,
 }
 

@@ -14,7 +14,7 @@ pub(crate) use self::rest::Rest;
 use crate::error::Result;
 
 pub(crate) const RECORDS: &str = "kafka";
-/// Makes the namespace of the tables of errors from that of their tables.
+/// The suffix of the namespace that holds the error tables.
 pub(crate) const ERRORS_SUFFIX: &str = "_errors";
 
 /// The namespace and name of an Iceberg table, with the topic that feeds it.

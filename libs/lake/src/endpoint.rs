@@ -10,7 +10,7 @@ use ottla_link::identity_provider::request_token;
 use ottla_link::tls::Connector;
 use serde_json::Value as Json;
 
-/// A table's metadata with all its snapshots.
+/// The response size limit, which must fit a table's metadata with all its snapshots.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 const TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -34,7 +34,7 @@ pub(crate) struct Lake {
     pub(crate) catalog_url: Option<String>,
     pub(crate) admin: Admin,
     pub(crate) backlogs: Semaphore,
-    /// Commits that another writer has come before.
+    /// The number of commits that lost to another writer.
     pub(crate) conflicts: AtomicU64,
     positions: Mutex<HashMap<String, Vec<i64>>>,
 }
@@ -252,7 +252,8 @@ impl Lake {
         let names = self.state.read().names(topic);
         for name in names {
             let version = match self.home.catalog.load(&name).await {
-                // So a table can begin again after its warehouse was deleted.
+                // Tolerate missing files, so that a table can start over after its warehouse is
+                // deleted.
                 Err(Error::MissingFile(_)) => None,
                 loaded => loaded?,
             };

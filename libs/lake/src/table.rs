@@ -32,7 +32,7 @@ use crate::catalog::{Catalog, TableName, Version};
 use crate::error::{Error, Result};
 use crate::warehouse::Warehouse;
 
-/// Properties that begin so are also in the summary of each snapshot.
+/// Properties with this prefix are also in each snapshot's summary.
 const OWN_PROPERTIES: &str = "ottla.";
 /// Half of the clock skew that Iceberg allows between two commits.
 const CLOCK_SKEW_MS: i64 = 30_000;

@@ -327,7 +327,8 @@ fn iceberg_error(error: impl Into<Error>) -> iceberg::Error {
     iceberg::Error::new(iceberg::ErrorKind::Unexpected, error.into().to_string())
 }
 
-/// `Storage` asks for it, so that engines can send one to their workers.
+/// The error of serializing a warehouse. `Storage` requires serde's traits, for distributed
+/// engines.
 const STAYS_HERE: &str = "a warehouse holds keys, and does not leave its process";
 
 impl serde::Serialize for Warehouse {

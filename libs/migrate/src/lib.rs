@@ -2,8 +2,8 @@
 //!
 //! The clusters are OLD and NEW. One of them is the source of a run and the other its target, and
 //! `--back` exchanges them. Each run begins with a `plan`, which only reads. The copying then
-//! alternates between the records (`copier`) and everything else (`sync`). What must survive a kill
-//! is in a topic of NEW (`state`).
+//! alternates between the records (`copier`) and everything else (`sync`). State that must survive
+//! a kill is in a topic of NEW (`state`).
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]

@@ -1,4 +1,4 @@
-//! What a migration remembers: a log of events in one partition of NEW.
+//! A migration's state: a log of events in one partition of NEW.
 //!
 //! The state changes only by reading that log, so a write whose outcome is unknown cannot make it
 //! differ from what the next run will read. A run that copies first claims the migration. The

@@ -1,4 +1,4 @@
-//! What the registry, Connect, SQL's server, the lake and `ottla console` share.
+//! Code shared by the registry, Connect, SQL's server, the lake and `ottla console`.
 //!
 //! A part supplies its table of keys, its routes and its work. This crate reads the command line
 //! and the file, handles signals, answers probes and writes the metrics. Without the feature

@@ -47,7 +47,8 @@ pub struct Answer {
 pub struct Scene {
     /// The id of the Kafka cluster.
     pub cluster_id: String,
-    /// Those of [`Store::subjects_in_question`] that the caller may read; `None` for all subjects.
+    /// The subjects of [`Store::subjects_in_question`] that the caller may read; `None` for all
+    /// subjects.
     pub readable: Option<BTreeSet<String>>,
 }
 

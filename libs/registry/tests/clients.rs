@@ -18,7 +18,7 @@ use serde_json::Value;
 const FORMATS: [(&str, &str); 3] =
     [("avro", "order.avsc"), ("protobuf", "order.proto"), ("json-schema", "order.json")];
 const FOLDER: &str = "libs/registry/tests/clients";
-/// Of the console tools, Python, Go and JavaScript.
+/// The orders written by the console tools, Python, Go and JavaScript.
 const ORDERS: [&str; 4] = ["1 콘솔", "2 파이썬", "3 고", "4 노드"];
 
 struct Servers {

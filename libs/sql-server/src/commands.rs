@@ -12,7 +12,7 @@ use crate::context::Clients;
 use crate::error::Result;
 use crate::scan::{self, Scan};
 
-/// The ids that `/status` knows.
+/// The most command ids that are kept for `/status`.
 const IDS_MAX: usize = 10_000;
 
 /// The SQL catalogue as rebuilt by replaying the command topic, together with how far that topic

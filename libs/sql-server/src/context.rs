@@ -16,7 +16,7 @@ use ottla_sql::run::{Environment, Incident};
 use crate::error::{Code, Error, Result};
 use crate::server::Server;
 
-/// The looks at a new topic until the brokers show it, and the pause between them.
+/// How many times to poll for a new topic's metadata, and the pause between polls.
 const NEW_TOPIC_LOOKS: (usize, Duration) = (200, Duration::from_millis(50));
 
 /// The clients, catalogue and memory limit with which a statement runs.

@@ -31,7 +31,7 @@ use crate::endpoint::Endpoint;
 use crate::error::Result;
 use crate::{keys, postgres, rest, scan};
 
-/// The wait for the other servers' commands before a statement. It goes on without them then.
+/// The longest that a statement waits to catch up with the command topic.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The shared state of the SQL server: its configuration, Kafka clients, command log and running
@@ -48,7 +48,7 @@ pub(crate) struct Server {
     pub(crate) log: Arc<ProcessingLog>,
     /// `host:port`, at which the other servers reach this one.
     pub(crate) authority: String,
-    /// The way to the other servers, which is the way to this one.
+    /// This server's advertised endpoint, whose settings also serve to reach the other servers.
     pub(crate) advertised: Endpoint,
 }
 

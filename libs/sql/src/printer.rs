@@ -1,6 +1,6 @@
 //! Rows as a table, as CSV or as lines of JSON.
 //!
-//! The text of records is other people's: no terminal obeys it, and no spreadsheet computes it.
+//! Record text is untrusted, so it must not act as terminal controls or spreadsheet formulas.
 #![allow(missing_docs, reason = "only our own crates print")]
 
 use std::borrow::Cow;

@@ -45,7 +45,7 @@ pub enum Outcome {
     Skipped(String),
     /// A statement was refused that the case expects to run.
     Refused(String),
-    /// The answer is another than the case expects.
+    /// The result differs from the expected one.
     Failed(String),
 }
 

@@ -226,7 +226,7 @@ fn consumer_config(keys: &Keys, is_exactly_once: bool, fetch_bytes: i64) -> Resu
     let levels = [("read_uncommitted", is_exactly_once), ("read_committed", true)];
     Ok(ConsumerConfig {
         session: session_config(keys)?,
-        // Inputs, repartition topics and changelogs each begin anew in their own way.
+        // Inputs, repartition topics and changelogs each have their own offset reset.
         auto_offset_reset: AutoOffsetReset::None,
         read_committed: choice(keys, "isolation.level", &levels)?,
         enable_auto_commit: false,

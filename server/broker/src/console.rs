@@ -121,6 +121,6 @@ fn print_startup_summary(bootstrap: &str, urls: &[String]) {
         "Ottla {}\n  kafka     {bootstrap}\n  console   {console}{missing}\n  lag       {burrow}\n",
         crate::version()
     );
-    // A closed pipe is the reader's choice.
+    // Ignore a closed pipe.
     _ = std::io::stdout().write_all(block.as_bytes());
 }

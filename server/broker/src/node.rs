@@ -454,7 +454,7 @@ fn print_startup_summary(
         tracing::info!(target: "kafka.server", "[KafkaServer id={}] started. Transitioning from RECOVERY to RUNNING.", config.node_id);
     }
     block.push_str(&format!("[KafkaRaftServer nodeId={}] Kafka Server started\n", config.node_id));
-    // A closed pipe is the reader's choice.
+    // Ignore a closed pipe.
     let _ = std::io::stdout().write_all(block.as_bytes());
 }
 

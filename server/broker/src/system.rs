@@ -15,7 +15,7 @@ pub use self::portable::*;
 
 #[cfg(test)]
 mod tests {
-    /// The same expectations of each way.
+    /// Defines the tests that both implementations must pass.
     macro_rules! tests_of {
         ($way:ident $(, #[$of_processes:meta])?) => {
             mod $way {

@@ -51,9 +51,9 @@ pub(super) struct CopyStatus {
     pub(super) rows: u64,
     /// Why it may differ from the source.
     pub(super) problem: Option<String>,
-    /// The last signal that it has answered.
+    /// The LSN of the last signal that the copy has reached.
     lsn: u64,
-    /// Why its writer does not go on.
+    /// The error that blocks the copy's writer.
     failure: Option<String>,
 }
 

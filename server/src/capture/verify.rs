@@ -16,7 +16,7 @@ const SHOWN_KEYS_MAX: usize = 100;
 /// The captured tables that failed verification: they differ from their copies, or were left out.
 #[derive(Default)]
 struct UnverifiedTables {
-    /// The topics of those that a new copy may mend.
+    /// The topics of the tables that differ, which a new copy may repair.
     differing: Vec<String>,
     left_out: u64,
 }

@@ -269,7 +269,7 @@ impl Variables {
             Some(voters) => format!("--initial-controllers={voters}"),
             None if !has_others => "--standalone".to_owned(),
             None if !is_new || joins => "--no-initial-controllers".to_owned(),
-            // Each of them would begin a cluster of its own, and all under one id.
+            // Each controller would bootstrap its own cluster, all with the same cluster id.
             None => {
                 return Err(format!(
                     "controller.quorum.bootstrap.servers={servers} names other controllers, and nothing says \
@@ -447,7 +447,7 @@ fn to_dotted_case(name: &str) -> String {
 fn config_key(name: &str) -> Option<String> {
     let lower = name.to_ascii_lowercase();
     let with = |two: &str, three: &str| lower.replace("___", three).replace("__", two).replace('_', ".");
-    // What `_` stands for is put in last, or it would become a point.
+    // Insert literal underscores last, or they would become dots.
     let candidates = [("\u{1}", "\u{2}"), ("\u{2}", "\u{1}")];
     let candidates =
         candidates.map(|(two, three)| with(two, three).replace('\u{1}', "_").replace('\u{2}', "-"));

@@ -200,7 +200,7 @@ impl Plan {
         set("default.replication.factor", &replicas);
         up::NO_DELAYS.iter().for_each(|(key, value)| set(key, value));
         set("ottla.log.reserve.bytes", "0");
-        // The first election waits so long.
+        // The first election waits for this timeout.
         set("controller.quorum.election.timeout.ms", "200");
         // A controller's registration may hold up its fetches so long. A fetch itself waits 500 ms.
         set("controller.quorum.request.timeout.ms", "700");

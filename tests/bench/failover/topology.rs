@@ -45,7 +45,7 @@ impl Topology {
         self.clients.iter_mut().find_map(|client| client.ask(request, version).ok())
     }
 
-    /// Who leads the metadata quorum.
+    /// Returns the id of the metadata quorum's leader.
     pub fn controller(&mut self) -> i32 {
         let partitions = vec![PartitionData { partition_index: 0 }];
         let topic = TopicData { topic_name: "__cluster_metadata".into(), partitions };

@@ -1,4 +1,4 @@
-//! A broker on a disk in memory, and connections to it. What it answers is read.
+//! A broker on a disk in memory, and connections to it. Its responses are decoded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -50,8 +50,8 @@ impl Broker {
         BROKER.get_or_init(|| Self::start(&[])).clone()
     }
 
-    /// The same with further settings. It has the topics `t` and `u`, and `t` is also the name of a
-    /// transactional id and of a share group.
+    /// Starts a broker with additional settings. It has the topics `t` and `u`, and `t` is also the
+    /// name of a transactional id and of a share group.
     pub fn start(more: &[(&str, &str)]) -> Self {
         let settings = [
             ("process.roles", "broker,controller"),
@@ -172,8 +172,7 @@ impl Broker {
         }
     }
 
-    /// Sends anything, which may be a request. What comes back by this connection is not looked at
-    /// any more.
+    /// Sends an arbitrary frame. Later responses on this connection are not checked.
     pub fn send_any(&mut self, id: ConnectionId, frame: Bytes) {
         if let Some(asked) = self.clients.get_mut(&id) {
             asked.clear();
@@ -257,7 +256,7 @@ impl Broker {
         }
         let Some((id, api, version)) = asked.pop_front() else { return };
         assert_eq!(id, correlation_id, "{api} v{version}: answers are in order");
-        // What an unsupported ApiVersions is answered with, and what an envelope holds.
+        // These may use another format: an unsupported ApiVersions, or an envelope's contents.
         if api == ApiKey::ApiVersions || api == ApiKey::Envelope {
             return;
         }

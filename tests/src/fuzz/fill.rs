@@ -9,7 +9,7 @@ use ottla_protocol::{Kind, MessageSpec, Mut, Records, Str, Struct, Uuid};
 
 use super::Choices;
 
-/// What the broker has told so far.
+/// The values seen in the broker's responses so far.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
     pub texts: Vec<Str>,

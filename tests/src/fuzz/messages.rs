@@ -1,5 +1,5 @@
 //! Any bytes as any message at any version: the first three choose the message and the version, the
-//! rest is the frame. What reads must write, and read again to the same.
+//! rest is the frame. A message that decodes must survive a round trip.
 
 use bytes::Bytes;
 use ottla_protocol::{Decoder, Encoder, decode_request_header, tree};

@@ -1,5 +1,4 @@
-//! Any text as a properties file: it is read, and a broker may be started so or hears why not. The
-//! same text is a JAAS file.
+//! Fuzzes the parsers of properties and JAAS files, and the validation of a broker's settings.
 
 use ottla_core::config::{BrokerConfig, file_settings, override_setting, parse_properties};
 use ottla_core::security::jaas;

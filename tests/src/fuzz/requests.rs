@@ -94,7 +94,7 @@ pub fn run_shares(input: &[u8]) {
     play(input, "PLAINTEXT", SHARES);
 }
 
-/// All that have messages. What a listener does not answer closes the connection.
+/// Returns a listener's APIs that have message definitions. Other APIs close the connection.
 fn of_listener(answers: impl Fn(ApiKey) -> bool) -> &'static [ApiKey] {
     static ALL: OnceLock<[Vec<ApiKey>; 2]> = OnceLock::new();
     let all = ALL.get_or_init(|| {

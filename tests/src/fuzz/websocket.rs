@@ -8,7 +8,7 @@ use tungstenite::{Error, Message};
 
 use super::broker::Broker;
 
-/// What the server reads; what it writes is lost.
+/// A socket that supplies the server's input and discards its output.
 struct Page<'a>(&'a [u8]);
 
 impl Read for Page<'_> {

@@ -24,7 +24,7 @@ const CLIENTS: usize = 3;
 const PATHS: [&str; 9] = ["/", "/a", "/a/b", "/a/", "/b", "/zookeeper/config", "a", "", "/a/b/c"];
 const OPERATIONS: [i32; 26] =
     [1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 13, 14, 15, 17, 18, 19, 21, 22, 101, 103, 104, 105, 106, 107, -11];
-/// What bodies are made of: each operation takes the beginning that it needs.
+/// The most fields in a request's body. Each operation reads only as many as it needs.
 const FIELDS_MAX: usize = 6;
 
 struct Server {
@@ -52,7 +52,7 @@ pub fn run(input: &[u8]) {
                 server.host.crash();
                 server.start(step as u64 + 2);
             }
-            // What another server passes on.
+            // A request forwarded by another server.
             20..=22 => {
                 let count = choices.below(100);
                 let data = Bytes::from([&[1], choices.bytes(count)].concat());

@@ -13,7 +13,7 @@ use super::{Kind, kafka, new_directory, ottla};
 use crate::program::{self, Ended};
 use crate::wait::Wait;
 
-/// Of every cluster.
+/// The id of every test cluster.
 pub const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";
 /// How long a quorum may take to do what it will do.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -38,13 +38,12 @@ pub struct Cluster {
 struct Member {
     kind: Kind,
     port: u16,
-    /// Of its broker.
     broker_port: u16,
     roles: Roles,
     process: Option<Supervised>,
 }
 
-/// What the nodes are.
+/// The roles of a cluster's nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Roles {
     /// A metadata quorum and nothing else.
@@ -71,18 +70,18 @@ impl Cluster {
         Self::start_with(kinds, roles, Quorum::Static, |_| overrides.to_vec())
     }
 
-    /// The same without debug logs, and with all features of Apache Kafka: to be measured.
+    /// Starts a cluster for benchmarks: without debug logs, and with all features of Apache Kafka.
     pub fn start_as_it_comes(kinds: &[Kind], roles: Roles, overrides: &[(&str, &str)]) -> Self {
         Self::launch(kinds, roles, Quorum::Static, true, None, |_| overrides.to_vec())
     }
 
-    /// The same with each node in a network of its own, where that is allowed.
+    /// Starts a cluster with each node in its own network namespace, where that is allowed.
     pub fn start_apart(kinds: &[Kind], roles: Roles, overrides: &[(&str, &str)]) -> Self {
         let network = Network::of(kinds.len());
         Self::launch(kinds, roles, Quorum::Static, false, network, |_| overrides.to_vec())
     }
 
-    /// The same with a quorum of another kind, and what each node is told beside.
+    /// Starts a cluster with the given kind of quorum, and overrides for each node.
     pub fn start_with<'a>(
         kinds: &[Kind],
         roles: Roles,
@@ -352,7 +351,7 @@ impl Cluster {
         program::run(program::java("org.apache.kafka.tools.MetadataQuorumCommand", &all))
     }
 
-    /// What `describe --status` says of each name.
+    /// Parses the output of `describe --status`.
     pub fn status(&self) -> Option<Status> {
         let ended = self.tool(&["describe", "--status"]);
         if ended.code != Some(0) {
@@ -456,7 +455,7 @@ impl Cluster {
     }
 }
 
-/// Of the data directory of a first voter.
+/// Returns the directory id of an initial voter.
 pub fn directory_id(id: usize) -> String {
     const DIGITS: [&str; NODES_MAX] = ["Q", "R", "S", "T", "U"];
     format!("ottlaOttlaOttlaOttla{}A", DIGITS[id - 1])
@@ -473,7 +472,7 @@ impl Drop for Cluster {
     }
 }
 
-/// What the leader says of the quorum.
+/// The quorum's status, as its leader reports it.
 #[derive(Clone, Debug)]
 pub struct Status {
     pub leader_id: usize,

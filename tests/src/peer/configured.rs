@@ -45,7 +45,7 @@ impl Drop for Folder {
 /// A server of either kind, which is stopped when it is dropped.
 #[derive(Debug)]
 pub struct Node {
-    /// What starts it. A test may add to its environment.
+    /// The start command. A test may add to its environment.
     pub command: Command,
     process: Option<Supervised>,
     folder: Folder,

@@ -70,7 +70,7 @@ impl Peer {
         Self::launch(kind, None, overrides, false)
     }
 
-    /// The same with another build of Ottla.
+    /// Starts a broker from another build of Ottla.
     pub fn start_binary(binary: &Path) -> Self {
         Self::launch(Kind::Ottla, Some(binary.to_owned()), &[], false)
     }
@@ -214,7 +214,7 @@ impl Peer {
         format!("http://127.0.0.1:{}", self.controller_port)
     }
 
-    /// What `ottla check` says of its data directory.
+    /// Runs `ottla check` on the broker's data directory.
     pub fn checked(&self) -> Ended {
         check(&[&self.directory.join("data").display().to_string()])
     }
@@ -231,7 +231,7 @@ impl Peer {
     }
 }
 
-/// What `ottla check` says of all directories of a broker.
+/// Runs `ottla check` on a broker's log directories.
 pub fn check(directories: &[&str]) -> Ended {
     run(command(&[&[&*binary().display().to_string(), "check"], directories].concat()))
 }

@@ -44,7 +44,7 @@ impl Network {
         Ipv4Addr::new(10, 128 + octet(7), octet(0), u8::try_from(id).expect("few nodes"))
     }
 
-    /// The same command as a process of a node.
+    /// Wraps a command to run in a node's network namespace.
     pub fn inside(&self, id: usize, command: &Command) -> Command {
         let mut inside = Command::new("ip");
         inside.args(["netns", "exec", &self.namespace(id)]);

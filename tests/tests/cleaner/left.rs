@@ -1,4 +1,4 @@
-//! The same segments to both cleaners, several times over.
+//! Runs both log cleaners on the same segments, several times over.
 //!
 //! Every log is cleaned several times, each time both from what Apache Kafka left the time before.
 //! Batches that were compressed anew are compared as what they hold: two implementations of a codec
@@ -19,7 +19,7 @@ use crate::cleaner::logs::{Case, DIR, case, load, names, now, open, peer, place,
 
 const LOGS: u64 = 24;
 
-/// What there was to be cleaned, and how far it came.
+/// A log's cleanable range, and the cleaner's progress.
 type Summary = [i64; 6];
 
 /// Cleans with ours.

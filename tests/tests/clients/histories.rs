@@ -1,5 +1,5 @@
-//! The same histories for Java's producer and consumer and for ours, each inside its console tool.
-//! Both have to end with the same records.
+//! Runs the same histories for Java's producer and consumer and for ours, each inside its console
+//! tool. Both have to end with the same records.
 
 use std::process::Command;
 use std::thread;

@@ -20,7 +20,7 @@ fn masked(peer: &Peer, text: &str) -> String {
     let text = text.split("\nOption ").next().unwrap_or_default();
     let text = text.lines().filter(|line| !line.starts_with("\tat "));
     let mut lines: Vec<String> = text.map(in_order).collect();
-    // Of groups that were not deleted, Java tells in no order.
+    // Java lists the groups that it could not delete in no fixed order.
     lines
         .chunk_by_mut(|one, other| one.starts_with("* Group ") && other.starts_with("* Group "))
         .for_each(<[_]>::sort);
@@ -73,7 +73,7 @@ const CONSOLE_CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 const OFFSETS: &str = "org.apache.kafka.tools.GetOffsetShell";
 
-/// What a tool said: its exit code, its output, its complaints.
+/// A tool's exit code, standard output and standard error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Said {
     code: Option<i32>,

@@ -32,7 +32,7 @@ pub fn fill(cluster: &Cluster, argument: &str) -> String {
     filled
 }
 
-/// What a tool said and how it ended, in lines.
+/// Returns a tool's exit code and masked output as lines.
 pub fn mask(cluster: &Cluster, ended: &Ended) -> String {
     let mut lines: Vec<String> = vec![format!("exit code {:?}", ended.code)];
     for (name, text) in [("out", &ended.out), ("err", &ended.err)] {
@@ -43,7 +43,7 @@ pub fn mask(cluster: &Cluster, ended: &Ended) -> String {
         let said = text.lines().filter(|line| !is_trace(line) && !is_own(line));
         let mut masked: Vec<String> =
             said.map(|line| format!("{name}: {}", mask_quorum(&mask_line(cluster, line)))).collect();
-        // Who leads comes first.
+        // The leader is listed first, and differs between runs.
         if masked.iter().any(|line| line.contains(VOTER)) {
             masked.sort();
         }
@@ -126,10 +126,10 @@ fn is_id(word: &str) -> bool {
         && !word.starts_with("ottlaOttla")
 }
 
-/// What a tool says of a quorum, without its numbers, which differ from one moment to the next.
+/// Masks the numbers in a quorum's description, which change from one moment to the next.
 fn mask_quorum(line: &str) -> String {
     let mut words: Vec<&str> = line.split_whitespace().collect();
-    // Who leads the quorum.
+    // Mask the quorum leader's id.
     let leader = words.windows(2).position(|pair| *pair == ["Local", "controller"]);
     if let Some(number) = leader.and_then(|at| words.get_mut(at + 2)) {
         *number = "<number>";

@@ -14,7 +14,7 @@ use crate::cluster_differential::{known, masks};
 /// seven others.
 const SOON: Duration = Duration::from_secs(120);
 
-/// What all nodes are told.
+/// The settings of all nodes.
 const CONFIGURATION: &[(&str, &str)] = &[
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
@@ -27,14 +27,14 @@ const CONFIGURATION: &[(&str, &str)] = &[
     ("broker.heartbeat.interval.ms", "500"),
 ];
 
-/// What controllers and brokers are told where clients authenticate.
+/// The settings of controllers and brokers when clients authenticate.
 const SECURED: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("delegation.token.secret.key", "house"),
     ("delegation.token.expiry.check.interval.ms", "1000"),
 ];
 
-/// What the broker is told besides.
+/// The broker's additional settings when clients authenticate.
 const AUTHENTICATES: &[(&str, &str)] = &[
     ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256"),
     (
@@ -171,7 +171,7 @@ impl Pair {
         }
     }
 
-    /// The same, of a text with the words that arguments may have, and `{token}` and `{hmac}`.
+    /// Writes a file after filling in the arguments' placeholders, `{token}` and `{hmac}`.
     pub fn write_filled(&mut self, name: &str, text: &str) {
         for side in &self.sides {
             fs::write(side.cluster.directory().join(name), side.fill(text)).expect("it is written");
@@ -209,7 +209,7 @@ impl Pair {
         }
     }
 
-    /// What differed, and how much was compared.
+    /// Returns the differences and the number of comparisons.
     pub fn differences(self) -> (Vec<String>, usize) {
         (self.differences, self.compared)
     }
@@ -253,7 +253,7 @@ impl Pair {
 }
 
 impl Side {
-    /// What a tool says, without what differs between any two clusters.
+    /// Runs a tool, and masks the output that differs between any two clusters.
     fn run(&mut self, tool: &str, arguments: &[&str]) -> String {
         let class = TOOLS.iter().find(|(name, _)| *name == tool).expect("a tool").1;
         let mut words = vec![class.to_owned()];

@@ -84,7 +84,7 @@ fn at_once(pair: &mut Pair) {
     reassign(pair, &["--list"]);
 }
 
-/// What may be copied at a byte a second is under way until it is cancelled.
+/// A reassignment throttled to one byte a second stays in progress until it is cancelled.
 fn cancelled(pair: &mut Pair) {
     let topics = ["--bootstrap-server", "{brokers}"];
     let create = ["--create", "--topic", "stuck", "--replica-assignment", "1:2,2:1"];

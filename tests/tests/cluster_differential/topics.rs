@@ -7,7 +7,7 @@ pub fn play(pair: &mut Pair) {
     // One partition more would be placed at random.
     topics.once(&["--create", "--topic", "wide", "--replica-assignment", "1:2:3,2:3:1,3:1:2"]);
     topics.soon(&["--describe", "--topic", "wide"]);
-    // Who has their replicas is drawn: they go before they are described.
+    // Their replica assignment is random, so delete them before topics are described.
     topics.once(&["--create", "--topic", "drawn", "--partitions", "1", "--replication-factor", "3"]);
     topics.once(&["--alter", "--topic", "drawn", "--partitions", "5"]);
     topics.once(&["--delete", "--topic", "drawn"]);

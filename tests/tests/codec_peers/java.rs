@@ -41,7 +41,7 @@ fn every_message_at_every_version_as_apache_kafka_writes_it() {
     tally.finish(&entries);
 }
 
-/// What a release says to our messages, and its own.
+/// Returns a Kafka release's results for our messages, and the messages that it generates.
 fn answers(release: &str, messages: &str) -> String {
     static TARGET: LazyLock<PathBuf> = LazyLock::new(build);
     let (ours, theirs) = (TARGET.join("ours.txt"), TARGET.join(format!("theirs-{release}.txt")));
@@ -58,12 +58,12 @@ fn answers(release: &str, messages: &str) -> String {
     fs::read_to_string(theirs).expect("CodecPeer wrote its answer")
 }
 
-/// What remains to be shown, and what went wrong.
+/// The coverage and failures so far.
 #[derive(Default)]
 struct Tally {
     /// Versions that some release has checked, by message.
     covered: BTreeSet<(String, i16)>,
-    /// Those that the reference itself speaks.
+    /// The versions that the reference release supports.
     reference: BTreeSet<(String, i16)>,
     frames: usize,
     absences: usize,

@@ -9,13 +9,13 @@ use crate::differential::transcript::{Noted, Transcript};
 /// (scenario, label, API, path, Apache Kafka's value, the other's).
 type Difference = (String, String, String, String, String, String);
 
-/// What was found so far.
+/// The differences found so far.
 #[derive(Debug, Default)]
 pub struct Differences {
     pub answers: usize,
     /// By API key and version.
     pub compared: BTreeMap<(i16, i16), usize>,
-    /// What differs in an API for a reason.
+    /// The accepted differences, by API.
     pub excused: BTreeSet<(String, &'static str)>,
     found: BTreeMap<Difference, BTreeSet<i16>>,
 }
@@ -76,7 +76,7 @@ impl Differences {
             .filter(|path| !(expected.fields.contains_key(*path) && found.fields.contains_key(*path)))
             .collect();
         for path in paths {
-            // Of an element that only one has, the element is told and not each of its fields.
+            // Report an element that only one side has once, not once for each field.
             let inside = |outer: &&String| {
                 path.len() > outer.len()
                     && path.starts_with(outer.as_str())

@@ -64,7 +64,7 @@ fn describe_topic(session: &mut Session) {
     session.ask("no keys", &describing(TOPIC, &name, Some(&[])));
 }
 
-/// What a broker has is its own affair; what a key of a plain node says is not.
+/// Compares selected broker settings, since the full lists of keys may differ.
 fn describe_broker(session: &mut Session) {
     let keys: &[&str] = &[
         "node.id",

@@ -101,7 +101,7 @@ fn what_is_elsewhere() {
     }
 }
 
-/// What a cluster says while it loses its third node: a text for each scenario and level.
+/// Records a cluster's responses while it loses its third node: a text for each scenario and level.
 fn history(cluster: &mut Cluster, versions: &[Ranges; 2]) -> Files {
     let topics = create(cluster, &versions[1]);
     let mut told = Files::new();
@@ -259,7 +259,7 @@ fn partition(session: &mut Session, topic: &Topic, index: i32, which: &str) {
 /// Groups of either coordinator.
 const GROUPS: [&str; 2] = ["a", "b"];
 
-/// What a producer of this level leaves with the third broker.
+/// Leaves a producer's state on the third broker, by writing two batches.
 fn leave(session: &mut Session, topics: &[Topic]) {
     for (label, sequence, count) in [("first", 0, 3), ("next", 3, 2)] {
         produce_sequenced(session, topics, label, sequence, count);

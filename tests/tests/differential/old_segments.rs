@@ -127,7 +127,7 @@ fn records(session: &mut Session, topic: &(Str, Uuid)) -> Vec<String> {
     records
 }
 
-/// What consumers of each format read.
+/// Returns the records that consumers of each message format read.
 fn read(session: &mut Session, topic: &(Str, Uuid)) -> String {
     let lines = [0, 3, 11].map(|version| first_records(session, topic, version)).concat();
     lines.join("\n")

@@ -50,7 +50,7 @@ impl Range {
 /// By API key.
 pub type Ranges = BTreeMap<i16, Range>;
 
-/// What Apache Kafka's brokers advertise.
+/// Returns the API versions that Apache Kafka's brokers advertise.
 pub fn advertised_by_kafka() -> &'static Ranges {
     static RANGES: LazyLock<Ranges> = LazyLock::new(|| {
         let mut ranges = recorded_ranges("versions", Peer::address);
@@ -61,7 +61,7 @@ pub fn advertised_by_kafka() -> &'static Ranges {
     &RANGES
 }
 
-/// What its controllers do.
+/// Returns the API versions that Apache Kafka's controllers advertise.
 pub fn advertised_by_kafkas_controller() -> &'static Ranges {
     static RANGES: LazyLock<Ranges> =
         LazyLock::new(|| recorded_ranges("versions-of-controllers", Peer::controller_address));
@@ -82,7 +82,7 @@ fn recorded_ranges(name: &str, address: fn(&Peer) -> SocketAddr) -> Ranges {
     text.lines().map(range).collect()
 }
 
-/// What both brokers advertise, cut to what the codec speaks.
+/// Returns the API versions that both brokers advertise and the codec supports.
 pub fn versions_of_both(mut both: Ranges, second: &Ranges) -> Ranges {
     both.retain(|key, _| second.contains_key(key));
     for (key, range) in &mut both {
@@ -95,7 +95,7 @@ pub fn versions_of_both(mut both: Ranges, second: &Ranges) -> Ranges {
     both
 }
 
-/// What one broker advertises.
+/// Returns the API versions that a broker advertises.
 pub fn advertised(broker: SocketAddr) -> Ranges {
     let only = [(ApiKey::ApiVersions.key(), Range { min: 0, max: 0 })].into();
     let mut session = Session::open(broker, &only, 0, "");
@@ -116,7 +116,7 @@ pub struct Session {
     prefix: String,
     correlation_id: i32,
     settled: u32,
-    /// What its requests say of who sends them.
+    /// The client id in the request headers.
     pub client_id: Option<Str>,
     pub transcript: Transcript,
 }
@@ -268,7 +268,7 @@ impl Session {
     }
 }
 
-/// What many scenarios begin with.
+/// Setup steps that many scenarios share.
 impl Session {
     /// Creates a topic of this scenario's and waits until it has leaders; its full name and its id.
     pub fn topic(&mut self, stem: &str, partitions: i32, configs: &[(&str, &str)]) -> (Str, Uuid) {
@@ -366,8 +366,8 @@ fn fields(api: ApiKey, version: i16, frame: &Bytes) -> Answer {
     Answer::Fields { nodes, frame: frame.clone(), fault }
 }
 
-/// API and version that a request frame names, if the codec speaks them. What ApiVersions lists has
-/// tests of its own.
+/// Returns a request frame's API and version, if the codec supports them. ApiVersions responses
+/// have tests of their own.
 fn spoken(frame: &[u8]) -> Option<(ApiKey, i16)> {
     let [a, b, c, d, ..] = *frame else { return None };
     let (api, version) = (ApiKey::from_key(i16::from_be_bytes([a, b]))?, i16::from_be_bytes([c, d]));

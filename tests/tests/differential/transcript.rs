@@ -79,7 +79,7 @@ impl Transcript {
         text
     }
 
-    /// What [`Transcript::to_text`] has written. Values keep their escapes.
+    /// Parses the output of [`Transcript::to_text`]. Values keep their escapes.
     pub fn from_text(text: &str) -> Self {
         let mut answers: Vec<Noted> = Vec::new();
         for line in text.lines() {
@@ -179,7 +179,7 @@ impl Walk<'_> {
         fields.insert(path, format!("{count} elements"));
     }
 
-    /// What identifies an element; `None` for what belongs to another scenario.
+    /// Returns an element's key, or `None` if it belongs to another scenario.
     fn key(&self, element: &Node) -> Option<String> {
         let own = |element: &'_ Node| -> Vec<String> {
             let keys = element.children.iter().filter(|child| KEYS.contains(&child.name.as_str()));

@@ -26,7 +26,7 @@ pub struct Machine {
     node: Option<Node>,
     /// The working directory, to which all paths are relative.
     folder: Folder,
-    /// Of `server.properties`.
+    /// The contents of `server.properties`.
     pub settings: BTreeMap<&'static str, String>,
     /// `ulimit -n`.
     pub open_files_max: Option<u32>,
@@ -169,7 +169,7 @@ impl Machine {
         assert_eq!(self.kill().files(), before);
     }
 
-    /// The same for a format.
+    /// Asserts that formatting fails with these words, and changes no file.
     #[track_caller]
     pub fn assert_format_refused(&self, words: &[&str]) {
         let (before, ended) = (self.files(), self.format());

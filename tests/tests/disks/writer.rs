@@ -18,7 +18,7 @@ const VALUE_BYTES: usize = 60_000;
 
 /// Writes numbered records with acks=all, one a batch, and remembers what was acknowledged.
 pub struct Writer {
-    /// Of the nodes from 1 on.
+    /// One client for each node, from node 1 on.
     clients: Vec<Client>,
     /// The node that was last told to lead a partition; the first if none was.
     leaders: BTreeMap<i32, usize>,
@@ -37,7 +37,7 @@ impl Writer {
         Self { clients, leaders, producer, sent, acknowledged, patience: Duration::from_secs(30) }
     }
 
-    /// Of the first node.
+    /// Returns the first node's client.
     pub fn client(&mut self) -> &mut Client {
         self.client_of(1)
     }
@@ -101,7 +101,7 @@ impl Writer {
     }
 }
 
-/// What the metadata says of a partition.
+/// Fetches a partition's metadata.
 pub fn metadata_of(client: &mut Client, partition: i32) -> Option<MetadataResponsePartition> {
     let topic = MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };

@@ -23,7 +23,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 const GIVE_UP: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// What all clients of a run know.
+/// The state that all clients of a run share.
 #[derive(Debug)]
 pub struct Shared {
     brokers: Vec<SocketAddr>,
@@ -65,7 +65,7 @@ impl Shared {
 struct Partition {
     index: i32,
     clients: Vec<Client>,
-    /// Who leads, and in which epoch; epochs never go back.
+    /// The partition's leader. Its epoch never decreases.
     leader: Option<usize>,
     epoch: i32,
 }

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a producer was told: where each of its batches begins, and the values in it.
+/// A producer's acknowledged batches, each with its base offset and values.
 #[derive(Debug, Default)]
 pub struct Written {
     pub name: String,
     pub acknowledged: Vec<(i64, Vec<String>)>,
 }
 
-/// What a consumer was shown at each offset. Nothing may change that.
+/// The value that a consumer has read at each offset. It must never change.
 #[derive(Debug, Default)]
 pub struct Read {
     shown: BTreeMap<i64, String>,

@@ -20,7 +20,7 @@ use serde_json::Value;
 const RETENTION_MS: i64 = 86_400_000;
 
 pub struct Site {
-    /// Of `ottla console`, and of the broker itself if that is Ottla.
+    /// The URLs of `ottla console`, and of the broker itself if that is Ottla.
     pub urls: Vec<String>,
     pub client: Client,
     _console: Part,

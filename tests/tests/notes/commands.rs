@@ -7,7 +7,7 @@
 /// A command, and where it stands.
 #[derive(Clone, Copy, Debug)]
 pub struct Command {
-    /// Of its line in the note.
+    /// The line number in the note.
     pub line: u32,
     /// Where it is typed.
     pub terminal: &'static str,
@@ -15,7 +15,7 @@ pub struct Command {
     pub then: Then,
 }
 
-/// What the note says that happens.
+/// A command's expected outcome, according to the note.
 #[derive(Clone, Copy, Debug)]
 pub enum Then {
     /// It ends well, and says this.
@@ -26,7 +26,7 @@ pub enum Then {
     Waits,
     /// It is typed into a program that runs, and this terminal shows it.
     Shows(&'static str, &'static str),
-    /// The same of a consumer that reads what comes from now on: until it is there one types again.
+    /// The input is retyped until a consumer that starts at the log end shows it.
     ShowsSoon(&'static str, &'static str),
 }
 

@@ -87,7 +87,7 @@ pub struct Terminal {
     shell: Child,
     keys: ChildStdin,
     screen: Arc<Mutex<String>>,
-    /// What of the screen has been looked at.
+    /// The length of the output that has been checked.
     seen: usize,
 }
 

@@ -156,7 +156,7 @@ where
     R::Response: Debug,
 {
     let answer = wire.call(request, version).map_or("no answer".to_owned(), |answer| format!("{answer:?}"));
-    // Who leads is chance.
+    // Either controller may be the leader.
     let answer = answer.replace("Local controller 1", "Local controller 2");
     format!("v{version} {request:?}: {answer}")
 }

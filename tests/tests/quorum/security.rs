@@ -40,7 +40,7 @@ enum By {
     Itself,
     /// A broker, in an envelope, for a user who has authenticated.
     User,
-    /// The same by a delegation token.
+    /// A broker, in an envelope, for a user with a delegation token.
     Token,
 }
 

@@ -28,7 +28,7 @@ pub enum Client {
     Admin = 1,
     /// No ACL names it.
     Stranger,
-    /// The same as `Admin`, at the listener of controllers.
+    /// It has the permissions of `Admin`, and uses the controller listener.
     Broker,
 }
 
@@ -68,8 +68,8 @@ impl Node {
         node
     }
 
-    /// One with `size` ACLs and producers, and a quarter as many partitions, topics, groups and
-    /// quotas. Of each kind the first thing has a long description.
+    /// Creates a node with `size` ACLs and producers, and a quarter as many partitions, topics,
+    /// groups and quotas. The first of each kind has a long description.
     pub fn with_state(size: usize) -> Self {
         let mut node = Self::new();
         let some = i32::try_from(size / 4).expect("few");

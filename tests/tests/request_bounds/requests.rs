@@ -31,7 +31,8 @@ pub enum Shape {
     Repeated,
     /// Each element names another thing.
     Distinct,
-    /// The same, below a structure at this depth whose names are as long as a string can be.
+    /// Distinct elements, below a structure at this depth whose names are as long as a string can
+    /// be.
     LongNames(usize),
 }
 

@@ -82,7 +82,7 @@ fn a_key_is_chosen_among_several() {
     }
     served.node.until_said("many.pem: a key is left unused: the private key is DSA", 1);
     served.node.until_said(r#"unused: the private key "rsa" of "CN=rsa" cannot be decrypted"#, 1);
-    // Only a super user may list ACLs. Of `b` and `p`, Java's `HashMap` has `p` first.
+    // Only a super user may list ACLs. Java's `HashMap` puts `p` before `b`.
     for (listener, store) in [(2, "clients.pem"), (3, "clients.pem"), (2, "two.p12")] {
         let settings = format!("truststore.location=root.crt {PASSWORDS} keystore.location={store}");
         succeeds(store, served.run(listener, "kafka-acls", &settings, &[]));

@@ -24,7 +24,7 @@ pub struct Client {
     pub zxid: i64,
 }
 
-/// What came back: the events before it, its error and its body.
+/// A response's error and body, with the watch events that preceded it.
 #[derive(Debug)]
 pub struct Answer {
     pub events: Vec<Vec<u8>>,
@@ -38,7 +38,7 @@ impl Client {
         Self::resume(address, 0, 0, &[0; 16]).expect("a session")
     }
 
-    /// The same of a server that is not there yet.
+    /// Connects, retrying until the server has started.
     pub fn until_served(address: SocketAddr) -> Self {
         let client = Wait::up_to(START_MAX).every_ms(20).find(|| {
             TcpStream::connect(address).ok()?;

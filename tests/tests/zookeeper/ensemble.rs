@@ -22,7 +22,7 @@ fn curator_and_its_recipes() {
     }
 }
 
-/// The same with ZooKeeper's Java client 3.4.
+/// Runs Curator's recipes with ZooKeeper's Java client 3.4.
 #[test]
 #[ignore = "needs Java and Python"]
 fn an_old_curator_and_its_recipes() {

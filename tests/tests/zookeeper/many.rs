@@ -10,7 +10,7 @@ use crate::zookeeper::peer::ZooKeeper;
 
 const SESSIONS: usize = 5_000;
 const WATCHES: usize = 10;
-/// What the server may hold, MiB.
+/// The limit on the server's resident memory, in MiB.
 const RESIDENT_MAX: u64 = 150;
 
 #[test]

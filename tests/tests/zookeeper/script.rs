@@ -76,7 +76,7 @@ fn acl<'a>(body: &'a mut Writer, text: &str) -> &'a mut Writer {
     })
 }
 
-/// What a server has said to `op`.
+/// Formats a server's response to `op`.
 pub fn describe(op: i32, answer: Option<&Answer>) -> String {
     let Some(answer) = answer else { return "closed".to_owned() };
     let event = |body: &Vec<u8>| {
@@ -141,7 +141,7 @@ fn names(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     Ok(format!("{names:?}"))
 }
 
-/// Of zxids and times only how they stand to each other.
+/// Formats a `Stat`, showing only how its zxids and times compare with each other.
 fn stat(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     let (czxid, mzxid, ctime, mtime) = (reader.long()?, reader.long()?, reader.long()?, reader.long()?);
     let versions = (reader.int()?, reader.int()?, reader.int()?);

@@ -11,7 +11,7 @@ use crate::shell::{Failure, Outcome, command, run};
 use crate::suites::suites;
 use crate::tools;
 
-/// What `-Z sanitizer-coverage` of nightly compilers would come to.
+/// The stable compiler's flags for sanitizer coverage.
 const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=3 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares --cfg fuzzing";

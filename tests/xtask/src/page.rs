@@ -30,14 +30,14 @@ const FORMATS: &str = "formats";
 const CONSOLE: &str = "console";
 pub const PYODIDE: &str = "pyodide@314.0.8";
 
-/// What a build is for.
+/// The purpose of a build.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Quality {
     /// Small and fast, for visitors.
     Published,
     /// Compiled in a fraction of the time, for `cargo xtask up`.
     Quick,
-    /// The same with all checks, for tests.
+    /// A quick build with all checks, for tests.
     Tested,
 }
 
@@ -73,7 +73,7 @@ impl Quality {
         self.bare_cargo(&format!("{words} {PACKAGES} {formats}"))
     }
 
-    /// The same without packages.
+    /// Builds a Cargo command for WebAssembly that names no packages.
     pub fn bare_cargo(self, words: &str) -> Command {
         let words = format!("cargo {words} --target wasm32-unknown-unknown {}", self.settings());
         let mut cargo = command(words.split_whitespace());

@@ -17,8 +17,8 @@ static SKIPPED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// One row of the table that `cargo xtask test` prints.
 pub struct Phase {
     pub name: &'static str,
-    /// What it takes on two cores, in seconds. A slow machine is no fault: past this the row says
-    /// so, and only a phase that hangs reaches [`Phase::limit`].
+    /// The expected duration on two cores, in seconds. A slow machine is no fault: past this the
+    /// row says so, and only a phase that hangs reaches [`Phase::limit`].
     pub budget_s: u64,
     pub about: &'static str,
     pub advice: &'static str,
@@ -26,7 +26,7 @@ pub struct Phase {
     pub run: fn(&Given) -> Outcome,
 }
 
-/// What a phase is told.
+/// The parameters of a phase's run.
 #[derive(Clone, Copy)]
 pub struct Given {
     pub limit: Duration,

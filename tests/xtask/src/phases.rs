@@ -33,7 +33,7 @@ pub const WITHIN_UNIT: [&str; 2] = ["doc", "recorded"];
 /// work at a time.
 pub const COMPILING: [&str; 6] = ["ignored-unit", "sim", "clippy", "visit", "pure", "parts-console"];
 
-/// The same tests, seeds and cases for every state of the sources.
+/// The gate's phases, whose tests, seeds and cases are fixed.
 pub const GATE: &[Phase] = &[
     Phase {
         name: "fmt",

@@ -9,7 +9,7 @@ use crate::phase::{Depth, Given};
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command, quiet, run};
 
-/// What reads a clock, the system's randomness, or an unseeded hash order.
+/// Crates that use a clock, the system's randomness, or an unseeded hash order.
 const BANNED: [&str; 8] =
     ["getrandom", "chrono", "ahash", "time", "tokio", "js-sys", "wasm-bindgen", "web-sys"];
 

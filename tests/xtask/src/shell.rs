@@ -69,7 +69,7 @@ pub fn run(command: Command, limit: Duration) -> Outcome {
     run_as(&shown(&command), command, limit)
 }
 
-/// The same for a command whose own words are too many to be shown.
+/// Runs a command, printing `name` in place of its long command line.
 pub fn run_as(name: &str, mut command: Command, limit: Duration) -> Outcome {
     println!("$ {name}");
     let grouped = !std::io::stdin().is_terminal();

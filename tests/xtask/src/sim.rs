@@ -16,7 +16,7 @@ const SHARED: &str = "dev";
 const FAST: &str = "sim";
 const SIM_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// Seeds of `--long`, by the kind of world. Those of `--world` have all that its presets have.
+/// The seed counts of `--long`, by the kind of world. `--world` covers its presets too.
 const SEEDS: [(Option<&str>, u64); 8] = [
     (None, 5_000),
     (Some("--world"), 50_000),
@@ -102,7 +102,7 @@ fn runner(profile: &str) -> Outcome<Command> {
     Ok(command([target().join(folder).join("examples/sim")]))
 }
 
-/// What a few seeds do here, as `seed:hash` words: WebAssembly is to do the same.
+/// Returns a few seeds' native results as `seed:hash` words, which WebAssembly must reproduce.
 pub fn hashes() -> Outcome<String> {
     let mut sim = runner(SHARED)?;
     sim.args(["--hashes", "--seeds", SEEDS_COMPARED]);
@@ -119,7 +119,7 @@ pub fn failing_link() -> Outcome<String> {
     link.map(str::to_owned).ok_or_else(|| Failure::new(format!("no seed of 30 loses anything:\n{said}")))
 }
 
-/// What becomes of every lesson's answers, in a file for the page to come to.
+/// Writes the results of every lesson's answers to a file, which the page must reproduce.
 pub fn lessons() -> Outcome<String> {
     let mut sim = runner(FAST)?;
     sim.arg("--lessons");

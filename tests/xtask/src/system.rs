@@ -98,7 +98,7 @@ pub fn provide(needs: &[Need]) -> Vec<Need> {
     missing
 }
 
-/// The same, for work that cannot go on without them.
+/// Installs missing prerequisites, and fails if any are still missing.
 pub fn require(needs: &[Need]) -> Outcome {
     match &provide(needs)[..] {
         [] => Ok(()),

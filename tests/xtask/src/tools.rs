@@ -183,7 +183,7 @@ pub fn curator() -> Outcome {
     jars("curator-5.9.0", "tests/peers/curator.xml")
 }
 
-/// The same with ZooKeeper's client 3.4.
+/// Installs Curator with ZooKeeper's client 3.4.
 pub fn old_curator() -> Outcome {
     jars("curator-4.3.0", "tests/peers/curator-4.3.0.xml")
 }
@@ -343,7 +343,7 @@ pub fn javascript_linters() -> Outcome<PathBuf> {
     Ok(folder().join("lint-node/node_modules/.bin"))
 }
 
-/// What measures how fast a page is there.
+/// Installs Lighthouse, which measures page load times.
 pub fn lighthouse() -> Outcome {
     npm_packages("lighthouse", &[LIGHTHOUSE])
 }

@@ -55,7 +55,8 @@ impl SourceTask for Tap {
     }
 }
 
-/// What `Transforms.java` prints for a case: one entry for each record, or one for a refusal.
+/// Returns the output in the format of `Transforms.java` for a case: one entry for each record, or
+/// one for a refusal.
 pub fn answers(catalogue: &Catalogue, case: &Value) -> Vec<Value> {
     let (mut catalogue, records) = (catalogue.clone(), Arc::default());
     for kind in [ConnectorKind::Sink, ConnectorKind::Source] {

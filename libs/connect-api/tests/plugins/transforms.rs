@@ -27,7 +27,7 @@ const LENIENT: [&str; 5] = [
     "NullPointerException in [ExtractNewRecordState.java",
 ];
 
-/// The same cases for the recording. Java itself is asked new ones, and more of them.
+/// Generates fixed cases for the recording, or more cases from a given seed against live Java.
 fn cases(count: usize, case: fn(&mut Cases) -> Value) -> Vec<Value> {
     let seed = std::env::var("OTTLA_JEPSEN_SEED").ok().filter(|_| recorded::source() == Source::Live);
     let (seed, count) = seed.map_or((1, count), |seed| (seed.parse().unwrap(), 5 * count));
@@ -65,8 +65,8 @@ fn compare(name: &str, cases: &[Value]) {
     assert!(written > 2 * cases.len(), "only {written} records came through");
 }
 
-/// Of a failure only its kind counts. Before version 19, Java prints a digit too many of some large
-/// floats.
+/// Normalizes a result, keeping only the kind of a failure. Before version 19, Java prints a digit
+/// too many of some large floats.
 fn comparable(answer: &Value, floats: &JavaPattern) -> String {
     let mut text =
         answer.as_object().map_or_else(|| answer.to_string(), |failure| failure.keys().cloned().collect());

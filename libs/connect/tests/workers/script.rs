@@ -81,7 +81,7 @@ fn ask(worker: &Part, request: &str, awaited: &[&str]) -> Value {
     })
 }
 
-/// Of plugins only Kafka's own count here, and of definitions the names and the types.
+/// Normalizes a response, keeping only Kafka's own plugins, and the names and types of definitions.
 fn shape(call: &str, mut answer: Value) -> Value {
     let fields = |object: &Value| object.as_object().map(|object| object.keys().cloned().collect::<Vec<_>>());
     let body = &mut answer[1];

@@ -20,7 +20,7 @@ pub enum Mode {
 }
 
 pub struct Site {
-    /// Of its group, and the start of its topics' names.
+    /// The group id, and the prefix of the topics' names.
     pub name: String,
     pub folder: Folder,
     pub bootstrap: String,

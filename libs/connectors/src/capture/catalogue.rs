@@ -1,4 +1,4 @@
-//! Questions to PostgreSQL's catalogue.
+//! Queries of PostgreSQL's catalogue.
 
 use std::collections::{HashMap, HashSet};
 use std::str::FromStr;

@@ -41,7 +41,7 @@ pub(super) struct Events {
     skips_unchanged: bool,
     writes_tombstones: bool,
     messages: AuxiliaryTopic,
-    /// The form of their content.
+    /// The encoding of logical messages' content.
     binary: BinaryEncoding,
     transactions: AuxiliaryTopic,
     heartbeats: AuxiliaryTopic,

@@ -44,7 +44,7 @@ struct Known {
     rewrites: Rewrites,
     /// The digests of the names that its columns had when it was first seen.
     first_columns: String,
-    /// The last one since its rows were read.
+    /// The table's last migration since its rows were read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     change: Option<Change>,
 }

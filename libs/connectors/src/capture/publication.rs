@@ -248,7 +248,7 @@ fn set_identity(
     } else {
         Vec::new()
     };
-    // The change locks the table, so it is made only if it is one.
+    // ALTER TABLE takes a lock, so skip tables that already have this identity.
     for table in leaves.iter().chain([table]).filter(|table| table.identity != letter) {
         connection.command(&format!("ALTER TABLE {} REPLICA IDENTITY {identity}", table.quoted()))?;
     }

@@ -21,7 +21,7 @@ const OVERRIDES: &str = "snapshot.select.statement.overrides";
 
 /// A running snapshot, which reads all rows of the captured tables in one transaction.
 pub(super) struct Snapshot {
-    /// Where it stands while it runs.
+    /// The position that is reported while the snapshot runs.
     pub(super) position: Position,
     tables: VecDeque<CapturedTable>,
     publication: Publication,
@@ -183,7 +183,7 @@ impl Scan {
         if is_overridden {
             connection.refuse_overloads(&sql)?;
         }
-        // The next question to the catalogue puts the session's path back.
+        // The next catalogue query restores the session's search path.
         let narrow_search_path = |connection: &mut Connection| match has_row_filter && !is_overridden {
             true => connection.command("SET LOCAL search_path = pg_catalog").map(drop),
             false => Ok(()),

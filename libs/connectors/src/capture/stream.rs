@@ -48,7 +48,7 @@ impl Stream {
     pub(super) fn start(position: &Position, until: Option<u64>, settings: &Settings) -> Result<Self> {
         let (config, mut connection) = (&settings.config, slot::connect_for_replication(settings)?);
         let version = connection.version()?;
-        // The command's strings know no backslash.
+        // Replication commands have no backslash escapes.
         let publication = escape_identifier(config.string("publication.name")).replace('\'', "''");
         connection.start_replication(&format!(
             "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names '{publication}'{})",

@@ -16,7 +16,7 @@ use crate::database::Result;
 use crate::postgres::{Connection, unexpected_response};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// A task spends at most one part in so many of its time on checks.
+/// Checks take at most 1/N of a task's time.
 const CHECK_SHARE: u32 = 20;
 const GENERATED_COLUMNS_VERSION: u32 = 120_000;
 
@@ -96,7 +96,7 @@ pub(super) struct Structure {
     pub(super) is_logged: bool,
     /// `relreplident`
     pub(super) identity: char,
-    /// A statement that rewrites all rows changes it.
+    /// The table's file number, which changes when all rows are rewritten.
     file: u32,
     /// Whether the connector's user owns the table. The next two fields concern that user too.
     pub(super) is_owned: bool,

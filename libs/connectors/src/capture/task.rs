@@ -25,7 +25,7 @@ use crate::postgres::Connection;
 const POLL_WAIT: Duration = Duration::from_millis(100);
 /// A poll that has records ends when the server is silent for this long.
 const LINGER: Duration = Duration::from_millis(2);
-/// An offset without a record is saved no more often.
+/// The minimum interval between offsets that are saved without a record.
 const IDLE_OFFSET_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many lost connections in a row the task fails, so that its status shows why.
 const RECONNECTS_MAX: u32 = 3;
@@ -38,7 +38,7 @@ pub(super) struct CaptureTask {
     events: Events,
     /// The position of the last record in `events`, or a later one.
     position: Position,
-    /// The last that the worker was given, and when.
+    /// The last offset that was given to the worker, and when.
     offered: (Position, Progress, Instant),
     /// The state of the tables in that offset.
     offered_tables: Option<String>,

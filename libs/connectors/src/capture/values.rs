@@ -1,4 +1,4 @@
-//! Debezium's value for the text of one of PostgreSQL's.
+//! Converts PostgreSQL's text values to Debezium's values.
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};

@@ -144,7 +144,7 @@ impl Origins<'_> {
         let outdated =
             named.filter(|(name, copy)| *name != copy.id).map(|(name, copy)| key(&name, copy.original_id));
         self.write(&outdated.filter(|key| declared.contains(key)).collect(), false)?;
-        // Of two opposite flows that start together, at least one sees the other now.
+        // If two opposite flows start together, at least one sees the other now.
         refuse_circle(&self.read(self.source)?).or_else(|circle| self.write(&keys, false).and(Err(circle)))
     }
 

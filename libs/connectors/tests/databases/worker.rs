@@ -35,7 +35,7 @@ pub fn standalone(runtime: Runtime, bootstrap: &str, folder: &Path) -> Part {
     start(command, bootstrap, folder)
 }
 
-/// The same for any command that takes a worker's file.
+/// Starts a worker with any command that takes a worker's properties file.
 pub fn start(mut command: Command, bootstrap: &str, folder: &Path) -> Part {
     Part::start_command(|url, directory| {
         let converters = ["key", "value"].map(|role| {

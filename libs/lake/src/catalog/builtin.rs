@@ -1,4 +1,4 @@
-//! The catalog in the box: metadata in the warehouse, and its location in the lake's own topic.
+//! The built-in catalog: metadata in the warehouse, and its location in the lake's own topic.
 
 use std::collections::HashMap;
 use std::sync::Arc;

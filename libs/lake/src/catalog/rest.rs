@@ -137,7 +137,7 @@ impl Catalog for Rest {
     }
 
     async fn create(&self, name: &TableName, schema: Schema, folder: String) -> Result<Version> {
-        // It may exist, or be an administrator's to make: the table's creation tells.
+        // The namespace may exist or need an administrator. Creating the table reports any problem.
         self.call(Method::POST, "/namespaces", json!({"namespace": [name.namespace]}).to_string()).await?;
         let table = json!({
             "name": name.name,

@@ -10,7 +10,7 @@ use super::column::Column;
 /// The limit of a table's fields, including the members of structs, lists and maps.
 pub(super) const FIELDS_MAX: usize = 1_000;
 pub(super) const DEPTH_MAX: usize = 16;
-/// Stands between the name of a field and the type of a further column.
+/// The separator between the field name and the type in an additional column's name.
 const FURTHER: &str = "__";
 const NAME_BYTES_MAX: usize = 255;
 /// Structs in the lists of a batch, times the table's fields: a struct costs a value in each of its

@@ -14,7 +14,7 @@ use super::typed::decimal_for;
 
 /// A double holds every integer up to this one.
 const EXACT_MAX: u64 = 1 << 53;
-/// No printer of doubles needs more.
+/// The most significant digits that a printed double needs.
 const DOUBLE_DIGITS_MAX: usize = 17;
 
 /// A struct with so many members, of which a record has few, is taken for a map.

@@ -10,7 +10,7 @@ const EVENT_FIELDS: [&str; 8] = ["before", "after", "source", "op", "ts_ms", "ts
 /// JSON without these is no event, and has no placeholder as text, in base64, as a UUID or as
 /// numbers.
 const SIGNS: [&str; 5] = ["\"op\"", "__de", "X19k", "b68a35a7", "[95"];
-/// `ExtractNewRecordState` marks a deleted row so.
+/// The field by which `ExtractNewRecordState` marks a deleted row.
 const DELETED: &str = "__deleted";
 
 /// The effect of a change data capture event on a lake table: an upsert, a deletion or a
@@ -43,7 +43,7 @@ pub(super) fn unwrap_event(row: &mut Row<'_>) -> Result<Change, RowError> {
     match operation(fields.keys().map(String::as_str), fields.get("op").and_then(Json::as_str)) {
         Some(Change::Upsert { .. }) => match fields.swap_remove("after") {
             Some(Json::Object(after)) => fields = after,
-            // As MongoDB's connector writes it.
+            // MongoDB's connector writes the row as a JSON string.
             Some(Json::String(text)) if let Ok(Json::Object(after)) = Json::parse(&text) => fields = after,
             _ => return Err(missing_row_error()),
         },

@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::warehouse::{DEFAULT_REGION, StorageKind, reader_properties};
 
 pub(super) const PREFIX: &str = "/iceberg/";
-/// Clients ask for nothing else, such as views.
+/// The advertised endpoints. Clients then skip the others, such as views.
 const ENDPOINTS: [&str; 6] = [
     "GET /v1/{prefix}/namespaces",
     "GET /v1/{prefix}/namespaces/{namespace}",

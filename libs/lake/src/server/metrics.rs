@@ -1,4 +1,4 @@
-//! The text of `/metrics`. Every instance tells of all tables.
+//! The text of `/metrics`. Every instance reports all tables.
 
 use std::sync::atomic::Ordering;
 

@@ -28,7 +28,7 @@ const DICTIONARY_BYTES: usize = 256 << 10;
 const LOOKUP_PAGE_BYTES: usize = 16 << 10;
 /// A column with smaller values on average keeps large pages, which compress better.
 const WIDE_VALUE_BYTES: usize = 256;
-/// The file that was written to longest ago is closed for a further one.
+/// The most open files. Beyond it, the least recently written one is closed.
 const OPEN_FILES_MAX: usize = 8;
 /// Files times columns, whose statistics wait in memory: with so many the writer commits early.
 const STATISTICS_MAX: usize = 20_000;

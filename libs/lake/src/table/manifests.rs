@@ -13,7 +13,7 @@ use super::{Change, Table};
 use crate::error::Result;
 use crate::warehouse::Warehouse;
 
-/// Small manifests are merged when there are more.
+/// Small manifests are merged when there are more than this many.
 const SMALL_MANIFESTS_MAX: usize = 100;
 /// Files times columns in one manifest, which is in memory as a whole.
 const STATISTICS_MAX: usize = 20_000;

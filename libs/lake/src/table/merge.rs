@@ -18,16 +18,16 @@ use super::{Change, DataFiles, LatestRows, Table, manifests};
 use crate::columns::{TIMESTAMP, partitions_and_timestamps};
 use crate::error::Result;
 
-/// The partition that is being written waits for so many small files.
+/// The number of small files at which the partition being written is merged.
 pub(super) const FILES_MIN: usize = 10;
 const SMALL_BYTES: u64 = FILE_BYTES / 2;
-/// No records are read during a round.
+/// The most files in one round of merging, during which no records are read.
 const ROUND_FILES_MAX: usize = 500;
 const ROUND_BYTES_MAX: u64 = FILE_BYTES;
 /// The small files that a round chooses among.
 const CANDIDATES_MAX: usize = 100_000;
 
-/// A file whose rows expire one by one is written anew so often during a retention.
+/// The most rewrites of a file for expired rows within one retention period.
 const REWRITES_MAX: i64 = 10;
 
 /// A data file that may be rewritten in a compaction.

@@ -16,7 +16,7 @@ use super::reading::column_by_id;
 use crate::columns::{KAFKA, TIMESTAMP};
 use crate::error::{Error, Result};
 
-/// The setting that the spec was last made for. Until it changes, the spec is the owner's.
+/// The property with the last applied `partition.by`. The spec is left alone until that changes.
 const APPLIED: &str = "ottla-partitions-v1";
 const DAY_US: i64 = 86_400_000_000;
 

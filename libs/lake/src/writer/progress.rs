@@ -41,9 +41,9 @@ pub(crate) struct Progress {
     pub(crate) topic_id: String,
     /// The id of the deleted topic of the same name.
     pub(super) former_topic_id: String,
-    /// The next one to read, by partition.
+    /// The next offset to read, by partition.
     pub(crate) offsets: Vec<i64>,
-    /// Retention took them before they were read.
+    /// The number of records that retention deleted before they were read.
     pub(crate) lost: u64,
     pub(crate) mode: Option<Mode>,
     pub(super) keeps_latest: bool,

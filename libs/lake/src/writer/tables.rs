@@ -427,7 +427,7 @@ impl TopicTables {
             self.should_defer_commit() && self.progress.doubt == Some(DivergenceRisk::FailedCopy);
         let shown = if has_failed { &self.progress } else { &self.committed };
         status.source_lsn = shown.is_captured.then_some(shown.lsn);
-        // A doubt lasts, so it comes before the error of a single record.
+        // A divergence risk persists, so it takes precedence over a single record's error.
         let doubt = shown.doubt.map(DivergenceRisk::message);
         status.may_differ = doubt.is_some();
         let is_ended = |error: &mut LastError| {

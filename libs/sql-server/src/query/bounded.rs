@@ -55,9 +55,9 @@ struct Attempt<'a> {
     /// The size of all result rows so far.
     bytes: usize,
     may_restart: bool,
-    /// The run ends, and the query starts again with these.
+    /// The inputs with wider columns, if the query has to restart.
     wider: Option<Inputs>,
-    /// The offsets of all topics that have been read, and that are to be read in all.
+    /// The number of offsets read so far in all topics, out of `total`.
     done: u64,
     total: u64,
     progress_told: Instant,

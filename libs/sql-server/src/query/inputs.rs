@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::scan::{self, Spans};
 use crate::server::shares::StoreReader;
 
-/// The fields that a notice names.
+/// The most fields that a notice names.
 const NAMED_MAX: usize = 10;
 
 /// A bounded query with the data source of each of its relations.

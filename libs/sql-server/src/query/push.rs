@@ -47,7 +47,7 @@ struct PushTask {
 #[derive(Default)]
 struct RecordErrors {
     count: u64,
-    /// The count that the caller knows.
+    /// The error count that was last reported to the client.
     reported: u64,
     notices: Vec<String>,
 }

@@ -22,11 +22,12 @@ use crate::error::{Code, Result};
 
 /// A partition is not polled while more of its records wait for another partition.
 const QUEUED_MAX: usize = 500;
-/// The others go on after so long without a partition that is behind.
+/// The longest wait for a lagging partition, after which the others proceed.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The interval between checks for added partitions.
 const GROWTH_INTERVAL: Duration = Duration::from_secs(5);
-/// The longest wait for that look, and between two looks for topics that were created again.
+/// The timeout of the check for added partitions, and the most time between checks for recreated
+/// topics.
 const LOOK_MAX: Duration = Duration::from_millis(500);
 /// As in Streams: the default of `ottla.watermarks.idle.ms`, and the share of the grace by which a
 /// record may lead a partition that is not idle.

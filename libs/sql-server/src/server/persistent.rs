@@ -56,7 +56,7 @@ struct QuerySlot {
     errors: Mutex<VecDeque<(i64, String)>>,
     /// Whether the query has failed and has not run since.
     has_failed: AtomicBool,
-    /// The end of the commands that the instance is in line with.
+    /// The command topic's offset up to which the instance reflects all commands.
     settled: AtomicI64,
 }
 
@@ -247,7 +247,7 @@ impl PersistentQueries {
             }
             (Event::Skipped(error), slot) => {
                 let message = error_with_advice(&error);
-                // These are of a whole partition, so they belong to the query's status too.
+                // These errors affect a whole partition, so the query's status shows them too.
                 if let Some(slot) =
                     slot.filter(|_| matches!(error.kind(), ErrorKind::Topology | ErrorKind::Cluster))
                 {

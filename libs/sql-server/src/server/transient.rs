@@ -29,7 +29,7 @@ type User = Option<String>;
 pub(crate) struct TransientQueries {
     pushes: Mutex<BTreeMap<String, PushRegistration>>,
     pushes_max: usize,
-    /// The user of each bounded query. Those that wait for a place are its receivers.
+    /// The user of each bounded query. Queued queries watch this for a free place.
     bounded: watch::Sender<Vec<User>>,
     bounded_max: usize,
     pub(crate) memory: Arc<MemoryPool>,

@@ -33,7 +33,7 @@ struct Planner<'a> {
     /// The demands that the previous pass found. `found_demands` collects those of this pass.
     demands: &'a Demands,
     found_demands: Demands,
-    /// Those of `ROWVAL`, `ROWBYTES` and `ROWHEADERS` that the query names.
+    /// The columns among `ROWVAL`, `ROWBYTES` and `ROWHEADERS` that the query names.
     raw_columns: Vec<&'static str>,
     now_ms: i64,
     /// The base scope, which has the rules and the subqueries but no columns.

@@ -143,8 +143,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Tells whether a row satisfies the scan's filter conditions. Those before index `first` are
-    /// skipped, since the caller has already applied them.
+    /// Tells whether a row satisfies the scan's filter conditions. Conditions before index `first`
+    /// are skipped, since the caller has already applied them.
     pub(super) fn passes_filters(&self, row: &[Value], first: usize, context: &mut Context) -> bool {
         self.filters[first..].iter().all(|filter| filter.holds(row, context))
     }

@@ -29,7 +29,7 @@ enum ValidValues {
     Text,
 }
 
-/// The properties of ksqlDB and of Streams. Those without `ksql.` may have [`STREAMS_PREFIX`].
+/// The properties of ksqlDB and of Streams. Keys without `ksql.` may have [`STREAMS_PREFIX`].
 const KNOWN: &[(&str, ValidValues)] = &[
     ("auto.offset.reset", ValidValues::OneOf(&["earliest", "latest"])),
     ("cache.max.bytes.buffering", ValidValues::From(0)),

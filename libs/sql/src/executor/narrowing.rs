@@ -66,8 +66,7 @@ pub(super) fn needed_tables<'a, 't>(query: &Bounded, tables: &'a [Table<'t>]) ->
                 _ => continue,
             };
             for condition in &conditions {
-                // One that holds for NULL could also take the rows that a left join then leaves
-                // without a partner.
+                // A condition that holds for NULL could also match a left join's unmatched rows.
                 if let Some(holds) = evaluate_on_tables(query, relation, condition, names, &needed)
                     .filter(|holds| !holds[0] || is_inner(at) && is_inner(own))
                 {

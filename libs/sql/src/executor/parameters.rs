@@ -9,7 +9,7 @@ use crate::catalog::WINDOW_BOUNDS;
 use crate::expression::{Parameters, Scope};
 use crate::syntax::{Expr, Query, Select, Statement, Values};
 
-/// A statement is planned again for each parameter that only its being text lets the planner pass.
+/// The most planning attempts. A failed one is retried with one more parameter typed as text.
 const PLANS_MAX: usize = 8;
 
 impl<H: Host> Executor<'_, H> {

@@ -9,7 +9,7 @@ use crate::functions::SessionFacts;
 use crate::syntax::{self, CustomTypes, Dialect, Select, Show, Statement};
 use crate::{Error, Result};
 
-/// The names and values of a session's variables together.
+/// The size limit of a session's variables, names included.
 const VARIABLES_BYTES_MAX: usize = 1 << 20;
 
 /// The state that a SQL client keeps between statements, such as its settings, variables, user and
@@ -18,7 +18,7 @@ const VARIABLES_BYTES_MAX: usize = 1 << 20;
 pub struct Session {
     pub settings: Settings,
     pub variables: BTreeMap<String, String>,
-    /// A command keeps it as the owner of its query.
+    /// The user, who is stored as the owner of the session's queries.
     pub user: Option<String>,
     pub dialect: Dialect,
     pub facts: SessionFacts,

@@ -32,7 +32,7 @@ pub(super) struct Table<'a> {
     source: Option<&'a Source>,
 }
 
-/// The values of a row by their columns. Those that a view lacks are left out of it.
+/// A row's values by column name. Columns that a view lacks are ignored.
 type ViewRow = Vec<(&'static str, Value)>;
 
 impl<H: Host> Executor<'_, H> {

@@ -42,8 +42,8 @@ enum SchemaLookup {
     Anywhere(Box<PayloadInference>),
 }
 
-/// The SQL type into which a record's key or value is decoded, with the means to do so. Those are a
-/// JSON decoder, and a cached conversion for each record schema seen so far.
+/// The SQL type into which a record's key or value is decoded, with a JSON decoder and a cached
+/// conversion for each record schema seen so far.
 #[derive(Debug)]
 struct DecodeTarget {
     ty: Type,

@@ -347,7 +347,7 @@ fn check_windows(left: &Source, right: &Source, is_keyed: [bool; 2], is_moved: [
     let has_table = [left.kind, right.kind].contains(&SourceKind::Table);
     let message = match (left.window, right.window) {
         (None, None) => return Ok(()),
-        // Keys have only the starts of their windows, and by these they meet after a repartition.
+        // Keys hold only their windows' starts, so they join on those after a repartition.
         (Some(a), Some(b))
             if a.size_ms().and(b.size_ms()).is_some()
                 && is_keyed == is_moved

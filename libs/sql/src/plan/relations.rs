@@ -159,7 +159,7 @@ impl Relations {
                         self.all.get(1).filter(|_| is_persistent).map(|_| &*self.all[0].0),
                     )?;
                 }
-                // The want of a function explains more than the faults that follow from it.
+                // Report an unknown function first, since other errors follow from it.
                 if let Some(call) = expr.walk().find(|node| is_unknown_call(node)) {
                     self.scope.compile(call)?;
                 }

@@ -12,7 +12,7 @@ use crate::Value;
 use crate::format::PayloadWriter;
 
 const VERSION: u8 = 1;
-/// A type is less deep, so deeper bytes were not written by a query.
+/// The nesting limit. No type is this deep, so deeper data was not written by a query.
 const DEPTH_MAX: usize = 4 * crate::syntax::MAX_DEPTH;
 
 /// Ends a string, or the values of an array, a map or a struct.

@@ -38,7 +38,7 @@ pub(super) const RECORD_BYTES_MAX: usize = EXPLODED_BYTES_MAX + 2 * ROW_BYTES_MA
 pub struct Job {
     /// The query's processors and stores.
     pub topology: Topology,
-    /// The way to the rows of the table that it keeps.
+    /// Access to the rows of the query's table.
     pub table: Option<Materialization>,
     /// Numbers the evaluations. Forks of its threads share it, so a simulation has to rewind it.
     #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! A record's way into the aggregates of its key, for each kind of window.
+//! Adds a record to its key's aggregates, for each kind of window.
 
 use std::sync::Arc;
 

@@ -91,8 +91,8 @@ const OLD: u8 = 0;
 const NEW: u8 = 1;
 const BOTH: u8 = 2;
 
-/// In a repartition topic the last byte says which values there are. Of two values the new one is
-/// first, with its length as a zigzag varint (KIP-904).
+/// In a repartition topic the last byte says which values there are. If there are two, the new one
+/// is first, with its length as a zigzag varint (KIP-904).
 impl<V: Serde> Serde for Change<V> {
     fn serialize(&self) -> Result<Option<Bytes>> {
         let (new, old, mut bytes) = (bytes_of(&self.new)?, bytes_of(&self.old)?, Vec::new());

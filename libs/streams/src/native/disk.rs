@@ -42,7 +42,7 @@ impl Disk {
         fs::create_dir_all(&root)
             .and_then(|()| private.create(&directory))
             .map_err(|cause| failed(&cause))?;
-        // Of several workers the first one spins while the others are busy, so there are few.
+        // Keep the workers few: the first one spins while the others are busy.
         let builder = Database::builder(directory.join("stores"))
             .worker_threads(settings.threads.min(4))
             .cache_size(cache_bytes)

@@ -100,7 +100,7 @@ impl Drop for RowCache {
 mod tests {
     use super::*;
 
-    /// Of a key of one byte without a value.
+    /// The size of a row with a one-byte key and no value.
     const ROW_BYTES: usize = ENTRY_BYTES + 1;
 
     fn count(rows: &RowCache) -> usize {

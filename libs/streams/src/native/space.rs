@@ -197,7 +197,7 @@ fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
     let keyspace = database.keyspace(name, || {
         let compaction = Arc::new(Leveled::default().with_l0_threshold(NEW_TABLES));
         // A whole filter or index outgrows a shard of the block cache, and is then read again for
-        // each key. Those of a flushed memtable are small, and the database pins them.
+        // each key. In a flushed memtable they are small, and the database pins them.
         let partitioned = || PartitioningPolicy::new([false, true]);
         KeyspaceCreateOptions::default()
             .max_memtable_size(MEMTABLE_BYTES)

@@ -71,7 +71,7 @@ pub(crate) struct TimeOrdering {
     /// The subtopologies whose idle tasks close their windows by the time of the others, each with
     /// its sources of events. Tasks that read only repartition topics see the same times anyway.
     pub sharing: BTreeMap<u32, Vec<NodeId>>,
-    /// The holders upstream of each node that keeps a stream time or looks rows up.
+    /// The delaying nodes upstream of each node that keeps a stream time or looks rows up.
     pub holders: BTreeMap<NodeId, Vec<DelayingNode>>,
 }
 

@@ -38,7 +38,7 @@ macro_rules! named {
     };
 }
 
-/// The same with its store.
+/// Applies the line's name and store to an operation.
 macro_rules! stored {
     ($line:expr, $it:expr) => {
         match $line.store.clone() {

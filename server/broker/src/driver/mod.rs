@@ -446,8 +446,8 @@ impl<S: Durable> Driver<S> {
     }
 
     /// Carries out an effect that a state machine has emitted, such as a send or a sync. The caller
-    /// may be running a state machine, so this never blocks or runs another. Those that need to run
-    /// are added to `ready`.
+    /// may be running a state machine, so this never blocks or runs another. Machines that need to
+    /// run are added to `ready`.
     fn perform(&self, effect: Effect<S>, client: Option<&Arc<Client<S>>>, ready: &mut ReadyQueue<S>) {
         match effect {
             Effect::Tell(message) => self.post(message, ready),

@@ -1,4 +1,4 @@
-//! What the remote store needs from its node.
+//! The remote store's interface to its node.
 
 use std::sync::Arc;
 

@@ -25,7 +25,7 @@ use crate::store::Durable;
 /// The size from which requests count as long. Shorter ones finish before another thread could wake
 /// up to help.
 const LONG_BYTES: usize = 24 << 10;
-/// A controller's probe takes a node for hung if it accepts a connection and is silent so long.
+/// A controller's probe considers a node hung if it accepts a connection and is silent this long.
 const SILENCE: Duration = Duration::from_millis(1_200);
 
 /// The session of a Kafka client, which passes its frames to the connection's state machine.

@@ -1,4 +1,4 @@
-//! What the driver does in place of a machine that waits for a stalled disk.
+//! The driver's handling of machines that wait for a stalled disk.
 
 use std::collections::VecDeque;
 

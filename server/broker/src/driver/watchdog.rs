@@ -15,7 +15,7 @@ use super::Driver;
 use crate::store::{Calls, Durable, WatchdogHandle};
 
 const CHECK_MS: i64 = 50;
-/// An operation is slow after so long. Many slow ones add up to a stall.
+/// The duration from which an operation counts as slow. Many slow ones add up to a stall.
 const SLOW_MS: i64 = 500;
 /// A sync that no acknowledgement waits for may write gigabytes, so it gets so many timeouts.
 const SYNC_TIMEOUTS: i64 = 6;

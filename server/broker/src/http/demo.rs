@@ -179,7 +179,7 @@ impl Demo {
             self.stop_and_reset(name).await?;
         }
         if self.is_listed("TOPICS", ORDERS).await? {
-            // Of the parts' APIs only SQL's deletes a topic, and only that of a stream.
+            // Among the parts only SQL can delete a topic, and it needs a stream over it.
             self.sql(&format!("CREATE STREAM IF NOT EXISTS {ORDERS} (x BYTES) WITH (KAFKA_TOPIC='{ORDERS}', FORMAT='KAFKA');")).await?;
         }
         self.drop_with_topic("STREAM", ORDERS).await?;

@@ -51,7 +51,7 @@ async fn forward_events(socket: &mut WebSocket, receiver: &mut Receiver<Arc<Feed
                 Ok(()) => continue,
                 Err(_) => return false,
             },
-            // Watchers have nothing to say; what they send keeps the connection alive, or ends it.
+            // Ignore a watcher's messages, except one that closes the connection.
             message = socket.recv() => match message {
                 Some(Ok(Message::Close(_)) | Err(_)) | None => return false,
                 Some(Ok(_)) => continue,

@@ -30,7 +30,7 @@ pub(super) async fn respond_with(node: &dyn Metered, lag: Option<&Lag>) -> Respo
         );
     };
     let mut text = node.exposition(&shards, &Process::now());
-    // A scrape does not start the watching on a node that can coordinate no group.
+    // A scrape starts the lag monitor only on a node that may coordinate a group.
     let mut replicas = shards.iter().flat_map(|shard| &shard.replicas);
     if let Some(lag) = lag.filter(|_| replicas.any(|replica| &*replica.partition.topic == OFFSETS_TOPIC))
         && let Ok(report) = lag.report().await

@@ -1,5 +1,5 @@
-//! The monitor's links. Those to its own node take no socket, since a single node often cannot
-//! reach the address that it advertises, and has no login for brokers.
+//! The monitor's links. Links to its own node use no socket, since a single node often cannot reach
+//! the address that it advertises, and has no login for brokers.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -203,8 +203,7 @@ async fn serve_connection(
         tracing::debug!(target: "kafka.network", %error, "TCP_NODELAY");
     }
     if is_local_peer(&stream) {
-        // There is no network to be gentle with, and an algorithm that paces its packets spends a
-        // quarter of the CPU on timers.
+        // Local connections need no packet pacing, which spends a quarter of the CPU on timers.
         crate::system::stop_pacing(stream.as_fd());
     }
     let host = peer.host;

@@ -14,7 +14,7 @@ use super::identity_provider::KeySet;
 use ottla_link::link::Dialer;
 use ottla_link::tls::{Acceptor, CLIENT_AUTH, Connector};
 
-/// The name of `ottla.https.listeners` among the listeners. Those of Kafka are in upper case.
+/// The name of `ottla.https.listeners` among the listeners. Kafka's names are in upper case.
 pub const HTTPS: &str = "https";
 /// The name of ZooKeeper's port among the listeners.
 pub const ZOOKEEPER: &str = "ZOOKEEPER";

@@ -34,7 +34,7 @@ fn sync_recursively(files: &OpenFiles, path: &Path) -> io::Result<()> {
             true => sync_recursively(files, &path),
             false => files.retry_on_shortage(|| File::open(&path)).and_then(|file| file.sync_data()),
         };
-        // What was removed meanwhile needs no durability any more.
+        // An entry that was removed meanwhile needs no sync.
         synced.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
     }
     files.retry_on_shortage(|| File::open(path))?.sync_all()

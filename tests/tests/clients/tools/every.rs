@@ -76,7 +76,7 @@ fn own(peer: &Peer, family: &Family, step: &str) -> Said {
     own_told(peer, family, step, "")
 }
 
-/// The same with something to read.
+/// Runs Ottla's tool with `input` on standard input.
 fn own_told(peer: &Peer, family: &Family, step: &str, input: &str) -> Said {
     let binary = binary().display().to_string();
     let words = words(peer, family, step);
@@ -238,7 +238,7 @@ fn options(family: &Family, step: &str) -> Vec<String> {
     options
 }
 
-/// What Apache Kafka's tool documents in its help.
+/// Returns the options that Apache Kafka's tool lists in its help.
 fn documented(family: &Family) -> Vec<String> {
     let helps = family.helps.iter().map(|help| format!("{}\t{help}\n", family.class).replace(' ', "\t"));
     let lines: String = helps.collect();
@@ -255,7 +255,7 @@ fn documented(family: &Family) -> Vec<String> {
     };
     let mut options: Vec<String> = Vec::new();
     for line in said.lines() {
-        // What stands further in is said of an option.
+        // Lines that are indented further describe an option.
         let Some(line) = Some(line.trim_start()).filter(|option| line.len() <= option.len() + 2) else {
             continue;
         };

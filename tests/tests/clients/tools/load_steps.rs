@@ -2,10 +2,10 @@
 
 use super::steps::{Family, OTHERWISE};
 
-/// Of a tool whose every run wants a JVM of its own where it begins with `!`.
+/// The defaults for load tools, which exit their JVM and print measurements.
 const LOAD: Family = Family { ends_its_jvm: true, is_measured: true, ..OTHERWISE };
 
-/// Those that tell of single records come first, before the others fill the topics.
+/// Tools that print single records come first, before the others fill the topics.
 pub const LOAD_FAMILIES: [Family; 5] = [
     Family {
         tool: "kafka-verifiable-producer",

@@ -137,7 +137,7 @@ pub const MOVE_FAMILIES: [Family; 3] = [
     },
 ];
 
-/// What files in `{dir}` hold for them.
+/// The names and contents of these steps' files in `{dir}`.
 pub const MOVE_FILES: &[(&str, &str)] = &[
     (
         "storage.properties",

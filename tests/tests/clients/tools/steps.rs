@@ -1,4 +1,4 @@
-//! The steps: a line is a command line. Those that begin with `!` are given no broker beforehand.
+//! The steps, one command line each. A step that begins with `!` gets no broker address added.
 
 /// The steps of one tool.
 #[derive(Clone, Copy)]
@@ -11,7 +11,7 @@ pub struct Family {
     pub ends_its_jvm: bool,
     /// It prints figures, which differ.
     pub is_measured: bool,
-    /// What it prints is in an order of Java's.
+    /// Whether the output's order depends on Java's internals.
     pub is_unordered: bool,
     pub commands: &'static [&'static str],
     /// Where it documents its options.
@@ -31,7 +31,7 @@ pub const OTHERWISE: Family = Family {
     steps: &[],
 };
 
-/// What files in `{dir}` hold.
+/// The names and contents of the files in `{dir}`.
 pub const FILES: &[(&str, &str)] = &[
     ("empty.properties", ""),
     ("client.properties", "client.id=somebody\nrequest.timeout.ms=20000\n"),
@@ -153,7 +153,7 @@ pub const FAMILIES: &[Family] = &[
             "--alter --entity-type users --add-config x=1",
             "--alter --client-defaults --add-config producer_byte_rate=7",
             "--describe --client-defaults",
-            // Those that come after are not to be throttled.
+            // Later steps must not be throttled.
             "--alter --client-defaults --delete-config producer_byte_rate",
             "--alter --user-defaults --delete-config producer_byte_rate",
             "--alter --entity-type users --entity-type clients --entity-default --delete-config producer_byte_rate",

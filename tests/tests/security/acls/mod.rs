@@ -28,8 +28,8 @@ use crate::security::support::{AUTHORIZER, PLAIN, connect, plain_login};
 
 const RECORDED_SETS: u64 = 120;
 const REQUESTS_OF_A_SET: usize = 25;
-/// Their whole answers are compared. Of other APIs only the refusals are, since what they do with
-/// a made-up request is the subject of other suites.
+/// The APIs whose whole responses are compared. For the others only refusals are, since other
+/// suites cover their behaviour.
 const WHOLE: [ApiKey; 17] = {
     use ApiKey::*;
     [
@@ -96,7 +96,7 @@ fn compare(allows_everyone: bool) {
     );
 }
 
-/// What was asked, and the answers; `None` for an API that Ottla does not advertise.
+/// Returns the requests and responses; `None` for an API that Ottla does not advertise.
 fn play(kind: Kind, allows_everyone: bool, sets: u64) -> (Vec<String>, Vec<Option<String>>) {
     let mut broker = Broker::start(kind, allows_everyone);
     let guarded = ApiKey::all().iter().copied().filter(|api| api.on_broker() && !UNGUARDED.contains(api));

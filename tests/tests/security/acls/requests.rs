@@ -6,7 +6,7 @@ use ottla_core::rng::Rng;
 use ottla_protocol::{ApiKey, Field, Kind, MessageSpec, Mut, Ref, Struct, Uuid, registry};
 use ottla_tests::batch::Batch;
 
-/// Of topics, groups and transactions alike. There is no topic `c`.
+/// The names of topics, groups and transactional ids. There is no topic `c`.
 pub const NAMES: [&str; 4] = ["a", "ab", "b", "c"];
 /// The only topic that is ever deleted.
 pub const DOOMED: &str = "abc";
@@ -37,7 +37,7 @@ const LEFT: [&str; 22] = [
 ];
 /// Fields that differ between any two brokers, or that other suites compare.
 const MASKED: [&str; 4] = ["Port", "Records", "Configs", "ThrottleTimeMs"];
-/// Of a topic, a group, the cluster, a transactional id and a delegation token.
+/// The error codes for a topic, a group, the cluster, a transactional id and a delegation token.
 const AUTHORIZATION_FAILED: [i16; 5] = [29, 30, 31, 53, 65];
 
 pub fn pick<T: Copy>(rng: &mut Rng, among: &[T]) -> T {

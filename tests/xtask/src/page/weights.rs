@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use super::{CONSOLE, Document, FORMATS, Quality, manual};
 use crate::shell::{Failure, Outcome};
 
-/// What a first visit may load, compressed.
+/// The most compressed bytes that a first visit may load.
 const FIRST_LOAD_BYTES_MAX: u64 = 3_000_000;
 /// The limit for the part that loads first: texts, a terminal that accepts input, and a picture of
 /// the cluster.
 const SHELL_BYTES_MAX: u64 = 320_000;
 
-/// What a visit loads once the page can be used ...
+/// The files loaded once the page is usable.
 const BESIDE: [&str; 6] =
     ["engine", "streams.css", "parts.css", "fonts/ottla-more", "offline.js", "icon.svg"];
-/// ... and what it loads with a lesson, or never.
+/// The files loaded only with a lesson, or never.
 const LATER: [&str; 7] =
     ["engine-parts", "editor/", "python/", "preview.png", "lessons/", "fonts/ottla-lessons", "fonts/OFL"];
 

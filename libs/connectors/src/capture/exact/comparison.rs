@@ -70,7 +70,7 @@ type Rows = HashMap<String, RowSummary>;
 struct RowSummary {
     digest: u64,
     count: u64,
-    /// The sum of the transactions that wrote them.
+    /// The sum of the ids of the transactions that wrote the rows.
     writers: u64,
 }
 

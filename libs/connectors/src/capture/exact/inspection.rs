@@ -53,7 +53,7 @@ pub struct Findings {
     pub missing: Vec<String>,
     /// The connector will run these.
     pub planned: Vec<String>,
-    /// Advice.
+    /// Advice for the user.
     pub notes: Vec<String>,
 }
 

@@ -15,7 +15,7 @@ use crate::database::{Cause, Result};
 use crate::postgres::Connection;
 
 pub(super) const LOCK_NOT_AVAILABLE: &str = "55P03";
-/// The table's writes wait behind a request for its lock, so that is soon given up.
+/// The lock timeout. It is short, since the table's writes queue behind a lock request.
 pub(super) const LOCK_TIMEOUT_MS: u32 = 200;
 /// After so many tables that are locked, the others wait for the next check.
 const LOCKED_MAX: usize = 10;

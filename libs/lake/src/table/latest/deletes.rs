@@ -30,7 +30,7 @@ impl LatestRows {
     /// Reads a position delete file, and marks the rows that it names as deleted.
     pub(super) async fn read_deletes(&mut self, table: &Table, deletes: &DataFile) -> Result {
         let (url, schema) = (deletes.file_path(), Arc::new(schema_to_arrow_schema(&schema()?)?));
-        // That of another engine may be for several data files.
+        // Another engine's delete file may cover several data files.
         let mut own = FileName::parse(url, table.metadata()).map(|_| url.to_owned());
         let mut batches = table.reader(url, deletes.file_size_in_bytes(), &schema).await?.build()?;
         while let Some(batch) = batches.try_next().await? {

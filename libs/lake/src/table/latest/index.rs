@@ -28,7 +28,7 @@ const CHECKPOINT_AGE_MAX: Duration = Duration::from_hours(7 * 24);
 pub(super) struct Index {
     recent: HashMap<Box<[u8]>, Entry>,
     store: Option<Store>,
-    /// The table's own, which another writer of the table may have locked.
+    /// The table's index directory, which another writer may have locked.
     directory: PathBuf,
 }
 

@@ -1,4 +1,4 @@
-//! What a plan reads, what it holds, and how workers and a cancellation meet it.
+//! Tests of a plan's scans, memory, workers and cancellation.
 
 use std::sync::atomic::Ordering;
 

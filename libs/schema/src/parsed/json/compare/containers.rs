@@ -15,7 +15,7 @@ use crate::parsed::shortened;
 const PATTERN_STEPS: usize = 200_000;
 const MATCH_STEPS: usize = 2_000;
 
-/// What a JSON Schema allows for properties or array items that it does not list, as with
+/// A JSON Schema's rule for properties or array items that it does not list, as with
 /// `additionalProperties`: anything, only what matches a subschema, or nothing.
 enum ContentModel {
     Open,
