@@ -93,6 +93,9 @@ pub(super) fn cast(value: &Value, from: &Type, to: &Type) -> ValueResult {
 /// Fails if casting `value` with [`cast`] would overflow an integer type, including in nested
 /// values.
 pub(super) fn check_range(value: &Value, from: &Type, to: &Type) -> Result<(), EvaluationError> {
+    if !can_overflow(from, to) {
+        return Ok(());
+    }
     let checked = convert(value, from, to, &|value, from, to| {
         if from.is_number()
             && matches!(to.base(), Type::Integer | Type::BigInt)
@@ -104,6 +107,22 @@ pub(super) fn check_range(value: &Value, from: &Type, to: &Type) -> Result<(), E
         Ok(Value::Boolean(true))
     });
     checked.map(drop)
+}
+
+/// Tells whether a cast between the types narrows a number to an integer, at any depth.
+fn can_overflow(from: &Type, to: &Type) -> bool {
+    match (from.base(), to.base()) {
+        (Type::Integer, _) | (Type::BigInt, Type::BigInt) => false,
+        (_, Type::Integer | Type::BigInt) => from.is_number(),
+        (Type::Array(from), Type::Array(to)) => can_overflow(from, to),
+        (Type::Map(from_key, from), Type::Map(to_key, to)) => {
+            can_overflow(from_key, to_key) || can_overflow(from, to)
+        }
+        (Type::Struct(from), Type::Struct(to)) => to
+            .iter()
+            .any(|(name, to)| from.iter().any(|(field, from)| field == name && can_overflow(from, to))),
+        _ => false,
+    }
 }
 
 /// Converts a value to JSON text. JSON that was read from a topic is normalised like PostgreSQL's
