@@ -79,6 +79,15 @@ impl fmt::Debug for Environment {
     }
 }
 
+impl Incident {
+    /// Tells whether the incident is a notice about the whole result, and no error of one record.
+    /// It has no variant of its own, since released programs match this enum exhaustively.
+    #[doc(hidden)]
+    pub fn is_notice(&self) -> bool {
+        matches!(self, Self::Failed { message } if message.starts_with(ottla_streams::Error::MISSING_VERSIONS))
+    }
+}
+
 impl fmt::Display for Incident {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

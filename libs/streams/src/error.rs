@@ -42,6 +42,10 @@ impl ErrorKind {
 }
 
 impl Error {
+    /// The first words of the report that a joined table's history may not be whole.
+    #[doc(hidden)]
+    pub const MISSING_VERSIONS: &str = "A joined table may lack versions of its rows";
+
     /// Wraps `cause` as an error raised by the application's processing code, as in
     /// `text.parse().map_err(Error::processing)?`.
     pub fn processing(cause: impl Display) -> Self {
@@ -73,15 +77,19 @@ impl Error {
         Self { is_late: true, ..Self::processing(message) }
     }
 
-    /// Creates the error for a late stream record that may have been joined with an outdated table
-    /// row. Caching or compaction may have dropped the row's version at `timestamp` from the
-    /// table's topic.
-    pub(crate) fn missing_version(timestamp: i64) -> Self {
-        let message = format!(
-            "the record is late: it may have been joined with an earlier row than that of its timestamp \
-             {timestamp}, since a cache or compaction may have dropped that version from the table's topic"
-        );
-        Self { is_late: true, ..Self::processing(message) }
+    /// Creates the report that the table in `topic` may lack row versions before `time`, which is
+    /// `i64::MAX` if that holds for all times.
+    pub(crate) fn missing_versions(topic: &str, time: i64) -> Self {
+        let events = match time {
+            i64::MAX => "any event".to_owned(),
+            _ => format!("events before the timestamp {time} (or up to an hour later, if this goes on)"),
+        };
+        ErrorKind::Cluster.because(format!(
+            "{}, so {events} may have met another row than the one valid then. Compaction, retention or \
+             a query's cache can drop versions, in {topic} or upstream. Set ottla.join.table.rows to current \
+             if the latest rows will do.",
+            Self::MISSING_VERSIONS
+        ))
     }
 
     /// Tells whether the error reports a late record: one that arrived after its window had closed,

@@ -102,6 +102,15 @@ impl TopologyTest {
         self.task.bounds.held_time.get_or_insert(-1);
     }
 
+    /// Declares that the table in `topic` may lack versions of its rows before `time`. If an older
+    /// event is joined with it, [`Self::take_skipped`] reports that.
+    #[doc(hidden)]
+    pub fn note_gap(&mut self, topic: &str, time: i64) {
+        for queue in self.task.inputs.queues.iter_mut().filter(|queue| *queue.partition.0 == *topic) {
+            queue.missing_versions.gap_time = queue.missing_versions.gap_time.max(time);
+        }
+    }
+
     /// Simulates the task catching up with its input. While it reads a backlog, timestamps far
     /// ahead of stream time do not advance that time (see `pipe_placed`). This call advances stream
     /// time to the highest such timestamp, and closes the windows that become due.
@@ -138,6 +147,7 @@ impl TopologyTest {
     /// too late or failed.
     #[doc(hidden)]
     pub fn take_skipped(&mut self) -> Vec<Error> {
+        self.task.report_missing_versions();
         std::mem::take(&mut self.task.skipped)
     }
 

@@ -121,6 +121,17 @@ impl Consumer {
         gaps.unwrap_or_default()
     }
 
+    /// Tells whether compaction had removed records from the ranges of a partition that were
+    /// fetched since the last call.
+    #[doc(hidden)]
+    pub fn take_compacted(&mut self, partition: &TopicPartition) -> bool {
+        let place = to_partition_pair(partition);
+        matches!(
+            self.worker.with_client(|reading, _| reading.consumer.take_compacted_end(&place)),
+            Ok(Some(_))
+        )
+    }
+
     /// Fetches the group's committed offsets of these partitions, which need not be assigned. A
     /// partition without one is left out. Waits while an open transaction holds offsets of them.
     ///

@@ -112,6 +112,9 @@ impl PushTask {
             match timeout(QUIET, self.merge.next()).await {
                 Ok(records) => {
                     let mut records = records?.into_iter();
+                    for partition in self.merge.take_gaps() {
+                        self.query.note_gap(&partition.topic);
+                    }
                     while records.len() > 0 && !self.query.is_satisfied() {
                         self.feed(&mut records, &output).await?;
                     }
@@ -223,8 +226,12 @@ impl PushTask {
 
 impl RecordErrors {
     /// Counts a record error, and queues a notice for it if it is among the first
-    /// `INCIDENTS_SHOWN`.
+    /// `INCIDENTS_SHOWN`. A notice about the whole result is always queued, and is not counted.
     fn add(&mut self, incident: &Incident) {
+        if incident.is_notice() {
+            self.notices.push(incident.to_string());
+            return;
+        }
         self.count += 1;
         let verb = if matches!(incident, Incident::Unreadable { .. }) { "Skipped" } else { "Error:" };
         self.notices.extend((self.count <= INCIDENTS_SHOWN).then(|| format!("{verb} {incident}")));

@@ -21,10 +21,15 @@ impl Catalog {
             .upstream_queries(query)
             .into_iter()
             .filter(|writer| writer.id != query.id && !is_in_cycle(writer));
-        let sources = writers.clone().chain([query]).flat_map(|reader| &reader.sources);
-        let ended = sources
-            .filter(|source| self.former_sinks.contains(&source.topic))
-            .map(|source| Stage::ended(&source.topic));
+        let readers: Vec<_> = writers.clone().chain([query]).collect();
+        let ended = readers.iter().flat_map(|reader| &reader.sources).filter_map(|source| {
+            if self.former_sinks.contains(&source.topic) {
+                return Some(Stage::ended(&source.topic));
+            }
+            let is_followed = readers.iter().any(|writer| writer.sink.topic == source.topic);
+            (source.kind == SourceKind::Table && source.is_derived && !is_followed)
+                .then(|| Stage::ended_table(&source.topic))
+        });
         // A query that cannot be built writes nothing.
         ended.chain(writers.filter_map(|writer| writer.stages(service_id)).flatten()).collect()
     }

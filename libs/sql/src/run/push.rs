@@ -87,8 +87,11 @@ impl PushQuery {
             .map(|source| source.name.clone());
         let input =
             |index: usize| (plan.inputs[index].source.topic.clone(), plan.reads_from_start(index, settings));
+        let mut task = local_task(topology, settings, true)?;
+        // The query that writes a table does not know of push queries, and so keeps its cache.
+        clock.read_ahead.iter().for_each(|topic| task.note_gap(topic, i64::MAX));
         Ok(Self {
-            task: local_task(topology, settings, true)?,
+            task,
             columns: plan.columns.iter().map(|column| (column.name.clone(), column.ty.clone())).collect(),
             inputs: (0..plan.inputs.len()).map(input).collect(),
             is_table: plan.kind == SourceKind::Table,
@@ -161,6 +164,13 @@ impl PushQuery {
         }
         let outcome = self.task.pipe_placed(record, time, place);
         self.collect(outcome)
+    }
+
+    /// Tells the query that records were removed from `topic` before it could read them. If it
+    /// joins earlier events with a table in that topic, it logs a notice.
+    #[doc(hidden)]
+    pub fn note_gap(&mut self, topic: &str) {
+        self.task.note_gap(topic, (self.environment.now_ms)());
     }
 
     /// Tells the query that it has caught up with all its input topics, so that more windows can

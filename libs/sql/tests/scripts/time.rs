@@ -19,6 +19,13 @@ fn count(site: &mut Site, from: &str, group: &str, emit: &str) {
     ));
 }
 
+/// Asserts that missing versions are reported so many times, and that nothing else is.
+fn assert_doubts(site: &mut Site, count: usize) {
+    site.pass(10_000);
+    assert_eq!(site.skipped.len(), count, "{:?}", site.skipped);
+    assert!(site.skipped.iter().all(|report| report.contains("may lack versions")), "{:?}", site.skipped);
+}
+
 #[test]
 fn a_join_waits_for_a_paused_query_two_steps_upstream() {
     let (mut site, start) = site(&[]);
@@ -487,15 +494,13 @@ fn an_event_whose_version_a_cache_has_dropped_is_reported() {
     site.pass(5_000);
     site.run("RESUME ALL");
     site.until_rows("SELECT n, SIGN(n - m) FROM j", &[[40, 1], [49, 0], [55, 0]]);
-    assert!(matches!(&site.skipped[..], [only] if only.contains("an earlier row")), "{:?}", site.skipped);
+    assert_doubts(&mut site, 1);
 }
 
 #[test]
 fn a_version_that_compaction_took_from_a_paused_join_is_reported() {
     // A table of two partitions is repartitioned.
-    for (partitions, policy, report) in
-        [(1, "compact", Some("is late")), (2, "compact", Some("r-0 was compacted")), (1, "delete", None)]
-    {
+    for (partitions, policy) in [(1, "compact"), (2, "compact"), (1, "delete"), (2, "delete")] {
         let (mut site, _) = site(&[]);
         site.streams(&["s"], partitions, "");
         site.create_topic(
@@ -522,8 +527,71 @@ fn a_version_that_compaction_took_from_a_paused_join_is_reported() {
             site.pass(5_000);
         }
         site.run("RESUME ALL");
-        site.until_rows("SELECT n, m FROM j", &[[0, 0], [1, i64::from(report.is_none())], [9, 9]]);
-        assert_eq!(site.skipped.len(), usize::from(report.is_some()), "{:?}", site.skipped);
-        assert!(report.is_none_or(|words| site.skipped[0].contains(words)), "{:?}", site.skipped);
+        site.until_rows("SELECT n, m FROM j", &[[0, 0], [1, i64::from(policy == "delete")], [9, 9]]);
+        assert_doubts(&mut site, usize::from(policy == "compact"));
+    }
+}
+
+#[test]
+fn compaction_before_the_first_load_is_reported_once_an_older_event_is_joined() {
+    for (table, partitions, rows, doubts) in [
+        ("r", 1, "as_of_event", 1),
+        ("r", 2, "as_of_event", 1),
+        ("c", 1, "as_of_event", 1),
+        ("r", 1, "current", 0),
+    ] {
+        let (mut site, _) = site(&[("ottla.join.table.rows", rows)]);
+        site.streams(&["s"], partitions, "");
+        let configs =
+            [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("segment.ms", "5000")];
+        site.create_topic("r", partitions, &configs);
+        site.run("CREATE TABLE r (id INT PRIMARY KEY, m INT) WITH (KAFKA_TOPIC='r', FORMAT='JSON')");
+        let start = site.now();
+        for i in 0..10 {
+            let time = site.now();
+            let row = site.session.insert(&format!("INSERT INTO r (ROWTIME, id, m) VALUES ({time}, 1, {i})"));
+            site.write(row.with_partition(0));
+            site.pass(5_500);
+        }
+        site.run(&format!(
+            "CREATE TABLE c AS SELECT * FROM r;
+             CREATE STREAM j AS SELECT k, m FROM s LEFT JOIN {table} ON k = id"
+        ));
+        site.pass(20_000);
+        site.write(event("s", 0, [1, 0, site.now()]));
+        site.until_rows("SELECT m FROM j", &[[9]]);
+        assert_doubts(&mut site, 0);
+        site.run("PAUSE ALL");
+        site.pass(5_000);
+        site.run("RESUME ALL");
+        (1..3).for_each(|i| site.write(event("s", 0, [1, i, start + i])));
+        site.until_rows("SELECT COUNT(*) FROM j", &[[3]]);
+        assert_doubts(&mut site, doubts);
+    }
+}
+
+#[test]
+fn a_row_that_came_and_went_within_a_cache_is_reported_whatever_its_timestamp() {
+    for (table, is_terminated) in [("r", false), ("c", false), ("r", true), ("c", true)] {
+        let (mut site, start) = site(&[]);
+        site.streams(&["u", "s"], 1, "");
+        // The table's times lie an hour after those of its input.
+        (0..2).for_each(|i| site.write(event("u", 0, [1, start + HOUR + i * MINUTE, start + i])));
+        site.write(event("s", 0, [1, 0, start + HOUR + 1]));
+        let writer = site.run(
+            "CREATE TABLE r WITH (TIMESTAMP='m') AS SELECT k, MAX(n) AS m FROM u GROUP BY k HAVING COUNT(*) = 1",
+        );
+        site.pass(15_000);
+        if is_terminated {
+            site.kill(0, false);
+            site.run(&format!("TERMINATE {writer}"));
+            site.start(0);
+        }
+        site.run(&format!(
+            "CREATE TABLE c AS SELECT * FROM r;
+             CREATE STREAM j AS SELECT s.k, m FROM s LEFT JOIN {table} x ON s.k = x.k"
+        ));
+        site.until_rows("SELECT COUNT(*), COUNT(m) FROM j", &[[1, 0]]);
+        assert_doubts(&mut site, 1);
     }
 }

@@ -257,6 +257,35 @@ fn a_push_query_that_cannot_wait_for_a_derived_table_says_so_once() {
 }
 
 #[test]
+fn a_push_query_says_once_that_its_table_may_lack_versions() {
+    for (table, rows, has_gap, time, notices) in [
+        ("items", "as_of_event", false, 5, 0),
+        ("items", "as_of_event", true, 5, 1),
+        ("items", "as_of_event", true, 100, 0),
+        ("totals", "as_of_event", false, 100, 1),
+        ("totals", "current", true, 5, 0),
+    ] {
+        let mut session = sales();
+        let with = "KAFKA_TOPIC='items', VALUE_FORMAT='JSON', PARTITIONS=2";
+        session.run(&format!("CREATE TABLE items (item INT PRIMARY KEY, total INT) WITH ({with});")).unwrap();
+        session.run("CREATE TABLE totals AS SELECT item, SUM(n) AS total FROM sales GROUP BY item;").unwrap();
+        session.settings.set("ottla.join.table.rows", rows).unwrap();
+        let logged = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&logged);
+        session.environment.log = Arc::new(move |incident: Incident| log.lock().unwrap().push(incident));
+        session.environment.now_ms = Arc::new(|| 100);
+        let mut push = push(
+            &session,
+            &format!("SELECT total FROM sales s JOIN {table} t ON s.item = t.item EMIT CHANGES"),
+        );
+        push.note_gap(if has_gap { table } else { "sales" });
+        let insert = format!("INSERT INTO sales (ROWTIME, item, n) VALUES ({time}, 7, 1)");
+        (0..2).for_each(|_| push.feed(record(&session, &insert)).unwrap());
+        assert_eq!(logged.lock().unwrap().iter().filter(|incident| incident.is_notice()).count(), notices);
+    }
+}
+
+#[test]
 fn an_integer_that_overflows_is_a_reported_null() {
     let mut session = sales();
     let logged = Arc::new(Mutex::new(Vec::new()));

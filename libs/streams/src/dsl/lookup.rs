@@ -106,10 +106,9 @@ impl<K: Serde, V: Serde> KStream<K, V> {
 
 /// Looks up the table row for a stream-table join, as it was at the current event's timestamp.
 /// Falls back to the current row if that version is not kept. If the store may have discarded the
-/// version, the event is reported as late, or fails when the join explicitly uses `as_of_event`. If
-/// the version may be missing from the table's topic instead, the event is always joined and
-/// reported.
+/// version, the event is reported as late, or fails when the join explicitly uses `as_of_event`.
 fn row_for_event<K: Serde, T: Serde>(task: &mut Task, view: &View<K, T>, key: &K) -> Result<Option<T>> {
+    view.stores.iter().for_each(|store| task.note_joined_event(*store));
     let (row, since) = view.get(task, key)?;
     match view.stores[..] {
         [store] if row.is_none() || since > task.timestamp => {
@@ -117,18 +116,10 @@ fn row_for_event<K: Serde, T: Serde>(task: &mut Task, view: &View<K, T>, key: &K
                 return Err(Error::late(task.timestamp));
             }
             let may_lack_row = task.may_lack_row(store, row.is_some().then_some(since));
-            let replaced = task.replaced_row(store, key, task.timestamp)?;
-            let has_changed = row.is_some() || replaced.is_some();
-            let row = replaced.unwrap_or(row);
+            let row = task.replaced_row(store, key, task.timestamp)?.unwrap_or(row);
             if may_lack_row || row.is_some() && task.is_before_oldest_row(store, key)? {
                 task.report_late_for_table(Error::late_for_table(task.timestamp));
-            } else if task.may_miss_version(store, has_changed) {
-                task.report_late_for_table(Error::missing_version(task.timestamp));
             }
-            Ok(row)
-        }
-        [store] if task.may_miss_version(store, false) => {
-            task.report_late_for_table(Error::missing_version(task.timestamp));
             Ok(row)
         }
         _ => Ok(row),

@@ -34,8 +34,8 @@ impl StreamThread {
             }
         }
         self.consumer.tick(self.now, compressors);
+        self.check_gaps();
         let records = self.consumer.poll(usize::MAX);
-        self.check_compaction();
         for queue in self.tasks.values_mut().flat_map(|assigned| &mut assigned.task.inputs.queues) {
             if let Some((end, lanes)) = end_offset(&self.consumer, queue).zip(queue.lanes.as_mut()) {
                 lanes.bytes_max = self.plan.settings.held_bytes_max / merged;
@@ -76,15 +76,14 @@ impl StreamThread {
         self.reset_invalid_positions()
     }
 
-    /// Informs each running task of gaps that log compaction has left in the input records fetched
-    /// for it.
-    fn check_compaction(&mut self) {
+    /// Informs each running task of gaps in the input records that are about to be polled for it.
+    fn check_gaps(&mut self) {
         for AssignedTask { task, .. } in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
             for input in 0..task.inputs.queues.len() {
                 let queue = &task.inputs.queues[input];
-                let Some(end) = end_offset(&self.consumer, queue) else { continue };
-                let compacted_end = self.consumer.take_compacted_end(&queue.partition);
-                task.check_compaction(input, end, compacted_end);
+                let Some(position) = self.consumer.position(&queue.partition) else { continue };
+                let is_compacted = self.consumer.take_compacted_end(&queue.partition).is_some();
+                task.check_gaps(input, position, is_compacted);
             }
         }
     }
@@ -109,6 +108,7 @@ impl StreamThread {
                     Some(report)
                 }
                 _ if lost.contains(partition) => {
+                    queue.missing_versions.gap_time = self.now.wall;
                     let offset = self.consumer.position(partition).unwrap_or(0);
                     self.consumer.add_partition(now, partition.clone(), reset_offset(&self.plan, partition)?);
                     Some(Event::Skipped(ErrorKind::Cluster.because(format!("{topic}-{index} may have lost unread records: offset {offset} is no longer in the log"))))

@@ -42,6 +42,8 @@ const OUTPUT_TIME: &str = "output time";
 const STEADY_TIME: &str = "steady time";
 /// The name of the wall-clock time up to which the task has processed all records of the input.
 const READ_TIME: &str = "commit time";
+/// The name of the wall-clock time at which unread records were last found removed from the input.
+const GAP_TIME: &str = "gap time";
 
 /// The offset to commit for an input partition, which is the next one to process, with its leader
 /// epoch and metadata.
@@ -106,6 +108,11 @@ impl MetadataValues {
     /// runs ahead.
     pub fn steady_time(&self) -> Option<i64> {
         self.get(STEADY_TIME)
+    }
+
+    /// Returns when the task last found unread records removed from the input, or 0 for never.
+    pub fn gap_time(&self) -> i64 {
+        self.get(GAP_TIME).unwrap_or(0)
     }
 
     /// Tells whether resuming from this committed offset could corrupt tables by repeating output.
@@ -222,6 +229,7 @@ pub(super) fn encode_metadata(
         (OUTPUT_TIME, task.output_time().filter(|_| has_watermarks)),
         (STEADY_TIME, task.steady_time()),
         (READ_TIME, queue.read_at),
+        (GAP_TIME, Some(queue.missing_versions.gap_time).filter(|time| has_watermarks && *time > 0)),
     ];
     let own = own.iter().filter_map(|(name, number)| Some(((*name).to_owned(), number.as_ref()?)));
     let own = own.chain(fencing.claim_mark(admin, task.id).map(|name| (name, &1_i64)));
@@ -300,6 +308,7 @@ pub(super) fn restore_committed(
         {
             (queue.committed, queue.first_epoch, lanes) = (Some(it.offset), it.leader_epoch, &it.lanes);
             queue.read_at = it.read_at();
+            queue.missing_versions.gap_time = it.marks.gap_time();
         }
         queue.lanes = order
             .sources

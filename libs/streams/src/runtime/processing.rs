@@ -125,6 +125,7 @@ impl StreamThread {
             if flushes {
                 task.flush(&mut send)?;
             }
+            task.report_missing_versions();
             self.events.extend(task.skipped.drain(..).map(Event::Skipped));
             send(&mut task.output)?;
         }

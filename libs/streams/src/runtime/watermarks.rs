@@ -26,7 +26,7 @@ use super::assigned::AssignedTask;
 use super::merge::needs_progress_polling;
 use super::offsets::{self, Committed};
 use crate::Result;
-use crate::task::{Disorder, ObservedTime, Progress, Watermark};
+use crate::task::{Disorder, ObservedTime, Progress, Task, Watermark};
 use crate::topology::{NodeId, Plan, Stage};
 
 /// The bounds of the pause between rounds, which grows with the time that tasks have been stalled.
@@ -50,8 +50,8 @@ pub(super) struct Watermarks {
     tasks: Vec<Vec<Upstream>>,
     /// The progress of the slowest task that writes each topic.
     topics: BTreeMap<Str, Progress>,
-    /// For each topic, the time up to which caches upstream may have combined changes.
-    combined_times: BTreeMap<Str, i64>,
+    /// For each topic, the time up to which tasks upstream may have dropped versions of rows.
+    doubtful_times: BTreeMap<Str, i64>,
     /// The wall-clock time at the end of the first round.
     first_wall: Option<i64>,
 }
@@ -111,8 +111,13 @@ impl StreamThread {
     /// `None` while such a poll is under way, or if no task needs it.
     pub(super) fn next_progress_poll(&self) -> Option<Instant> {
         let pause_ms = self.stalls_ms().min().map(|ms| (ms / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX));
+        // A later commit of a table's writer may cast doubt on events that are already joined.
+        let needs_polling = |task: &Task| {
+            needs_progress_polling(task)
+                || self.watermarks.stages.iter().any(|stage| task.has_joined_with(&stage.outputs))
+        };
         let pause_ms =
-            pause_ms.or_else(|| self.running_tasks().any(needs_progress_polling).then_some(PAUSE_MS_MAX))?;
+            pause_ms.or_else(|| self.running_tasks().any(needs_polling).then_some(PAUSE_MS_MAX))?;
         self.watermarks.round.is_none().then(|| self.watermarks.ended_at.plus_ms(pause_ms))
     }
 
@@ -170,7 +175,7 @@ impl StreamThread {
             return Ok(());
         }
         self.watermarks.update(&self.plan, &mut self.admin, &round);
-        self.watermarks.update_combined_times(&self.plan, &self.admin, &round);
+        self.watermarks.update_doubtful_times(&self.admin, &round);
         self.tasks
             .values_mut()
             .for_each(|assigned| self.watermarks.assign_watermarks(assigned, &mut self.admin, &round));
@@ -267,21 +272,12 @@ impl Watermarks {
         }
     }
 
-    /// Recomputes, for each topic, the timestamp up to which versions of a row may be missing
-    /// because an upstream cache merged successive updates. Writers report this time in their
-    /// commits. For a writer that has ended or is too old to report it, the wall-clock time of the
-    /// first call is assumed.
-    fn update_combined_times(&mut self, plan: &Plan, admin: &Admin, round: &Round) {
+    /// Recomputes, for each topic, the time up to which versions of a row may be missing because of
+    /// a cache or a gap upstream. Writers report such times in their commits. For a writer that has
+    /// ended or is too old to report them, the wall-clock time of the first call is assumed.
+    fn update_doubtful_times(&mut self, admin: &Admin, round: &Round) {
         let unknown = *self.first_wall.get_or_insert(admin.wall);
         let mut times = BTreeMap::<Str, i64>::new();
-        for (topic, source) in plan.subtopologies.values().flat_map(|subtopology| &subtopology.sources) {
-            let tables = plan.joined_tables(*source);
-            if tables.iter().any(|(_, node)| plan.topology.nodes[*node].timing.is_derived_table)
-                && !self.stages.iter().any(|stage| stage.outputs.contains(topic))
-            {
-                times.insert(topic.clone(), unknown);
-            }
-        }
         for stage in &self.stages {
             let own = (0..task_count(admin, &stage.inputs) as i32).filter_map(|index| {
                 let sink = stage.combining_sink.as_deref()?;
@@ -292,13 +288,16 @@ impl Watermarks {
                 Some(time.unwrap_or(unknown))
             });
             let inherited = stage.inputs.iter().filter_map(|topic| times.get(topic).copied());
-            let time = own.chain(inherited).fold(0, i64::max);
+            let read = partitions(admin, stage);
+            let gaps = read.iter().filter_map(|input| Some(round.committed(stage, input)?.marks.gap_time()));
+            let assumed = if stage.is_history_unknown { unknown } else { 0 };
+            let time = own.chain(inherited).chain(gaps).fold(assumed, i64::max);
             for topic in &stage.outputs {
                 let highest = times.entry(topic.clone()).or_default();
                 *highest = time.max(*highest);
             }
         }
-        self.combined_times = times;
+        self.doubtful_times = times;
     }
 
     /// Tells a task how far each upstream task has got in stream time, by setting the watermarks of
@@ -312,7 +311,7 @@ impl Watermarks {
         let (plan, since) = (&*task.plan, round.began_at);
         for queue in &mut task.inputs.queues {
             let (topic, Some(lanes)) = (&queue.partition.0, &mut queue.lanes) else { continue };
-            queue.missing_versions.combined_time = self.combined_times.get(topic).copied().unwrap_or(0);
+            queue.missing_versions.upstream_time = self.doubtful_times.get(topic).copied().unwrap_or(0);
             let Some(&end) = round.ends.get(&queue.partition) else {
                 admin.refresh_after_backoff();
                 continue;

@@ -1,95 +1,113 @@
-//! The times before which a joined table's topic may lack versions of its rows.
+//! The times before which a joined table may lack versions of its rows.
 //!
-//! A version goes missing only where a later one of its key replaces it. So an event can meet too
-//! early a row only if it is older than that replacement. Two times bound the replacements:
+//! A table's history counts as whole only from the last moment at which a version can have been
+//! dropped on its way to the join. These moments are wall-clock times, so they hold whichever
+//! timestamps the queries on that way assign. Tasks commit two kinds of them:
 //!
-//! - A task that writes a table commits its *combined time*: its stream time at the last flush of
-//!   caches that held the changes of several records. Joins read it along with their watermarks.
-//! - A join that finds unread records of its table compacted away notes the wall-clock time.
+//! - The *gap time* of an input is when the task last found unread records removed from it.
+//! - The *combined time* of a task that writes a table is when it last flushed caches that held the
+//!   changes of several records.
 //!
-//! Both are committed as the times of nodes that have no other use for one: the writer's sink, and
-//! the joined table's node.
+//! A join reads the times of all tasks upstream along with its watermarks, and so may learn of one
+//! after the events concerned. It therefore commits the timestamp of its oldest unreported event.
+//! That timestamp and the combined time are kept as the times of nodes that have no other use for
+//! one: the joined table's node, and the writer's sink.
+
+use ottla_protocol::Str;
 
 use super::Task;
-use crate::ErrorKind;
-use crate::topology::StoreId;
+use crate::Error;
+use crate::topology::{NodeId, StoreId};
 
-/// The state that tracks how much row history a joined table's partition may lack. Compaction or
-/// upstream caching drops a row's older values, so an old event may be joined with the wrong value.
+/// A report also covers the events up to an hour after its time, since a cache that stays in use
+/// would otherwise cause one at every commit.
+const QUIET_MS: i64 = 3_600_000;
+
+/// The state that tracks how much row history an input partition may lack.
 #[derive(Clone, Default)]
 pub(crate) struct MissingVersions {
-    /// The highest combined time of the tasks upstream.
-    pub combined_time: i64,
-    /// The end offset when the input was first read, or 0 if the task has resumed from a commit.
-    /// Compaction before it has left the join no earlier row to meet.
-    first_end: Option<i64>,
-    /// The end offset at the last report of compaction.
-    reported_end: i64,
+    /// The wall-clock time at which unread records were last found removed, or 0.
+    pub gap_time: i64,
+    /// The highest gap time or combined time of the tasks upstream.
+    pub upstream_time: i64,
+    /// The node of the table that the input fills, if events are joined with it by their times.
+    table: Option<NodeId>,
+    /// Whether the input is a table's topic whose first offset has yet to be checked.
+    is_unread_table: bool,
+    /// The timestamp before which events are covered by the last report.
+    reported_time: i64,
 }
 
 impl Task {
-    /// Initialises the time before which caching may have merged row updates in the task's output
-    /// table, if its last commit recorded none. It uses the current stream time, since an older
-    /// release may have merged any update so far.
-    pub(super) fn start_combined_time(&mut self) {
+    /// Prepares the tracking of missing versions, once the task's last commit is loaded. If that
+    /// commit has no combined time, an older release may have merged any update so far.
+    pub(super) fn start_missing_versions(&mut self) {
+        let is_new = self.inputs.stream_time() < 0;
         if let Some(sink) = self.plan.combining_sink(self.id.subtopology) {
-            self.node_times.entry(sink).or_insert(self.inputs.stream_time());
+            self.node_times.entry(sink).or_insert(if is_new { -1 } else { self.wall_clock });
+        }
+        for queue in &mut self.inputs.queues {
+            let is_table =
+                self.plan.topology.nodes[queue.source].source().is_some_and(|source| source.is_table);
+            queue.missing_versions.is_unread_table = is_table && (is_new || queue.committed <= Some(0));
+            queue.missing_versions.table = self.plan.joined_table_behind(queue.source);
         }
     }
 
-    /// Records the current stream time if the store caches may have merged several updates of a
-    /// row. Downstream joins then know that the table's topic may lack row versions before that
-    /// time. Call it before flushing the caches.
+    /// Advances the combined time if the store caches may have merged several updates of a row.
+    /// Call it before flushing the caches.
     pub(super) fn note_cache_flush(&mut self) {
         let before = std::mem::replace(&mut self.flushed_records, self.counts.processed_records);
         if self.flushed_records > before + 1
             && self.stores.values().any(|store| store.cache_bytes() > 0)
             && let Some(sink) = self.plan.combining_sink(self.id.subtopology)
         {
-            self.advance_node(sink, self.inputs.stream_time());
+            self.advance_node(sink, self.wall_clock.max(self.inputs.stream_time()));
         }
     }
 
-    /// Checks whether compaction has removed unread versions of a joined table. `end` is the end
-    /// offset of the input, and `compacted_end` that of a newly fetched range that lacks records.
-    ///
-    /// A join behind a repartition runs in other tasks, which cannot tell the events concerned. So
-    /// the partition is reported instead.
-    pub fn check_compaction(&mut self, input: usize, end: i64, compacted_end: Option<i64>) {
-        let queue = &mut self.inputs.queues[input];
-        let has_resumed = queue.committed > Some(0);
-        let first_end = *queue.missing_versions.first_end.get_or_insert(if has_resumed { 0 } else { end });
-        let Some(compacted_end) = compacted_end.filter(|offset| *offset > first_end) else { return };
-        for (store, table) in self.plan.joined_tables(queue.source) {
-            let queue = &mut self.inputs.queues[input];
-            if self.stores.contains_key(&store) {
-                self.advance_node(table, self.wall_clock);
-            } else if compacted_end > queue.missing_versions.reported_end {
-                queue.missing_versions.reported_end = end;
-                let (topic, index) = &queue.partition;
-                self.skipped.push(ErrorKind::Cluster.because(format!(
-                    "{topic}-{index} was compacted before the join had read it, so events before the \
-                     timestamp {} may meet an earlier row than that of their time",
-                    self.wall_clock
-                )));
+    /// Advances an input's gap time if newly fetched records were compacted, or if a table is not
+    /// read from offset 0. `position` is the consumer's position before those records.
+    pub fn check_gaps(&mut self, input: usize, position: i64, is_compacted: bool) {
+        let versions = &mut self.inputs.queues[input].missing_versions;
+        let lacks_start = std::mem::take(&mut versions.is_unread_table) && position > 0;
+        if lacks_start || is_compacted {
+            versions.gap_time = versions.gap_time.max(self.wall_clock);
+        }
+    }
+
+    /// Records that the current event is joined with the table in the store `id`.
+    pub fn note_joined_event(&mut self, id: StoreId) {
+        let Some(table) = self.plan.joined_table(id) else { return };
+        let mut inputs = self.inputs.queues.iter().map(|queue| &queue.missing_versions);
+        if !inputs.any(|input| input.table == Some(table) && self.timestamp < input.reported_time) {
+            let oldest = self.node_times.entry(table).or_insert(self.timestamp);
+            *oldest = self.timestamp.min(*oldest);
+        }
+    }
+
+    /// Tells whether unreported events were joined with a table that is read from one of `topics`.
+    pub fn has_joined_with(&self, topics: &[Str]) -> bool {
+        self.inputs.queues.iter().any(|queue| {
+            queue.missing_versions.table.is_some_and(|table| self.node_times.contains_key(&table))
+                && topics.contains(&queue.partition.0)
+        })
+    }
+
+    /// Reports each table that was joined with an event from before its history is known to be
+    /// whole. Call it before taking the skipped errors.
+    pub fn report_missing_versions(&mut self) {
+        for queue in &mut self.inputs.queues {
+            let versions = &mut queue.missing_versions;
+            let time = versions.gap_time.max(versions.upstream_time);
+            if let Some(table) = versions.table
+                && self.node_times.get(&table).is_some_and(|oldest| *oldest < time)
+            {
+                self.node_times.remove(&table);
+                self.has_new_marks = true;
+                versions.reported_time = time.saturating_add(QUIET_MS);
+                self.skipped.push(Error::missing_versions(&queue.partition.0, time));
             }
         }
-    }
-
-    /// Tells whether a join may be unable to see a table row as it was at the current event's time.
-    /// Caching or compaction may have replaced that version with a later one. `id` is the table's
-    /// store. Pass `has_changed` if the row is known to have changed after the event; otherwise
-    /// only the table's queued records can hold such a change.
-    pub fn may_miss_version(&self, id: StoreId, has_changed: bool) -> bool {
-        let topology = &self.plan.topology;
-        let Some(table) = self.plan.joined_table(id) else { return false };
-        let ancestors =
-            std::iter::successors(Some(table), |node| topology.nodes[*node].parents.first().copied());
-        let source = ancestors.last();
-        self.inputs.queues.iter().any(|queue| {
-            Some(queue.source) == source
-                && (has_changed || queue.len() > 0)
-                && self.timestamp < queue.missing_versions.combined_time.max(self.node_time(table))
-        })
     }
 }

@@ -143,7 +143,7 @@ impl Task {
     /// restored.
     pub fn start(&mut self, nodes: &[NodeId], wall_clock: i64) -> Result {
         (self.wall_clock, self.timestamp) = (wall_clock, wall_clock);
-        self.start_combined_time();
+        self.start_missing_versions();
         // Children come first, since a processor may forward from its `init`.
         for &node in nodes.iter().rev() {
             if let NodeKind::Processor(supplier) | NodeKind::Sink(supplier, _) =

@@ -203,12 +203,11 @@ impl Plan {
         (is_by_time && store.history_reader.is_some()).then_some(node)
     }
 
-    /// Lists the tables downstream of `source` that are used in temporal joins, where an event sees
-    /// the row as it was at the event's time. Each table is given as its state store and topology
-    /// node.
-    pub fn joined_tables(&self, source: NodeId) -> Vec<(StoreId, NodeId)> {
-        let tables = (0..self.topology.stores.len()).filter_map(|id| Some((id, self.joined_table(id)?)));
-        tables.filter(|(_, node)| downstream_nodes(self, source).contains(node)).collect()
+    /// Returns the node of the table that `source` fills, also across repartition topics, if that
+    /// table takes part in a temporal join.
+    pub fn joined_table_behind(&self, source: NodeId) -> Option<NodeId> {
+        let mut tables = (0..self.topology.stores.len()).filter_map(|id| self.joined_table(id));
+        tables.find(|node| downstream_nodes(self, source).contains(node))
     }
 }
 

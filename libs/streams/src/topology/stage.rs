@@ -20,6 +20,8 @@ pub struct Stage {
     pub(crate) holds_records: bool,
     /// The name under which it commits the time up to which its caches may have combined changes.
     pub(crate) combining_sink: Option<String>,
+    /// Whether it may have dropped versions of rows without a commit that says so.
+    pub(crate) is_history_unknown: bool,
     /// The most tasks with which each partition of its outputs gets the records in the order of
     /// their times, or `None` if it never does.
     pub(crate) ordered_tasks_max: Option<usize>,
@@ -37,8 +39,15 @@ impl Stage {
             outputs: vec![topic.into()],
             holds_records: false,
             combining_sink: None,
+            is_history_unknown: false,
             ordered_tasks_max: None,
         }
+    }
+
+    /// Creates a stand-in for the subtopology that wrote the table in `topic`, for use when its
+    /// commits cannot be followed. The table may lack any earlier version of its rows.
+    pub fn ended_table(topic: &str) -> Self {
+        Self { is_history_unknown: true, ordered_tasks_max: Some(usize::MAX), ..Self::ended(topic) }
     }
 }
 
@@ -97,6 +106,7 @@ impl Plan {
             outputs: outputs.into_iter().collect(),
             holds_records: self.holders(subtopology).next().is_some(),
             combining_sink: self.combining_sink(id).map(|node| self.topology.nodes[node].name.clone()),
+            is_history_unknown: false,
             ordered_tasks_max: Some(usize::MAX),
         }
     }
