@@ -24,6 +24,10 @@ const FENCE_EPOCH: i16 = i16::MAX - 1;
 pub(super) struct Fences {
     producer_ids: Vec<i64>,
     topics: Vec<Str>,
+    /// If this is set, every topic that it does not list is fenced too.
+    all_except: Option<Vec<Str>>,
+    /// The offsets of the acknowledged fences, until they are taken.
+    offsets: Vec<(TopicPartition, i64)>,
 }
 
 impl Fences {
@@ -37,9 +41,10 @@ impl Fences {
         compressors: &Compressors,
     ) -> Option<Records> {
         let producer_id = *self.producer_ids.iter().find(|id| !queue.fenced.contains(id))?;
+        let is_fenced = self.topics.contains(topic)
+            || self.all_except.as_ref().is_some_and(|spared| !spared.contains(topic));
         // If the batch is in the log already, the copy would follow newer records.
-        let batch =
-            queue.batches.front().filter(|batch| batch.sequence.is_none() && self.topics.contains(topic))?;
+        let batch = queue.batches.front().filter(|batch| batch.sequence.is_none() && is_fenced)?;
         let mut copy = rebatch(batch, compressors, |index| index == 0, |_, _| true)?.pop()?;
         copy.builder.set_producer(producer_id, FENCE_EPOCH, 0, false);
         queue.fence_in_flight = Some(producer_id);
@@ -51,15 +56,23 @@ impl Producer {
     /// Arranges for the partitions of `topics` to reject the idempotent producers `producer_ids`.
     /// Before its next write to a partition, this producer sends a batch under each of those ids
     /// with a very high epoch. A batch cannot be empty, so each duplicates one record. Call it on
-    /// an idle producer without transactions.
+    /// an idle producer without transactions. With `all_except`, every topic outside that list is
+    /// fenced too.
     #[doc(hidden)]
-    pub fn fence(&mut self, mut producer_ids: Vec<i64>, topics: &[Str]) {
+    pub fn fence(&mut self, mut producer_ids: Vec<i64>, topics: &[Str], all_except: Option<Vec<Str>>) {
         debug_assert!(self.is_idle() && self.transactions.is_none());
         producer_ids.retain(|id| Some(*id) != self.producer_id());
         for queue in self.queues.values_mut() {
             queue.fenced.retain(|id| producer_ids.contains(id));
         }
-        self.fences = Fences { producer_ids, topics: topics.to_vec() };
+        self.fences = Fences { producer_ids, topics: topics.to_vec(), all_except, offsets: Vec::new() };
+    }
+
+    /// Takes the offsets of the records that fences have duplicated. A fence that the partition
+    /// had already gives its earlier offset, or −1.
+    #[doc(hidden)]
+    pub fn take_fence_offsets(&mut self) -> Vec<(TopicPartition, i64)> {
+        std::mem::take(&mut self.fences.offsets)
     }
 
     /// Handles the result of fencing `producer_id` on a partition, which is done by producing a
@@ -79,6 +92,7 @@ impl Producer {
             // With these errors the partition has this epoch already, or a higher one.
             Ok(_) | Err(DeliveryError::Refused(InvalidProducerEpoch | OutOfOrderSequenceNumber)) => {
                 queue.fenced.push(producer_id);
+                self.fences.offsets.extend(outcome.ok().map(|offset| (place, offset)));
             }
             // The original would be refused too. The next record carries the fence.
             Err(error) if error.is_of_record() => {

@@ -9,6 +9,7 @@ use ottla_protocol::Str;
 
 use super::admin::{Admin, Call, Partition};
 use super::deletions::{LostTombstoneCheck, check_tables_have_offsets, report_recreated};
+use super::fencing::report_unfenced_owner;
 use super::fetching::sync_consumer_position;
 use super::member::RestoreProgress;
 use super::merge::InputMerge;
@@ -337,8 +338,10 @@ impl StreamThread {
             {
                 it.stop_restoring(&mut self.restorer);
                 it.task.stores.values_mut().try_for_each(Store::commit)?;
-                if !self.offsets_topic.is_used() {
-                    check_tables_have_offsets(&it.task)?;
+                if !self.offsets_topic.is_used()
+                    && let Phase::Restoring(last) = &it.phase
+                {
+                    self.events.extend(check_tables_have_offsets(&self.admin, &mut it.task, &last.marks)?);
                 }
                 self.events.extend(it.check_state_has_offsets(self.offsets_topic.is_used())?);
                 // The offsets topic and the tasks downstream may lack what the task has loaded.
@@ -360,7 +363,9 @@ impl StreamThread {
                 }
                 if let Phase::Restoring(last) = &it.phase {
                     self.writer.fencing.inherit(&self.admin, *id, &last.marks);
+                    self.events.extend(report_unfenced_owner(&self.admin, &it.task, &last.marks));
                 }
+                self.writer.foreign_writes.watch(self.now.monotonic, &it.task);
                 it.phase = Phase::Running;
                 it.task.start(&self.plan.subtopologies[&id.subtopology].nodes, self.now.wall)?;
             }

@@ -84,14 +84,17 @@ impl StreamThread {
 
     /// Tells whether the thread has output records, state store changes or consumed offsets that
     /// are not committed yet. A change to only the metadata string of an offset commit does not
-    /// count.
+    /// count. Neither do the held writes of `init`, which runs again wherever the task starts next.
     pub(super) fn has_uncommitted_work(&self) -> bool {
         let has_written = |task: &Task| {
             !task.output.records().is_empty()
                 || task.stores.values().any(|store| store.cache_bytes() + store.pending_bytes() > 0)
         };
         self.writer.is_dirty
-            || self.running_tasks().any(|task| has_written(task) || self.has_uncommitted_offsets(task))
+            || self.running_tasks().any(|task| {
+                self.writer.fencing.may_write(task.id) && has_written(task)
+                    || self.has_uncommitted_offsets(task)
+            })
     }
 
     /// Starts a commit if there is uncommitted work and none is in progress. It waits for the
@@ -146,14 +149,13 @@ impl StreamThread {
     /// just acknowledged. A commit writes output records, changelog values, changelog tombstones
     /// and a backup of the offsets, in that order. It then commits the offsets or the transaction.
     fn step_after(&mut self, writes: Writes) -> Commit {
-        let deferred = self.tasks.values_mut().filter_map(|assigned| assigned.task.deferred.as_mut());
         match writes {
             Writes::Outputs => {
-                deferred.for_each(|deferred| self.writer.send(deferred.take_values()));
+                self.send_deferred(Output::take_values);
                 Commit::Flushing(Writes::Changelogs)
             }
             Writes::Changelogs => {
-                deferred.for_each(|deferred| self.writer.send(deferred.take()));
+                self.send_deferred(Output::take);
                 Commit::Flushing(Writes::Tombstones)
             }
             Writes::Tombstones => {
@@ -171,6 +173,17 @@ impl StreamThread {
                 Commit::Transaction
             }
             Writes::OffsetsTopic => Commit::Offsets(Call::default()),
+        }
+    }
+
+    /// Sends the deferred changelog records that `take` selects, for each task that may write.
+    fn send_deferred(&mut self, take: fn(&mut Output) -> Output) {
+        for (id, assigned) in &mut self.tasks {
+            if let Some(deferred) = &mut assigned.task.deferred
+                && self.writer.fencing.may_write(*id)
+            {
+                self.writer.send(take(deferred));
+            }
         }
     }
 
@@ -202,7 +215,7 @@ impl StreamThread {
     }
 
     /// Returns the offset and metadata to commit for each input of a task.
-    fn positions_of(&self, task: &Task) -> impl Iterator<Item = Position> {
+    pub(super) fn positions_of(&self, task: &Task) -> impl Iterator<Item = Position> {
         task.inputs.queues.iter().filter_map(move |queue| {
             let (offset, next) = (self.position(queue)?, queue.records.front());
             Some(Position {
@@ -234,7 +247,9 @@ impl StreamThread {
                 .iter_mut()
                 .zip(&mut positions)
                 .for_each(|(queue, offset)| queue.committed = offset);
-            it.task.stores.values_mut().try_for_each(Store::commit)?;
+            if self.writer.fencing.may_write(it.task.id) {
+                it.task.stores.values_mut().try_for_each(Store::commit)?;
+            }
             (it.task.wants_commit, it.task.has_new_marks) = (false, false);
         }
         self.apply_committed_fencing();

@@ -11,9 +11,10 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, Fetc
 
 use super::admin::{Admin, Call, Partition};
 use super::freshness::{TombstoneRetention, Verdict};
+use super::offsets::{MetadataValues, OTHER_TOPIC, topic_id_entry};
 use super::{Event, refused_request_error};
 use crate::task::{Queue, Task};
-use crate::topology::Plan;
+use crate::topology::{NodeId, Plan, StoreId};
 use crate::{Error, ErrorKind, Result};
 
 /// An input's end is requested this often in each `delete.retention.ms`, within the bounds below.
@@ -193,31 +194,75 @@ pub(super) fn report_recreated(plan: &Plan, queue: &Queue, was_read: bool) -> Re
     ))))
 }
 
-/// Guards against stale table rows after an input topic was deleted and recreated. Fails if a
-/// restored table has rows although its input has no committed offset. Brokers delete committed
-/// offsets with their topic, so this is the only sign unless the application keeps its own offsets
-/// topic.
-pub(super) fn check_tables_have_offsets(task: &Task) -> Result {
-    let plan = &task.plan;
-    for (id, store) in task.stores.iter().filter(|(id, _)| plan.changelogs[**id].is_some()) {
-        let Some((mut node, _)) = plan.topology.stores[*id].table else { continue };
-        while let [parent] = plan.topology.nodes[node].parents[..] {
-            node = parent;
-        }
-        let input = task.inputs.queues.iter().find(|queue| queue.source == node && queue.committed.is_none());
-        if let Some(queue) = input
-            && is_table(plan, queue)
-            && !plan.repartition_topics.contains_key(&queue.partition.0)
-            && !store.is_empty()
+/// Guards against stale rows of a table that has been read but has no committed offset. Brokers
+/// delete offsets with their topic, and also when they expire. The topic's former id tells which
+/// has happened. It is in `marks`, from the task's other inputs, or in the checkpoints of the
+/// table's stores, where this function puts it. Returns reports on the tables that go on.
+pub(super) fn check_tables_have_offsets(
+    admin: &Admin,
+    task: &mut Task,
+    marks: &MetadataValues,
+) -> Result<Vec<Event>> {
+    let (plan, mut reports) = (&task.plan, Vec::new());
+    for queue in &task.inputs.queues {
+        let (topic, index) = &queue.partition;
+        if queue.committed.is_some() || !is_table(plan, queue) || plan.repartition_topics.contains_key(topic)
         {
-            let topic = &queue.partition.0;
-            let finding = format!(
-                "the topic {topic} was created again or its offsets are gone, and the result still has the old rows"
-            );
+            continue;
+        }
+        let (name, topic_id) = topic_id_entry(admin, OTHER_TOPIC, queue);
+        let mut is_recreated = marks.get(&name).map(|former| former != topic_id);
+        let (mut has_rows, mut has_logged_rows) = (false, false);
+        for (id, store) in task
+            .stores
+            .iter()
+            .filter(|(id, store)| source_of(plan, **id) == Some(queue.source) && !store.is_empty())
+        {
+            let ids = store.checkpoint.input_id.zip(input_id(admin, task, *id));
+            is_recreated = is_recreated.or(ids.map(|(former, current)| former != current));
+            has_rows = true;
+            has_logged_rows |= plan.changelogs[*id].is_some();
+        }
+        if is_recreated.is_none() && !has_rows {
+            continue;
+        }
+        if is_recreated.unwrap_or(has_logged_rows) {
+            let doubt = if is_recreated.is_none() { " or its offsets are gone" } else { "" };
+            let finding =
+                format!("the topic {topic} was created again{doubt}, and the result still has the old rows");
             return Err(missed_deletions_error(plan, &finding, topic, 0));
         }
+        reports.push(Event::Skipped(ErrorKind::Cluster.because(format!(
+            "{topic}-{index} has lost its offset, so its table may keep rows that were deleted meanwhile"
+        ))));
     }
-    Ok(())
+    for id in Vec::from_iter(task.stores.keys().copied()) {
+        task.store(id).checkpoint.input_id = input_id(admin, task, id);
+    }
+    Ok(reports)
+}
+
+/// Combines the ids of the topics that are read as a table and fill `store`, if there are any.
+fn input_id(admin: &Admin, task: &Task, store: StoreId) -> Option<i64> {
+    let source = source_of(&task.plan, store)?;
+    let queues =
+        task.inputs.queues.iter().filter(|queue| queue.source == source && is_table(&task.plan, queue));
+    queues.map(|queue| topic_id_entry(admin, OTHER_TOPIC, queue).1).reduce(|a, b| a ^ b)
+}
+
+/// Returns the node from which all rows of a table's store come: a source, or one with several
+/// parents.
+fn source_of(plan: &Plan, store: StoreId) -> Option<NodeId> {
+    let (mut node, _) = plan.topology.stores[store].table?;
+    while let [parent] = plan.topology.nodes[node].parents[..] {
+        node = parent;
+    }
+    Some(node)
+}
+
+/// Tells whether the task or an earlier owner has read a record of this input.
+pub(super) fn was_read(queue: &Queue) -> bool {
+    queue.has_fetched || queue.committed > Some(0)
 }
 
 /// Tells whether the input partition of `queue` is read as the changes of a table.

@@ -8,6 +8,7 @@
 //! the ids before the producer gets them. Their successors fence the same ids, which makes a
 //! delayed fence a duplicate.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ottla_client::{Consumer, Producer};
@@ -15,12 +16,12 @@ use ottla_protocol::Str;
 
 use super::admin::Admin;
 use super::deletions::is_table;
-use super::offsets::{MetadataValues, cluster_prefix};
+use super::offsets::{Committed, MetadataValues, cluster_prefix};
 use super::replay::has_position;
-use super::{Role, StreamThread, ThreadError};
-use crate::TaskId;
+use super::{Event, Role, StreamThread, ThreadError};
 use crate::task::Task;
-use crate::topology::Plan;
+use crate::topology::{NodeKind, Plan};
+use crate::{ErrorKind, TaskId};
 
 /// The prefix of the name under which a task commits its thread's producer id.
 const OWNER: &str = "producer";
@@ -28,14 +29,14 @@ const OWNER: &str = "producer";
 const PREDECESSOR: &str = "fence";
 /// The default of the brokers' `connections.max.idle.ms`, which bounds the delay of a request.
 const DELAY_MS_MAX: i64 = 600_000;
-const PREDECESSORS_MAX: usize = 16;
 
 /// The state with which a stream thread blocks late writes from its tasks' previous owners, without
 /// transactions. Each task commits its thread's producer id, so that the next owner knows which
 /// producer to fence.
 #[derive(Clone, Default)]
 pub(super) struct Fencing {
-    /// The topics in which a key's last record counts. Empty with transactions.
+    /// The topics in which a key's last record counts. Empty with transactions. An empty name
+    /// stands for the topics that a sink chooses for each record.
     topics: Vec<Str>,
     producer_id: Option<i64>,
     /// Whether the cluster refuses a producer id. Tasks then run, so that a write reports it.
@@ -107,9 +108,6 @@ impl Fencing {
             let known = self.predecessors.entry(id).or_default();
             *known = expiry.clamp(earliest, latest).max(*known);
         }
-        let mut by_expiry: Vec<_> = self.predecessors.iter().map(|(id, expiry)| (*id, *expiry)).collect();
-        by_expiry.sort_by_key(|(_, expiry)| *expiry);
-        self.predecessors = by_expiry.into_iter().rev().take(PREDECESSORS_MAX).collect();
     }
 
     /// Returns the entry for `task`'s offset commit metadata that names this thread's producer id
@@ -124,10 +122,12 @@ impl Fencing {
 
     /// Returns the offset commit metadata that tells a task's next owner which earlier producers to
     /// fence. Each entry's key holds a producer id, and its value is the time at which the entry
-    /// expires.
+    /// expires. The latest come first, since the metadata may lack room for all.
     pub fn predecessor_marks(&self, admin: &Admin) -> Vec<(String, &i64)> {
         let name = |id: i64| format!("{}{id}", cluster_prefix(admin, PREDECESSOR));
-        self.predecessors.iter().map(|(id, expiry)| (name(*id), expiry)).collect()
+        let mut marks: Vec<_> = self.predecessors.iter().map(|(id, expiry)| (name(*id), expiry)).collect();
+        marks.sort_by_key(|(_, expiry)| Reverse(**expiry));
+        marks
     }
 }
 
@@ -159,6 +159,7 @@ impl StreamThread {
     /// task's pending addition or removal of this thread's id as done. Then has the producer fence
     /// the ids of the tasks' previous owners.
     pub(super) fn apply_committed_fencing(&mut self) {
+        self.events.extend(self.report_uncommitted_predecessors());
         let fencing = &mut self.writer.fencing;
         if fencing.topics.is_empty() {
             return;
@@ -173,8 +174,49 @@ impl StreamThread {
             }
         }
         fencing.predecessors.retain(|_, expiry| *expiry > self.now.wall);
-        self.writer.producer.fence(fencing.predecessors.keys().copied().collect(), &fencing.topics);
+        let has_chosen_topics = fencing.topics.contains(&Str::default());
+        let spared = self.plan.repartition_topics.keys().chain(&self.plan.settings.dead_letter_topic);
+        let all_except = has_chosen_topics.then(|| spared.cloned().collect());
+        self.writer.producer.fence(
+            fencing.predecessors.keys().copied().collect(),
+            &fencing.topics,
+            all_except,
+        );
     }
+
+    /// Returns a report if the commit of a new claim had no room for all the ids to fence. This
+    /// thread still fences them, but a task's next owner will not.
+    fn report_uncommitted_predecessors(&self) -> Option<Event> {
+        let Fencing { claims, predecessors, .. } = &self.writer.fencing;
+        claims.values().find(|claim| **claim == ClaimState::Committing)?;
+        let (prefix, count) = (cluster_prefix(&self.admin, PREDECESSOR), predecessors.len());
+        let mut positions = self.running_tasks().flat_map(|task| self.positions_of(task));
+        let is_incomplete = positions.any(|position| {
+            let committed =
+                Committed::new(position.offset, position.leader_epoch, &position.metadata, &self.admin);
+            committed.marks.numbered(&prefix).len() < count
+        });
+        is_incomplete.then(|| {
+            Event::Skipped(ErrorKind::Cluster.because(format!(
+            "fences: a commit has no room for all {count} replaced producers, so after the next move of a \
+             task their delayed writes may overwrite newer rows"
+        )))
+        })
+    }
+}
+
+/// Returns a report if a task with transactions follows an owner without them that did not stop
+/// cleanly. A transactional producer cannot write fences.
+pub(super) fn report_unfenced_owner(admin: &Admin, task: &Task, marks: &MetadataValues) -> Option<Event> {
+    let is_unfenced =
+        task.plan.settings.is_exactly_once && !marks.numbered(&cluster_prefix(admin, OWNER)).is_empty();
+    is_unfenced.then(|| {
+        Event::Skipped(ErrorKind::Cluster.because(format!(
+            "a fence: task {} last ran without transactions and did not stop cleanly, so a delayed write of \
+         that run may overwrite a newer row",
+            task.id
+        )))
+    })
 }
 
 /// Tells whether a task can make its first offset commit, which records the producer id that owns
@@ -201,7 +243,10 @@ fn topics_to_fence(plan: &Plan) -> Vec<Str> {
         let follows_tables = node.parents.iter().all(|parent| is_of_table[*parent]);
         is_of_table[id] |= node.source().map_or(follows_tables, |source| source.is_table);
         let topic = &plan.sink_topics[id];
-        if is_of_table[id] && !topic.is_empty() && !plan.repartition_topics.contains_key(topic) {
+        if is_of_table[id]
+            && matches!(node.kind, NodeKind::Sink(..))
+            && !plan.repartition_topics.contains_key(topic)
+        {
             topics.push(topic.clone());
         }
     }

@@ -6,7 +6,7 @@ use ottla_client::partitioner::partition_for_key;
 use ottla_log::record::Compressors;
 
 use super::assigned::{AssignedTask, reset_offset};
-use super::deletions::report_recreated;
+use super::deletions::{report_recreated, was_read};
 use super::restorer::{EARLIEST, by_partition, out_of_range};
 use super::watermarks::writer_count;
 use super::{Event, StreamThread};
@@ -101,8 +101,7 @@ impl StreamThread {
                     None
                 }
                 Some(Gap { cause: GapCause::Recreated(id), .. }) => {
-                    let was_read = queue.has_fetched || queue.committed > Some(0);
-                    let report = report_recreated(&self.plan, queue, was_read)?;
+                    let report = report_recreated(&self.plan, queue, was_read(queue))?;
                     (queue.topic_id, queue.committed) = (*id, None);
                     self.admin.refresh();
                     Some(report)

@@ -7,6 +7,7 @@ mod deletions;
 mod events;
 mod fencing;
 mod fetching;
+mod foreign_writes;
 mod fork;
 mod freshness;
 mod globals;
@@ -207,6 +208,7 @@ impl StreamThread {
         self.admin.tick(self.now, &mut self.events);
         self.drive_producer(compressors)?;
         self.advance_commit()?;
+        self.check_foreign_writes()?;
         let owned = self.tasks();
         let progress =
             || self.tasks.values().filter_map(|assigned| assigned.progress(&self.restorer)).collect();

@@ -10,7 +10,7 @@ use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetF
 use ottla_protocol::{Str, Uuid};
 
 use super::admin::{Admin, Call, Partition};
-use super::deletions::is_table;
+use super::deletions::{is_table, was_read};
 use super::fencing::Fencing;
 use crate::serdes::{put_sized, take, take_sized};
 use crate::state::Store;
@@ -44,6 +44,11 @@ const STEADY_TIME: &str = "steady time";
 const READ_TIME: &str = "commit time";
 /// The name of the wall-clock time at which unread records were last found removed from the input.
 const GAP_TIME: &str = "gap time";
+/// The prefix of the name under which a table's input commits its topic's id.
+const OWN_TOPIC: &str = "topic";
+/// The prefix under which the task's other inputs commit that id, since their offsets outlive the
+/// table's topic.
+pub(super) const OTHER_TOPIC: &str = "table";
 
 /// The offset to commit for an input partition, which is the next one to process, with its leader
 /// epoch and metadata.
@@ -190,10 +195,10 @@ pub(super) fn cluster_prefix(admin: &Admin, kind: &str) -> String {
 }
 
 /// Returns the key and value that record an input topic's id in offset commit metadata, so that a
-/// recreated topic is noticed. It is written for tables when watermarks are off. The key differs by
-/// topic, since Java merges the metadata of a task's inputs.
-fn topic_id_entry(admin: &Admin, queue: &Queue) -> (String, i64) {
-    let name = format!("{}{:x}", cluster_prefix(admin, "topic"), murmur2(queue.partition.0.as_bytes()));
+/// recreated topic is noticed. The key differs by topic, since Java merges the metadata of a
+/// task's inputs.
+pub(super) fn topic_id_entry(admin: &Admin, kind: &str, queue: &Queue) -> (String, i64) {
+    let name = format!("{}{:x}", cluster_prefix(admin, kind), murmur2(queue.partition.0.as_bytes()));
     (name, queue.topic_id.as_u128() as i64 & i64::MAX)
 }
 
@@ -221,12 +226,20 @@ pub(super) fn encode_metadata(
     }
     let late = task.counts.late_records.cast_signed();
     let has_watermarks = task.plan.settings.has_watermarks;
-    let topic = (!has_watermarks && is_table(&task.plan, queue)).then(|| topic_id_entry(admin, queue));
+    let topic =
+        (!has_watermarks && is_table(&task.plan, queue)).then(|| topic_id_entry(admin, OWN_TOPIC, queue));
+    let others =
+        task.inputs.queues.iter().filter(|other| {
+            other.partition != queue.partition && is_table(&task.plan, other) && was_read(other)
+        });
+    let others: Vec<_> = others.map(|other| topic_id_entry(admin, OTHER_TOPIC, other)).collect();
+    // Tasks downstream must wait for the held output of a processor's `init`.
+    let output_time = if task.output.records().is_empty() { task.output_time() } else { Some(0) };
     let own = [
         (RUNNING, task.run.is_marked().then_some(1)),
         (UNPROTECTED, (task.run.is_marked() && task.plan.lacks_transactions()).then_some(1)),
         (TIMES, has_watermarks.then_some(TIMES_VERSION)),
-        (OUTPUT_TIME, task.output_time().filter(|_| has_watermarks)),
+        (OUTPUT_TIME, output_time.filter(|_| has_watermarks)),
         (STEADY_TIME, task.steady_time()),
         (READ_TIME, queue.read_at),
         (GAP_TIME, Some(queue.missing_versions.gap_time).filter(|time| has_watermarks && *time > 0)),
@@ -242,6 +255,7 @@ pub(super) fn encode_metadata(
     });
     let (mut numbers, mut count) = (Vec::new(), 0_i32);
     let of_task = own.chain(times).chain((late > 0).then(|| (LATE.to_owned(), &late))).chain(ends);
+    let of_task = of_task.chain(others.iter().map(|(name, number)| (name.clone(), number)));
     for (name, number) in of_task.chain(fencing.predecessor_marks(admin)) {
         if numbers.len() + name.len() + suffix.len() < NUMBERS_BYTES_MAX {
             put_sized(&mut numbers, Some(name.as_bytes()));
@@ -299,7 +313,7 @@ pub(super) fn restore_committed(
     for queue in &mut task.inputs.queues {
         let (topic, order, mut lanes) = (&queue.partition.0, &task.plan.order, &[][..]);
         queue.topic_id = admin.session().cluster().topics.get(topic).map(|info| info.id).unwrap_or_default();
-        let (name, number) = topic_id_entry(admin, queue);
+        let (name, number) = topic_id_entry(admin, OWN_TOPIC, queue);
         // A commit may have raced with the deletion of its topic.
         if let Some(it) = all
             .get(&queue.partition)

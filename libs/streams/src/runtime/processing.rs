@@ -114,12 +114,16 @@ impl StreamThread {
     }
 
     /// Passes the running tasks' output records on to be produced to Kafka. If `flushes` is set,
-    /// the tasks' state store caches are flushed first.
+    /// the tasks' state store caches are flushed first. The output of a processor's `init` stays in
+    /// its task until the task may write.
     pub(super) fn send_task_output(&mut self, flushes: bool) -> Result<(), ThreadError> {
         for AssignedTask { task, .. } in self.tasks.values_mut().filter(|assigned| assigned.is_running()) {
+            let may_write = self.writer.fencing.may_write(task.id);
             // A record takes less memory in a batch, and a flush gives many.
             let mut send = |output: &mut Output| {
-                self.writer.send(output.take());
+                if may_write {
+                    self.writer.send(output.take());
+                }
                 self.writer.hand_over(self.now)
             };
             if flushes {

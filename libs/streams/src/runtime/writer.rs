@@ -13,6 +13,7 @@ use ottla_log::record::Compressors;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::fencing::Fencing;
+use super::foreign_writes::ForeignWriteCheck;
 use super::{Event, ThreadError, refused_request_error};
 use crate::ErrorKind;
 use crate::task::{Output, Route, carried_time, dead_letter};
@@ -44,6 +45,7 @@ pub(super) struct Writer {
     rng: Rng,
     pub producer: Producer,
     pub fencing: Fencing,
+    pub foreign_writes: ForeignWriteCheck,
     /// The number of producers that this one has replaced.
     pub generation: u64,
     /// Whether the previous producer may have left a transaction open.
@@ -79,6 +81,7 @@ impl Writer {
         Self {
             producer: producer.with_options(options),
             fencing: Fencing::new(plan),
+            foreign_writes: ForeignWriteCheck::default(),
             plan: plan.clone(),
             transactional_id,
             rng,
@@ -117,6 +120,11 @@ impl Writer {
         self.is_ready() && self.unacknowledged_bytes < UNACKNOWLEDGED_BYTES_MAX
     }
 
+    /// Returns whether the brokers have responded to every record.
+    pub fn is_acknowledged(&self) -> bool {
+        self.unacknowledged == 0
+    }
+
     /// Queues the output records for the producer, and counts them as unacknowledged.
     pub fn send(&mut self, output: Output) {
         if let count @ 1.. = output.records().len() {
@@ -132,7 +140,7 @@ impl Writer {
     pub fn flush(&mut self, now: Now) -> Result<bool, ThreadError> {
         self.hand_over(now)?;
         self.producer.flush();
-        Ok(self.unacknowledged == 0 && self.is_ready())
+        Ok(self.is_acknowledged() && self.is_ready())
     }
 
     /// Adds the offsets to the transaction and starts committing it.
@@ -174,6 +182,9 @@ impl Writer {
         if let Some(TransactionStatus::Failed(error)) = self.producer.transaction_status() {
             return Err(classify_delivery_error(&self.transactional_id, &DeliveryError::Refused(error)));
         }
+        for (partition, offset) in self.producer.take_fence_offsets() {
+            self.foreign_writes.count_fence(&partition, offset);
+        }
         let deliveries = self.producer.take_deliveries();
         if !deliveries.is_empty() {
             let mean = self.unacknowledged_bytes / self.unacknowledged;
@@ -184,10 +195,13 @@ impl Writer {
             matches!((&a.outcome, &b.outcome), (Ok(x), Ok(y)) if x.partition == y.partition)
                 && a.topic == b.topic
         });
-        for last in batches.filter_map(<[_]>::last) {
+        for (last, count) in batches.filter_map(|batch| Some((batch.last()?, batch.len()))) {
             match &last.outcome {
-                Ok(at) if at.offset < 0 => {}
-                Ok(at) => _ = self.ends.insert((last.topic.clone(), at.partition), at.offset + 1),
+                Ok(at) => {
+                    let partition = (last.topic.clone(), at.partition);
+                    self.foreign_writes.count_records(now.monotonic, &partition, count, at.offset);
+                    self.ends.extend((at.offset >= 0).then_some((partition, at.offset + 1)));
+                }
                 Err(error) => self.apply_error_handler(&last.topic, error, events)?,
             }
         }

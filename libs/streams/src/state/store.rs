@@ -30,6 +30,8 @@ const DENSE_SEGMENTS_MAX: i64 = 8;
 /// without it has version 1.
 const TIMES_ENTRY: i32 = i32::MIN;
 const TIMES_VERSION: i64 = 1;
+/// In a checkpoint, the entry of this partition holds `input_id`.
+const INPUT_ENTRY: i32 = i32::MIN + 1;
 
 /// One of a task's state stores: its storage backend, with the cache and the writes that are not
 /// yet committed.
@@ -78,6 +80,8 @@ pub(crate) struct Checkpoint {
     pub offsets: BTreeMap<i32, i64>,
     /// For each partition, the wall-clock time at which the store last had all of its records.
     pub current_at: BTreeMap<i32, i64>,
+    /// For a table, the combined ids of the topics that its rows come from.
+    pub input_id: Option<i64>,
     /// The latest time in any key.
     observed_time: i64,
     /// The last number given to a duplicate.
@@ -476,8 +480,9 @@ impl Checkpoint {
         // Times have the complement of their partition, which earlier versions keep and ignore.
         let times = self.current_at.iter().map(|(partition, time)| (!partition, time));
         let times = times.chain((!self.current_at.is_empty()).then_some((TIMES_ENTRY, &TIMES_VERSION)));
+        let input = self.input_id.iter().map(|id| (INPUT_ENTRY, id));
         for (partition, offset) in
-            self.offsets.iter().map(|(partition, offset)| (*partition, offset)).chain(times)
+            self.offsets.iter().map(|(partition, offset)| (*partition, offset)).chain(times).chain(input)
         {
             bytes.extend(partition.to_be_bytes());
             bytes.extend(offset.to_be_bytes());
@@ -495,10 +500,12 @@ impl Checkpoint {
             sequence: u32::from_be_bytes(take(rest)?),
             offsets: BTreeMap::new(),
             current_at: BTreeMap::new(),
+            input_id: None,
         };
         while !rest.is_empty() {
             match (i32::from_be_bytes(take(rest)?), i64::from_be_bytes(take(rest)?)) {
                 (partition @ 0.., offset) => it.offsets.insert(partition, offset),
+                (INPUT_ENTRY, id) => it.input_id.replace(id),
                 (complement, time) => it.current_at.insert(!complement, time),
             };
         }

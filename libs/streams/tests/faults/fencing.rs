@@ -15,12 +15,16 @@ use ottla_node::config::BrokerConfig;
 use ottla_sim::{ProcessId, Program, ProgramEvent, SimDisk, World, WorldConfig};
 use ottla_streams::runtime::StreamThread;
 use ottla_streams::state::InMemory;
-use ottla_streams::{Serde, StreamsBuilder, StreamsConfig};
+use ottla_streams::{
+    Context, Event, KStream, Processor, Produced, Record, Result, Serde, StoreBuilder, StreamsBuilder,
+    StreamsConfig,
+};
 
 use crate::faults::process::Process;
 
 const OUTPUT: &str = "output";
 const CHANGELOG: &str = "app-rows-changelog";
+const REPARTITION: &str = "app-moved-repartition";
 const PRODUCE: u8 = 0;
 const OFFSET_COMMIT: u8 = 8;
 
@@ -63,13 +67,26 @@ impl Program for Delayed {
 struct Site {
     world: World<SimDisk, Delayed>,
     rng: Rng,
+    build: fn(&StreamsBuilder),
+    settings: &'static [(&'static str, &'static str)],
 }
 
 impl Site {
     /// Returns the site and its first instance, which has committed the value 1.
     fn new() -> (Self, Instance) {
-        let mut site = Self { world: World::new(WorldConfig::default()), rng: Rng::from_seed(1) };
-        let broker = BrokerConfig { num_partitions: 1, ..BrokerConfig::default() };
+        Self::with(|builder| rows(builder).to(OUTPUT))
+    }
+
+    fn with(build: fn(&StreamsBuilder)) -> (Self, Instance) {
+        let mut site =
+            Self { world: World::new(WorldConfig::default()), rng: Rng::from_seed(1), build, settings: &[] };
+        let broker = BrokerConfig {
+            num_partitions: 1,
+            transaction_state_log_num_partitions: 2,
+            transaction_state_log_replication_factor: 1,
+            transaction_state_log_min_isr: 1,
+            ..BrokerConfig::default()
+        };
         site.world.add_host(Arc::new(broker), SimDisk::with_directory("./data")).unwrap();
         site.write(1);
         let first = site.start();
@@ -85,9 +102,13 @@ impl Site {
     }
 
     fn write(&mut self, value: i64) {
+        self.write_to("input", value);
+    }
+
+    fn write_to(&mut self, topic: &'static str, value: i64) {
         let config = ProducerConfig { session: session(), ..Default::default() };
         let mut producer = Producer::new(config, self.rng.fork());
-        let record = ProducerRecord::new("input", value.serialize().unwrap().unwrap()).with_key("key");
+        let record = ProducerRecord::new(topic, value.serialize().unwrap().unwrap()).with_key("key");
         producer.send(self.world.now(), record);
         self.spawn(Process::Feeder(Rc::new(RefCell::new(producer))));
         self.pass(4_000);
@@ -95,18 +116,24 @@ impl Site {
 
     /// Starts an instance, and waits for longer than its predecessor's session.
     fn start(&mut self) -> Instance {
+        let instance = self.launch();
+        self.pass(70_000);
+        instance
+    }
+
+    fn launch(&mut self) -> Instance {
         let builder = StreamsBuilder::new();
-        builder.materialized("rows").table::<String, i64>("input").to_stream().to(OUTPUT);
+        (self.build)(&builder);
         let config = StreamsConfig::new("app", "localhost:9092")
             .set("commit.interval.ms", 1_000)
             .set("request.timeout.ms", 500_000)
             .set("delivery.timeout.ms", 600_000);
+        let config = self.settings.iter().fold(config, |config, (key, value)| config.set(key, value));
         let storage = Arc::new(InMemory::default());
         let threads =
             StreamThread::of_instance(builder.build(), &config, self.rng.uuid(), storage, &mut self.rng);
         let thread = Rc::new(RefCell::new(threads.unwrap().remove(0)));
         let process = self.spawn(Process::Instance { thread: thread.clone(), frozen_until: Instant(0) });
-        self.pass(70_000);
         (process, thread)
     }
 
@@ -144,6 +171,15 @@ impl Site {
     }
 }
 
+fn rows(builder: &StreamsBuilder) -> KStream<String, Option<i64>> {
+    builder.materialized("rows").table::<String, i64>("input").to_stream()
+}
+
+fn reports((_, thread): &Instance) -> String {
+    let events = thread.borrow_mut().take_events();
+    events.iter().filter(|event| matches!(event, Event::Skipped(_))).map(Event::to_string).collect()
+}
+
 fn session() -> SessionConfig {
     SessionConfig { bootstrap: vec![Target { host: "localhost".into(), port: 9092 }], ..Default::default() }
 }
@@ -154,11 +190,12 @@ fn a_delayed_write_of_a_replaced_instance_overwrites_no_newer_value() {
         let (mut site, first) = Site::new();
         site.stall(&first, PRODUCE, topic);
         site.write(2);
-        site.start();
+        let second = site.start();
         site.write(3);
         site.deliver(&first);
         // The second 2 is the price of the fence.
         assert_eq!(site.values(topic), [1, 2, 2, 3], "{topic}");
+        assert_eq!(reports(&second), "");
     }
 }
 
@@ -189,4 +226,150 @@ fn an_instance_whose_work_is_committed_closes_soon_without_brokers() {
     let (mut site, first) = Site::new();
     site.stall(&first, OFFSET_COMMIT, "input");
     site.stop(&first);
+}
+
+#[test]
+fn a_topic_that_is_chosen_for_each_row_is_fenced() {
+    let (mut site, first) = Site::with(|builder| {
+        rows(builder).to(Produced::<String, Option<i64>>::chosen_by(|_| OUTPUT.to_owned()));
+    });
+    site.stall(&first, PRODUCE, OUTPUT);
+    site.write(2);
+    site.start();
+    site.write(3);
+    site.deliver(&first);
+    assert_eq!(site.values(OUTPUT), [1, 2, 2, 3]);
+}
+
+fn repartitioned(builder: &StreamsBuilder) -> KStream<String, i64> {
+    builder.stream::<String, i64>("input").named("moved").repartition(None)
+}
+
+#[test]
+fn the_repartition_topic_of_a_table_is_fenced() {
+    let (mut site, first) = Site::with(|builder| repartitioned(builder).to_table().to_stream().to(OUTPUT));
+    site.stall(&first, PRODUCE, REPARTITION);
+    site.write(2);
+    site.start();
+    site.write(3);
+    site.deliver(&first);
+    assert_eq!(site.values(OUTPUT).last(), Some(&3));
+}
+
+#[test]
+fn no_fence_repeats_an_event_in_a_repartition_topic() {
+    let (mut site, first) = Site::with(|builder| {
+        let counts = repartitioned(builder).group_by_key().count().to_stream();
+        counts.to(Produced::<String, Option<i64>>::chosen_by(|_| OUTPUT.to_owned()));
+    });
+    site.world.reap(first.0);
+    site.start();
+    site.write(1);
+    assert_eq!(site.values(OUTPUT).last(), Some(&2));
+}
+
+/// A processor that stores and emits how often it has started.
+struct StartCounter;
+
+impl Processor<String, i64> for StartCounter {
+    fn init(&mut self, cx: &mut Context<'_, String, i64>) -> Result {
+        let key = "starts".to_owned();
+        let count = cx.key_value_store::<String, i64>("rows")?.get(&key)?.unwrap_or(0) + 1;
+        cx.key_value_store::<String, i64>("rows")?.put(&key, &count)?;
+        cx.forward(Record::new(key, count, cx.wall_clock_time()))
+    }
+
+    fn process(&mut self, _: &mut Context<'_, String, i64>, _: Record<String, i64>) -> Result {
+        Ok(())
+    }
+}
+
+#[test]
+fn the_writes_of_init_wait_for_the_claim() {
+    let (mut site, first) = Site::with(|builder| {
+        builder.add_store(StoreBuilder::key_value("rows"));
+        builder.stream::<String, i64>("input").process(|| StartCounter, &["rows"]).to(OUTPUT);
+    });
+    site.stop(&first);
+    let second = site.launch();
+    site.stall(&second, OFFSET_COMMIT, "input");
+    site.pass(20_000);
+    assert_eq!([site.values(OUTPUT), site.values(CHANGELOG)], [[1], [1]]);
+    site.start();
+    assert_eq!([site.values(OUTPUT), site.values(CHANGELOG)], [[1, 2], [1, 2]]);
+}
+
+#[test]
+fn a_fence_expires() {
+    let (mut site, first) = Site::new();
+    site.world.reap(first.0);
+    let second = site.start();
+    site.pass(1_200_000);
+    site.stop(&second);
+    site.start();
+    site.write(2);
+    assert_eq!(site.values(OUTPUT), [1, 2]);
+}
+
+#[test]
+fn many_crashes_drop_no_fence_and_raise_no_report() {
+    let (mut site, mut instance) = Site::new();
+    for _ in 0..17 {
+        site.world.reap(instance.0);
+        instance = site.start();
+    }
+    site.write(2);
+    assert_eq!(site.values(OUTPUT)[1..], [2; 18]);
+    assert_eq!(reports(&instance), "");
+    // The partitions take all but one of the next fences for duplicates.
+    site.world.reap(instance.0);
+    instance = site.start();
+    site.write(3);
+    assert_eq!(reports(&instance), "");
+}
+
+#[test]
+fn the_next_record_carries_a_fence_whose_record_was_refused() {
+    let (mut site, first) = Site::with(|builder| {
+        let padded =
+            |key: String, value: Option<i64>| (key.repeat(if value == Some(2) { 400_000 } else { 1 }), value);
+        rows(builder).map(padded).to(OUTPUT);
+    });
+    site.world.reap(first.0);
+    site.settings = &[("max.request.size", "2000000"), ("production.exception.handler", "continue")];
+    let second = site.start();
+    site.write(2);
+    site.write(3);
+    assert_eq!(site.values(OUTPUT), [1, 3, 3]);
+    assert!(reports(&second).contains("MESSAGE_TOO_LARGE"));
+}
+
+#[test]
+fn a_foreign_record_in_a_changelog_is_reported_once() {
+    for is_idle in [false, true] {
+        let (mut site, first) = Site::new();
+        site.write_to(CHANGELOG, 0);
+        if is_idle {
+            site.pass(40_000);
+        } else {
+            site.write(2);
+        }
+        assert!(reports(&first).contains("has records of another writer"));
+        site.write(3);
+        site.pass(40_000);
+        assert_eq!(reports(&first), "");
+    }
+}
+
+#[test]
+fn a_switch_to_transactions_is_reported_only_after_a_crash() {
+    for has_crashed in [false, true] {
+        let (mut site, first) = Site::new();
+        if !has_crashed {
+            site.stop(&first);
+        }
+        site.world.reap(first.0);
+        site.settings = &[("processing.guarantee", "exactly_once_v2")];
+        assert_eq!(reports(&site.start()).contains("did not stop cleanly"), has_crashed);
+    }
 }

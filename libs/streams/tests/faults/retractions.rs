@@ -15,7 +15,7 @@ use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::{DeleteTopicsRequest, IncrementalAlterConfigsRequest};
+use ottla_protocol::messages::{DeleteGroupsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest};
 use ottla_protocol::{Request, Uuid};
 use ottla_sim::{ProcessId, SimDisk, World, WorldConfig};
 use ottla_streams::runtime::StreamThread;
@@ -37,6 +37,8 @@ struct Site {
     rng: Rng,
     topology: Topology,
     process_id: Uuid,
+    /// The storage that all instances use. Without it each begins with empty stores.
+    storage: Option<Arc<InMemory>>,
     instance: Option<(ProcessId, Rc<RefCell<StreamThread>>)>,
     /// The last change of each key of the result.
     result: Arc<Mutex<BTreeMap<i32, Option<i64>>>>,
@@ -71,7 +73,8 @@ impl Site {
             changes.lock().unwrap().insert(key, value);
         });
         let process_id = rng.uuid();
-        let mut site = Self { world, rng, topology: builder.build(), process_id, instance: None, result };
+        let mut site =
+            Self { world, rng, topology: builder.build(), process_id, storage: None, instance: None, result };
         // This creates the topics.
         site.write(99..100, None);
         site.pass(3_000);
@@ -137,7 +140,7 @@ impl Site {
     fn start(&mut self, settings: &[(&str, &str)]) -> String {
         let base = StreamsConfig::new("app", "localhost:9092");
         let config = settings.iter().fold(base, |config, (key, value)| config.set(key, value));
-        let storage = Arc::new(InMemory::default());
+        let storage = self.storage.clone().unwrap_or_default();
         let threads = StreamThread::of_instance(
             self.topology.clone(),
             &config,
@@ -350,6 +353,41 @@ fn a_table_whose_topic_was_created_again_fails_until_its_offset_is_reset() {
         site.start(CACHED);
         assert_eq!(site.rows(), [(0, 1), (1, 2)]);
     }
+}
+
+#[test]
+fn a_stopped_table_without_a_changelog_notices_that_its_topic_was_created_again() {
+    let check = |query: fn(&Table, &Table) -> Table, storage: Option<Arc<InMemory>>| {
+        let mut site = Site::with_left_store(Materialized::from("left").without_logging(), query, |_| {});
+        site.storage = storage;
+        site.write(0..1, Some(1));
+        site.start(CACHED);
+        site.stop();
+        let topic_names = vec!["left".into()];
+        site.send(5, DeleteTopicsRequest { topic_names, timeout_ms: 5_000, ..Default::default() });
+        site.write(1..2, Some(2));
+        site.pass(20_000);
+        for _ in 0..2 {
+            site.start(CACHED);
+            assert!(site.failure().contains("left was created again, and"));
+        }
+    };
+    // The former id is in the local checkpoint, or in the offset of the other input.
+    check(filtered, Some(Arc::default()));
+    check(joined, None);
+}
+
+#[test]
+fn a_table_without_offsets_goes_on_if_its_topic_is_the_same() {
+    let mut site = Site::new(filtered, |_| {});
+    site.storage = Some(Arc::default());
+    site.write(0..1, Some(1));
+    site.start(CACHED);
+    site.stop();
+    site.send(2, DeleteGroupsRequest { groups_names: vec!["app".into()] });
+    site.write(1..2, Some(2));
+    assert!(site.start(CACHED).contains("left-0 has lost its offset"));
+    assert_eq!(site.rows(), [(0, 1), (1, 2)]);
 }
 
 #[test]
