@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_base::backoff::Backoff;
 use ottla_client::network::{LinkEffect, LinkEvent, LinkId, Target};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
@@ -52,6 +53,7 @@ pub struct Connections {
     runtime: Handle,
     shared: Arc<Shared>,
     open: HashMap<LinkId, (mpsc::UnboundedSender<QueuedFrame>, AbortHandle)>,
+    delivery_timeout_ms: Option<u32>,
 }
 
 /// The state shared by the async tasks that drive outgoing connections, such as the dialler and
@@ -90,7 +92,16 @@ impl Connections {
             written: Notify::new(),
             failures: Mutex::default(),
         };
-        Self { runtime, shared: Arc::new(shared), open: HashMap::new() }
+        Self { runtime, shared: Arc::new(shared), open: HashMap::new(), delivery_timeout_ms: None }
+    }
+
+    /// Has the kernel drop a connection whose data it cannot deliver within `ms`, even after the
+    /// process has ended. Otherwise it retransmits for minutes. Only Linux supports this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_delivery_timeout(mut self, ms: u32) -> Self {
+        self.delivery_timeout_ms = Some(ms);
+        self
     }
 
     /// Opens a link, queues a frame or closes a link, without waiting. Closing a link drops its
@@ -99,7 +110,8 @@ impl Connections {
         match effect {
             LinkEffect::Open { link, target } => {
                 let (frames, queue) = mpsc::unbounded_channel();
-                let task = self.runtime.spawn(Arc::clone(&self.shared).run(link, target, queue));
+                let run = Arc::clone(&self.shared).run(link, target, queue, self.delivery_timeout_ms);
+                let task = self.runtime.spawn(run);
                 self.open.insert(link, (frames, task.abort_handle()));
             }
             LinkEffect::Send { link, frame } => {
@@ -143,12 +155,18 @@ impl Drop for Connections {
 impl Shared {
     /// Runs one outgoing connection to `target`, sending the frames from `queue`. It connects once
     /// any reconnect backoff has passed, and reports `LinkEvent::Closed` when the connection fails.
-    async fn run(self: Arc<Self>, link: LinkId, target: Target, queue: mpsc::UnboundedReceiver<QueuedFrame>) {
+    async fn run(
+        self: Arc<Self>,
+        link: LinkId,
+        target: Target,
+        queue: mpsc::UnboundedReceiver<QueuedFrame>,
+        delivery_timeout_ms: Option<u32>,
+    ) {
         let not_before = self.lock_reconnect_backoffs().get(&target).map(|(_, not_before)| *not_before);
         if let Some(not_before) = not_before {
             sleep_until(not_before).await;
         }
-        let Err(error) = self.serve(link, &target, queue).await;
+        let Err(error) = self.serve(link, &target, queue, delivery_timeout_ms).await;
         self.count_failure(target);
         (self.tell)(LinkEvent::Closed(link, error.to_string()), link::refusal(&error));
     }
@@ -159,8 +177,13 @@ impl Shared {
         link: LinkId,
         target: &Target,
         queue: mpsc::UnboundedReceiver<QueuedFrame>,
+        delivery_timeout_ms: Option<u32>,
     ) -> io::Result<Infallible> {
-        let (sender, receiver) = self.dialer.open(target).await?;
+        let stream = link::connect(target).await?;
+        if let Some(ms) = delivery_timeout_ms {
+            set_delivery_timeout(&stream, ms);
+        }
+        let (sender, receiver) = self.dialer.secure(stream, target).await?;
         (self.tell)(LinkEvent::Opened(link), None);
         // The writer is polled first, so that a refused re-authentication is reported instead of
         // the close that follows it.
@@ -233,5 +256,41 @@ impl Drop for QueuedFrame {
 impl std::fmt::Debug for Shared {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Shared").field("unwritten_bytes", &self.unwritten_bytes).finish_non_exhaustive()
+    }
+}
+
+/// Sets `TCP_USER_TIMEOUT`. A sandbox that lacks the option still gets its connection.
+#[cfg(target_os = "linux")]
+fn set_delivery_timeout(stream: &TcpStream, ms: u32) {
+    if let Err(error) = rustix::net::sockopt::set_tcp_user_timeout(stream, ms) {
+        tracing::warn!("TCP_USER_TIMEOUT cannot be set, so a request may arrive late: {error}");
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_delivery_timeout(_: &TcpStream, _: u32) {}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_kernel_drops_a_request_that_it_cannot_deliver() {
+        let unread = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let target = Target { host: "127.0.0.1".into(), port: unread.local_addr().unwrap().port() };
+        let (sender, mut events) = mpsc::unbounded_channel();
+        let tell = move |event, _| _ = sender.send(event);
+        let mut connections = Connections::new(Handle::current(), Dialer::default(), Timing::default(), tell)
+            .with_delivery_timeout(100);
+        let link = LinkId(1);
+        connections.perform(LinkEffect::Open { link, target });
+        connections.perform(LinkEffect::Send { link, frame: vec![0; 64 << 20].into() });
+        assert!(matches!(events.recv().await, Some(LinkEvent::Opened(_))));
+        let Some(LinkEvent::Closed(_, reason)) = events.recv().await else {
+            panic!("the link is still open")
+        };
+        // The write timeout would give no error of the operating system.
+        assert!(reason.contains("os error") || reason.contains("closed"), "{reason}");
     }
 }

@@ -3,7 +3,7 @@
 use crate::{NotBuilt, keys};
 
 keys! {
-    /// Of a part's own Kafka client.
+    /// The keys of a part's own Kafka client.
     pub const CLIENT_KEYS;
     /// The brokers, as `host:port` with commas between them.
     BOOTSTRAP_SERVERS = "bootstrap.servers", Text("localhost:9092");
@@ -16,7 +16,7 @@ keys! {
 }
 
 keys! {
-    /// Of a part's HTTP server. Each part declares `listeners` itself, with its own port.
+    /// The keys of a part's HTTP server. Each part declares `listeners` itself, with its own port.
     pub const HTTP_KEYS;
     /// The keys `ssl.*` for `https://` listeners alone.
     HTTPS = "listeners.https.", Prefix;
@@ -28,7 +28,7 @@ keys! {
 }
 
 keys! {
-    /// Of the file itself.
+    /// The keys of the file itself.
     pub const FILE_KEYS;
     /// Names for Kafka's providers of files, directories and the environment, which fill in
     /// placeholders such as `${env:PASSWORD}`.

@@ -16,6 +16,10 @@ use tokio::sync::mpsc::{UnboundedReceiver as Receiver, UnboundedSender as Sender
 use crate::runtime::StreamThread;
 use crate::{Error, ErrorKind, Event, Result};
 
+/// A write that is still undelivered after this time is dropped, so that it cannot arrive once its
+/// task has moved. By default a session outlasts the thread's last write by at least 30 s.
+const DELIVERY_TIMEOUT_MS: u32 = 20_000;
+
 /// A `StreamThread` behind a lock, with the channel to the loop that drives it.
 pub(super) struct Worker {
     thread: Mutex<StreamThread>,
@@ -61,7 +65,8 @@ impl Worker {
         // The sockets stay on the thread of all links, where no processor holds them up.
         let (runtime, messages) = (wait(async { Handle::current() }), self.messages.clone());
         let tell = move |event, refusal| _ = messages.send(Message::Link(event, refusal));
-        let mut links = Connections::new(runtime, dialer, Timing::default(), tell);
+        let mut links = Connections::new(runtime, dialer, Timing::default(), tell)
+            .with_delivery_timeout(DELIVERY_TIMEOUT_MS);
         let (compressors, started, mut pause) = (compressors(), Instant::now(), Duration::ZERO);
         let mut has_panicked = false;
         loop {

@@ -434,7 +434,6 @@ impl<S: LogStore> Quorum<S> {
 
     /// Returns this replica's own entry for a voter set.
     fn as_voter(&self) -> Voter {
-        // Voters have no directories before `kraft.version` 1.
         Voter {
             id: self.config.node_id,
             directory_id: self.config.directory_id,
