@@ -25,6 +25,8 @@ use axum::http::{HeaderValue, Response, StatusCode, header};
 
 #[doc(hidden)]
 pub use self::bodies::Bodies;
+#[doc(hidden)]
+pub use self::rights::BrokerConnection;
 pub use self::rights::{Caller, Cluster, Login, Operation, Refusal};
 pub use self::server::Server;
 

@@ -24,14 +24,14 @@ use ottla_client::Target;
 use ottla_link::credentials::{Source, bearer};
 use ottla_link::link::{Dialer, is_refused_login};
 use ottla_link::process::warn_once;
-use ottla_protocol::messages::MetadataRequest;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 pub use self::caller::Caller;
 use self::host_acls::Acls;
-use self::requests::{call, fetch_authorized_operations};
+pub use self::requests::BrokerConnection;
+use self::requests::fetch_authorized_operations;
 use crate::{ErrorFormat, hosts, plain_error};
 
 /// How long permissions are cached, and so how long a revoked one may still be used here.
@@ -176,13 +176,14 @@ impl Cluster {
     /// needs no permission.
     #[doc(hidden)]
     pub async fn brokers_known_to(&self, target: &Target) -> io::Result<Vec<Target>> {
-        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-        let brokers = call(&self.dialer, target, &request, 4).await?.brokers.into_iter();
-        Ok(brokers
-            .filter_map(|broker| {
-                Some(Target { host: broker.host.as_str().into(), port: broker.port.try_into().ok()? })
-            })
-            .collect())
+        let mut connection = self.connect(target).await?;
+        connection.brokers().await
+    }
+
+    /// Connects to one broker with this service's own Kafka login.
+    #[doc(hidden)]
+    pub async fn connect(&self, target: &Target) -> io::Result<BrokerConnection> {
+        BrokerConnection::open(&self.dialer, target).await
     }
 
     /// Authenticates a user name and password that arrived by a protocol other than HTTP, and

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 
 use ottla_client::Target;
-use ottla_link::link::Dialer;
+use ottla_link::link::{Dialer, Receiver, Sender};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeGroupsRequest, MetadataRequest};
 use ottla_protocol::{Decoder, Encoder, ErrorCode, Message as _, Request, ResponseHeader, encode_request};
@@ -68,13 +68,50 @@ pub(super) async fn call<R: Request>(
     request: &R,
     version: i16,
 ) -> io::Result<R::Response> {
-    let mut output = Encoder::new();
-    encode_request(&mut output, version, 0, Some("ottla-http".into()), request).map_err(io::Error::other)?;
-    let frame = output.into_bytes().map_err(io::Error::other)?;
-    let (mut sender, mut receiver) = dialer.open(target).await?;
-    sender.send(frame).await?;
-    let mut input = Decoder::new(receiver.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?);
-    ResponseHeader::decode(&mut input, R::API_KEY.response_header_version(version))
-        .map_err(io::Error::other)?;
-    R::Response::decode(&mut input, version).map_err(io::Error::other)
+    let mut connection = BrokerConnection::open(dialer, target).await?;
+    connection.call(request, version).await
+}
+
+/// A connection to a broker for one request at a time. It must be dropped after a request has
+/// failed or was cancelled.
+#[derive(Debug)]
+pub struct BrokerConnection {
+    sender: Sender,
+    receiver: Receiver,
+}
+
+impl BrokerConnection {
+    /// Connects to a broker and logs in.
+    pub(super) async fn open(dialer: &Dialer, target: &Target) -> io::Result<Self> {
+        let (sender, receiver) = dialer.open(target).await?;
+        Ok(Self { sender, receiver })
+    }
+
+    /// Asks the broker for the list of all brokers, which needs no permission.
+    pub async fn brokers(&mut self) -> io::Result<Vec<Target>> {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let brokers = self.call(&request, 4).await?.brokers.into_iter();
+        Ok(brokers
+            .filter_map(|broker| {
+                Some(Target { host: broker.host.as_str().into(), port: broker.port.try_into().ok()? })
+            })
+            .collect())
+    }
+
+    /// Sends a request, and decodes its response.
+    async fn call<R: Request>(&mut self, request: &R, version: i16) -> io::Result<R::Response> {
+        let mut output = Encoder::new();
+        encode_request(&mut output, version, 0, Some("ottla-http".into()), request)
+            .map_err(io::Error::other)?;
+        let frame = output.into_bytes().map_err(io::Error::other)?;
+        let Self { sender, receiver } = self;
+        let receiving =
+            async { receiver.next().await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof)) };
+        // The sender may first re-authenticate, which completes only while the receiver reads.
+        let ((), response) = tokio::try_join!(sender.send(frame), receiving)?;
+        let mut input = Decoder::new(response);
+        ResponseHeader::decode(&mut input, R::API_KEY.response_header_version(version))
+            .map_err(io::Error::other)?;
+        R::Response::decode(&mut input, version).map_err(io::Error::other)
+    }
 }
