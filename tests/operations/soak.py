@@ -20,7 +20,7 @@ from pathlib import Path
 from harness import PATIENCE_S, folder
 from pipelines import Postgres
 from soak_churn import Churn
-from soak_cluster import AFTER_UPGRADE, Cluster, FullNode
+from soak_cluster import AFTER_UPGRADE, Cluster, FullNode, report
 from soak_flows import Events, Flow, Orders, Payments, Profiles
 from soak_resources import Resources
 
@@ -176,7 +176,7 @@ class Soak:
         return (time.monotonic() - self.began) / 60
 
     def say(self, text: str) -> None:
-        print(f"{time.strftime('%T', time.gmtime())} minute {self.minute():5.1f}: {text}", flush=True)
+        report(f"minute {self.minute():5.1f}: {text}")
 
 
 def main(minutes: int, results: Path) -> int:

@@ -9,17 +9,23 @@ import time
 from collections.abc import Callable
 
 import requests
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaException, Producer
 from harness import PATIENCE_S, produce, until
 from parts import PARTS
 from pipelines import TEXT
-from soak_cluster import Cluster
+from soak_cluster import Cluster, report
 
 LIFETIME_S = 10
 
 
 def has_polled(consumer: Consumer, value: str) -> bool:
-    return any(record.value() == value.encode() for record in consumer.consume(1000, 0.1))
+    records = consumer.consume(1000, 0.1)
+    for error in filter(None, (record.error() for record in records)):
+        # librdkafka does not repeat an OffsetFetch after NOT_COORDINATOR, and then never reads.
+        if "Failed to fetch committed offsets" in error.str():
+            raise KafkaException(error)
+        report(f"the consumer of {value} got {error}")
+    return any(record.value() == value.encode() for record in records)
 
 
 class Churn:

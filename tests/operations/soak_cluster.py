@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 import signal
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -54,6 +55,11 @@ lake.snapshot.retention.ms=120000
 """
 
 
+def report(text: str) -> None:
+    """Prints a line with the time in UTC, which the nodes' logs use too."""
+    print(f"{time.strftime('%T', time.gmtime())} {text}", flush=True)
+
+
 class FullNode(Node):
     """A node that `ottla up` runs with its parts. Their output is in the file `ID.log`."""
 
@@ -68,11 +74,25 @@ class FullNode(Node):
         return self
 
     def ready(self) -> "FullNode":
+        reasons = dict[str, str]()
+
+        def is_ready(part: str) -> bool:
+            try:
+                response = requests.get(f"{self.urls[part]}/ready", timeout=PATIENCE_S)
+                reason = "" if response.ok else f"{response.status_code} {response.text.strip()}"
+            except OSError as error:
+                reason = type(error).__name__
+            if reason != reasons.get(part, ""):
+                report(f"node {self.id}, /ready of {part}: {reason or 'ok'}")
+            reasons[part] = reason
+            return not reason
+
         def are_all_ready() -> bool:
             assert self.process.poll() is None, f"node {self.id} has exited"
-            return all(requests.get(f"{url}/ready", timeout=PATIENCE_S).ok for url in self.urls.values())
+            return all(is_ready(part) for part in self.urls)
 
         until(f"node {self.id} and its parts are ready", are_all_ready)
+        report(f"node {self.id} is ready")
         self.is_serving = True
         return self
 
