@@ -16,7 +16,7 @@ const READERS: &str = "duckdb==1.5.5 duckdb-extension-avro==1.5.5 duckdb-extensi
 const TOFU: &str = "opentofu=1.11.5 terraform-provider-aws=6.46.0";
 
 pub fn gate(given: &Given) -> Outcome {
-    run(unittest("env", "clusters scaling parts")?, given.limit)
+    run(unittest("env", "clusters scaling parts part_logins")?, given.limit)
 }
 
 pub fn copies(given: &Given) -> Outcome {
