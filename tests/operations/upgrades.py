@@ -143,10 +143,12 @@ class Tables(Readers):
                 self.assertEqual(rows, rows[:1] * (len(columns) + 1))
             columns.append([self.lake.status(topic)["columns"] for topic in records])
         self.assertEqual(columns[0], columns[1])
+        # A release without logical types has made a column of numbers, so times need a second one.
+        has_types = "--logical-types" in self.place.run(os.environ["OTTLA_RELEASED"], "lake", "--help")
         self.lake.add("avro", "--logical-types=true")
-        self.assertEqual(
-            column(self.lake.land("avro", records["avro"]), "made__timestamptz")[2].microsecond, 7
-        )
+        last = self.lake.land("avro", records["avro"])[2]
+        self.assertEqual("made__timestamptz" in last, not has_types)
+        self.assertEqual(last["made" if has_types else "made__timestamptz"].microsecond, 7)
 
     def test_tables_of_all_records_and_of_current_rows_go_on(self) -> None:
         if "latest" not in self.place.run(os.environ["OTTLA_RELEASED"], "lake", "--help"):
