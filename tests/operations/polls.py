@@ -1,6 +1,7 @@
 """The JDBC source waits for rows that are committed late, or warns that it cannot."""
 
 import json
+import sqlite3
 import subprocess
 from typing import Any
 
@@ -99,7 +100,6 @@ class Polls(Pipelines):
         self.worker.shows(name, "the prepared transaction")
         source.sql("COMMIT PREPARED 'late'")
         self.becomes([1, 3], self.ids, name)
-        lacks(self.worker.status(name), "may miss")
 
     def test_a_timestamp_awaits_a_writer_of_another_table_and_passes_an_idle_reader(
         self,
@@ -114,7 +114,6 @@ class Polls(Pipelines):
         session.execute(INSERT)
         session.commit()
         self.becomes([2, 1], self.ids, f"{name}a")
-        lacks(self.worker.status(name), "may miss")
         session.execute("TABLE a")
         source.sql(INSERT)
         self.becomes([2, 1, 3], self.ids, f"{name}a")
@@ -131,6 +130,54 @@ class Polls(Pipelines):
             lacks(self.worker.status(name), "has gaps")
             source.sql("INSERT INTO a VALUES (3)")
             self.worker.shows(name, "has gaps")
+
+    def test_only_an_identity_column_may_have_gaps_without_a_warning(self) -> None:
+        source = self.server.database(f"""{TABLES} INSERT INTO a VALUES (5);
+            CREATE TABLE c (id int GENERATED ALWAYS AS IDENTITY (START 5));
+            INSERT INTO c DEFAULT VALUES; GRANT SELECT ON c TO poller""")
+        name = self.poll(source, "incrementing", {"table.whitelist": "a,c"})
+        self.becomes([5], self.ids, f"{name}c")
+        self.worker.shows(name, f"{name}a may miss")
+        lacks(self.worker.status(name), f"{name}c may miss")
+
+    def test_a_row_behind_the_offset_is_delivered_once(self) -> None:
+        source = self.server.database(f"{TABLES} INSERT INTO a VALUES (1, '2020-01-01'), (5, '2020-01-05')")
+        config = {"table.whitelist": "a", "timestamp.initial": 0, "timestamp.delay.interval.ms": 1}
+        names = [self.poll(source, mode, config) for mode in MODES]
+        for name in names:
+            self.becomes([1, 5], self.ids, f"{name}a")
+            self.worker.shows(name, "may miss")
+        self.becomes(True, lambda: all(map(self.worker.offsets, names)))
+        offsets = list(map(self.worker.offsets, names))
+        for change, ids in (
+            ("DELETE FROM a WHERE id = 1; INSERT INTO a VALUES (3, '2020-01-03')", [1, 5, 3]),
+            ("INSERT INTO a VALUES (2, '2020-01-02')", [1, 5, 3, 2]),
+        ):
+            source.sql(change)
+            for name in names:
+                self.becomes(ids, self.ids, f"{name}a")
+                self.worker.shows(name, "out of order")
+        self.assertEqual(list(map(self.worker.offsets, names)), offsets)
+        source.sql("INSERT INTO a VALUES (0, '1960-01-01'), (4, '2020-01-05')")
+        self.becomes([1, 5, 3, 2, 4], self.ids, f"{names[2]}a")
+        self.becomes([1, 2, 3, 4, 5, 5], lambda: sorted(self.ids(f"{names[1]}a")))
+        self.worker.shows(names[1], "repeats some rows")
+
+    def test_a_row_before_a_given_offset_is_reported_and_not_read(self) -> None:
+        session = sqlite3.connect(self.place.path / "late.db", isolation_level=None)
+        self.addCleanup(session.close)
+        session.executescript("PRAGMA journal_mode = WAL; CREATE TABLE a (id INTEGER PRIMARY KEY)")
+        config = {"connection.url": "jdbc:sqlite:late.db", "query": "SELECT * FROM a"}
+        name = self.poll(self.server.database(), "incrementing", config)
+        self.worker.call("PUT", f"/connectors/{name}/stop")
+        body = {"offsets": [{"partition": {"query": "query"}, "offset": {"incrementing": 5}}]}
+        self.becomes(True, lambda: self.worker.call("PATCH", f"/connectors/{name}/offsets", body).ok)
+        session.execute("INSERT INTO a VALUES (1), (9)")
+        self.worker.call("PUT", f"/connectors/{name}/resume")
+        self.becomes([9], self.ids, name)
+        session.execute("INSERT INTO a VALUES (2), (7)")
+        self.worker.shows(name, "has gaps", "lacks rows")
+        self.becomes([9, 7], self.ids, name)
 
     def test_mariadb_is_read_up_to_its_first_uncommitted_row(self) -> None:
         maria = MariaDb(self.place)
@@ -156,3 +203,6 @@ class Polls(Pipelines):
             session.communicate("COMMIT;")
         for name in names:
             self.becomes([1, 2, 3], self.ids, f"{name}a")
+        maria.sql("SET sql_mode = NO_AUTO_VALUE_ON_ZERO; INSERT INTO shop.a VALUES (0, '2020-01-01')")
+        for name in names:
+            self.becomes([1, 2, 3, 0], self.ids, f"{name}a")

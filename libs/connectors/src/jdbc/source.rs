@@ -86,7 +86,10 @@ impl Connector for JdbcSource {
     }
 
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
-        let settings = Arc::new(Settings::new(config)?);
+        let mut settings = Settings::new(config)?;
+        let support = context.worker().get("exactly.once.source.support");
+        settings.is_exactly_once = support.is_some_and(|text| text.trim().eq_ignore_ascii_case("enabled"));
+        let settings = Arc::new(settings);
         let mut driver = connect(&settings, context)?;
         let tables = match (config.optional("query"), config.originals().get(TABLES)) {
             (Some(_), _) => vec![None],
@@ -307,11 +310,12 @@ impl Poller {
             return Ok(None);
         };
         let (driver, settings, context) = (self.driver.take(), self.settings.clone(), self.context.clone());
+        let readers = self.waiting.len() as u32 + 1;
         let (sender, polls) = mpsc::sync_channel(2);
         let thread = thread::Builder::new().name("jdbc-query".to_owned()).spawn(move || {
             let read = contain(|| {
                 let mut driver = driver.map_or_else(|| connect(&settings, &context), Ok)?;
-                reader.read(&settings, &mut *driver, &sender)?;
+                reader.read(&settings, readers, &mut *driver, &sender)?;
                 Ok(driver)
             });
             let failed = |panic| Error::new(ErrorKind::Setting, format!("A query has panicked: {panic}"));

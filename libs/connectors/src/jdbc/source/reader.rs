@@ -1,6 +1,7 @@
 //! One table or query of a source: its statement, its records and its offset.
 
 mod ceiling;
+mod recount;
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -12,6 +13,7 @@ use ottla_connect_api::{Config, Context, Error, Fields, Record, Result, SourceOf
 use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
 use self::ceiling::{Ceiling, ReadLimit};
+use self::recount::Recount;
 use super::columns::{self, Mapping};
 use super::tables::current_database;
 use crate::calendar::{SECOND, offset_at};
@@ -44,6 +46,8 @@ pub(super) struct Settings {
     delay_ms: i64,
     refuses_nullable: bool,
     poll_rows_max: usize,
+    /// The worker promises that no row is repeated.
+    pub(super) is_exactly_once: bool,
 }
 
 impl Settings {
@@ -86,6 +90,7 @@ impl Settings {
             delay_ms: config.long("timestamp.delay.interval.ms"),
             refuses_nullable: config.boolean("validate.non.null"),
             poll_rows_max: config.int("batch.max.rows") as usize,
+            is_exactly_once: false,
             database,
         })
     }
@@ -119,7 +124,7 @@ pub(super) fn compare_zones(database: &Database, driver: &mut dyn Driver, contex
 
 /// A row's values of the timestamp and incrementing columns, by which the source orders rows and
 /// resumes reading.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Position {
     /// In microseconds.
     timestamp: Option<i64>,
@@ -178,7 +183,8 @@ pub(super) struct Reader {
     position: Position,
     has_advanced: bool,
     ceiling: Ceiling,
-    /// The status warns of late commits.
+    recount: Recount,
+    /// The status warns of late rows.
     may_miss_rows: bool,
     context: Context,
 }
@@ -211,6 +217,10 @@ impl Reader {
                 initial => initial.map(|millis| millis.saturating_mul(1000)),
             };
         }
+        let initial_ms = settings.initial_ms.filter(|millis| settings.has_timestamp && *millis != -1);
+        let initial =
+            Position { timestamp: initial_ms.map(|millis| millis.saturating_mul(1000)), incrementing: None };
+        let floor = if offset.is_empty() { position } else { initial.min(position) };
         let topic =
             [settings.topic_prefix.as_str(), table.as_ref().map_or("", |table| table.name.as_str())].concat();
         let partition = partition.as_object().cloned().unwrap_or_default();
@@ -221,6 +231,7 @@ impl Reader {
             position,
             has_advanced: false,
             ceiling: Ceiling::default(),
+            recount: Recount::new(floor, position),
             may_miss_rows: false,
             context: context.clone(),
         })
@@ -235,10 +246,11 @@ impl Reader {
 
     /// Queries the database once for new rows, and sends them to `polls` as batches of records.
     /// Rows are held back while an open transaction may still commit an earlier row, which would
-    /// otherwise be skipped.
+    /// otherwise be skipped. The task's `readers` share the time for finding rows that were missed.
     pub(super) fn read(
         &mut self,
         settings: &Settings,
+        readers: u32,
         driver: &mut dyn Driver,
         polls: &SyncSender<Vec<SourceRecord>>,
     ) -> Result<()> {
@@ -267,6 +279,44 @@ impl Reader {
             format!("New rows of {source} wait for {name}, which may still commit an earlier row.")
         });
         self.context.warn(&format!("open transaction of {}", self.topic), warning);
+        let described = described.unwrap_or_default();
+        let is_certain = ceiling.is_certain;
+        if settings.has_timestamp {
+            self.warn_of_late_rows(settings);
+        }
+        let send = |reader: &mut Self,
+                    driver: &mut dyn Driver,
+                    sql: &str,
+                    parameters: &[Cell<'_>],
+                    is_behind: bool|
+         -> Result<()> {
+            let mut scan = Scan {
+                last: reader.position,
+                reader,
+                settings,
+                order: &order,
+                described: &described,
+                polls,
+                is_certain,
+                is_behind,
+                shape: None,
+                records: Vec::new(),
+                positions: Vec::new(),
+                bytes: 0,
+            };
+            let mut failure = Ok(());
+            let queried = driver.query(sql, parameters, &mut |columns, cells| {
+                failure = scan.add_row(columns, cells);
+                if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
+            queried.map_err(|error| error.within(format_args!("Cannot read {source}")))?;
+            failure.map_err(name_source)?;
+            scan.send_batch(scan.last)
+        };
+        for (after, last) in self.find_missed(&rows, readers, is_certain, driver).map_err(name_source)? {
+            let (conditions, parameters) = rows.rewound(after).conditions(Some(last));
+            send(self, driver, &rows.select(&conditions, ""), &parameters, true)?;
+        }
         let (sql, parameters) = match readable {
             ReadLimit::Nothing => {
                 self.has_advanced = false;
@@ -276,31 +326,68 @@ impl Reader {
             ReadLimit::UpTo(last) => rows.statement(Some(last), driver)?,
             ReadLimit::All => rows.statement(None, driver)?,
         };
-        let described = described.unwrap_or_default();
-        let mut scan = Scan {
-            reader: self,
-            settings,
-            order,
-            described,
-            polls,
-            is_certain: ceiling.is_certain,
-            shape: None,
-            records: Vec::new(),
-            bytes: 0,
-            last: start,
-        };
-        let mut failure = Ok(());
-        let queried = driver.query(&sql, &parameters, &mut |columns, cells| {
-            failure = scan.add_row(columns, cells);
-            if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
-        queried.map_err(|error| error.within(format_args!("Cannot read {source}")))?;
-        failure.map_err(name_source)?;
-        scan.send_batch(scan.last)?;
+        send(self, driver, &sql, &parameters, false)?;
         self.has_advanced = self.position != start && !settings.suffix.is_empty();
         ceiling.finish_query(self.has_advanced.then_some(self.position));
         self.ceiling = ceiling;
         Ok(())
+    }
+
+    /// Looks for rows that have appeared behind the position, and reports them in the status.
+    /// Returns the ranges to read again, each without its first position.
+    fn find_missed(
+        &mut self,
+        rows: &NewRows<'_>,
+        readers: u32,
+        is_certain: bool,
+        driver: &mut dyn Driver,
+    ) -> Result<Vec<(Position, Position)>> {
+        if rows.order.columns().is_empty() {
+            return Ok(Vec::new());
+        }
+        let advanced = self.recount.advance(rows, readers, driver);
+        let topic = &self.topic;
+        let warn = |subject: &str, text: Option<&str>| {
+            self.context.warn(&format!("{subject} of {topic}"), text.map(|text| format!("{topic} {text}")));
+        };
+        if advanced.is_err() {
+            warn("recount", Some("could not be checked for missed rows."));
+        }
+        let Some(findings) = advanced? else { return Ok(Vec::new()) };
+        warn("recount", None);
+        if !findings.missed.is_empty() {
+            warn("late rows", Some("gets rows out of order, since they appeared behind its offset."));
+        }
+        if findings.has_repeats {
+            warn("repeats", Some("repeats some rows, which were read again together with late ones."));
+        }
+        if findings.has_unreadable {
+            let text = "lacks rows that appeared behind its offset, since reading them could repeat others. \
+                        If they are wanted, set the offset back.";
+            warn("unread rows", Some(text));
+        }
+        if !is_certain && self.position.incrementing.is_some_and(|number| number > findings.rows) {
+            self.warn_of_late_rows(rows.settings);
+        }
+        Ok(findings.missed)
+    }
+
+    /// Warns in the task's status, once, that a row may appear behind the position.
+    fn warn_of_late_rows(&mut self, settings: &Settings) {
+        if mem::replace(&mut self.may_miss_rows, true) {
+            return;
+        }
+        let cause = match (settings.has_timestamp, settings.delay_ms) {
+            (true, 0) => "timestamp.delay.interval.ms is 0, and a writer may commit an earlier timestamp",
+            (true, _) => "A writer may commit a timestamp that is older than the delay",
+            (false, _) => "The incrementing column has gaps, which a writer may fill",
+        };
+        let topic = &self.topic;
+        let text = format!(
+            "{topic} may miss a row that is committed after a later one was read. {cause}. Recounts find \
+             most such rows, but none from before the task's start. Change capture misses none."
+        );
+        self.context.warn(&format!("late commits of {topic}"), text);
     }
 }
 
@@ -332,6 +419,11 @@ impl<'a> NewRows<'a> {
         let time = settings.has_timestamp.then(|| now(&settings.database, driver)).transpose()?;
         let end = time.map(|micros| micros.saturating_sub(settings.delay_ms.saturating_mul(1000)));
         Ok(Self { settings, order, from, after: reader.position, end })
+    }
+
+    /// Returns the query for all rows after the earlier position `after`.
+    fn rewound(&self, after: Position) -> Self {
+        Self { settings: self.settings, order: self.order, from: self.from.clone(), after, end: None }
     }
 
     /// Builds the `WHERE` conditions and parameters that select the rows not yet read. `ceiling` is
@@ -419,10 +511,13 @@ impl<'a> NewRows<'a> {
             conditions += &format!(" AND {sorting} {at_most} {}", dialect.placeholder(parameters.len()));
             suffix = "";
         }
-        Ok((
-            format!("SELECT t.*, {sorting} FROM {from} t WHERE {conditions} ORDER BY {sorting} {suffix}"),
-            parameters,
-        ))
+        Ok((self.select(&conditions, suffix), parameters))
+    }
+
+    /// Builds the `SELECT` of the rows that meet `conditions`, each followed by its position.
+    fn select(&self, conditions: &str, suffix: &str) -> String {
+        let sorting = self.order.columns().join(", ");
+        format!("SELECT t.*, {sorting} FROM {} t WHERE {conditions} ORDER BY {sorting} {suffix}", self.from)
     }
 }
 
@@ -541,15 +636,19 @@ fn resolve_columns(
 struct Scan<'a> {
     reader: &'a mut Reader,
     settings: &'a Settings,
-    order: OrderBy,
-    described: Vec<TableColumn>,
+    order: &'a OrderBy,
+    described: &'a [TableColumn],
     polls: &'a SyncSender<Vec<SourceRecord>>,
     /// No open transaction can commit a row among those of this query.
     is_certain: bool,
+    /// The rows lie behind the reader's position, which stays as it is.
+    is_behind: bool,
 
     /// The schema, and the type of each field. They are known with the first row.
     shape: Option<(Schema, Vec<SqlType>)>,
     records: Vec<SourceRecord>,
+    /// The position of each record.
+    positions: Vec<Position>,
     bytes: usize,
     /// The position of the last row.
     last: Position,
@@ -567,9 +666,11 @@ impl Scan<'_> {
             // A restart reads only later timestamps, so one counts once all its rows are read.
             self.send_batch(if position == self.last { self.reader.position } else { self.last })?;
         }
-        if !self.is_certain && !self.reader.may_miss_rows && self.may_pass_open_transaction(position) {
-            self.warn_of_late_commits();
+        let next = self.last.incrementing.unwrap_or(0).saturating_add(1);
+        if !self.is_certain && position.incrementing.is_some_and(|number| number > next) {
+            self.reader.warn_of_late_rows(self.settings);
         }
+        self.positions.push(position);
         self.last = position;
         if self.shape.is_none() {
             self.shape = Some(self.schema_and_types(&columns[..own.len().min(columns.len())])?);
@@ -583,41 +684,13 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Tells whether advancing to `next` could skip a row of a transaction that is still open. Such
-    /// a row would sort between the last row read and `next`.
-    fn may_pass_open_transaction(&self, next: Position) -> bool {
-        // SQLite has one writer at a time.
-        self.settings.database.dialect != Dialect::Sqlite
-            && match (next.timestamp, next.incrementing) {
-                (Some(_), _) => self.settings.delay_ms == 0,
-                (None, Some(number)) => number.saturating_sub(self.last.incrementing.unwrap_or(0)) > 1,
-                (None, None) => false,
-            }
-    }
-
-    /// Warns in the task's status that polling may miss a row that is committed after a later row
-    /// was read.
-    fn warn_of_late_commits(&mut self) {
-        let cause = match self.order.timestamp {
-            Some(_) => "timestamp.delay.interval.ms is 0, and should exceed the longest transaction",
-            None => "The incrementing column has gaps, which may be such rows",
-        };
-        let topic = &self.reader.topic;
-        let text = format!(
-            "{topic} may miss a row that is committed after a later one was read, since not every writer \
-             can be awaited. {cause}. Change capture misses none."
-        );
-        self.reader.context.warn(&format!("late commits of {topic}"), text);
-        self.reader.may_miss_rows = true;
-    }
-
     /// Returns the records' schema and the mapped SQL type of each result column.
     fn schema_and_types(&self, columns: &[ResultColumn]) -> Result<(Schema, Vec<SqlType>)> {
         let kinds: Vec<SqlType> =
             columns.iter().map(|column| self.settings.mapping.mapped_type(column.kind)).collect();
         let schema = Schema::structure(columns.iter().zip(&kinds).map(|(column, kind)| {
             let is_required =
-                find_column(&self.described, &column.name).is_some_and(|column| !column.is_nullable);
+                find_column(self.described, &column.name).is_some_and(|column| !column.is_nullable);
             (
                 column.name.as_str(),
                 self.settings.mapping.schema(*kind).with_optional(column.adds_nulls || !is_required),
@@ -663,12 +736,16 @@ impl Scan<'_> {
     /// Sends the buffered records to the task as one batch, and advances the source offset to
     /// `position`. All rows up to it must be in this batch or an earlier one.
     fn send_batch(&mut self, position: Position) -> Result<()> {
+        let position = if self.is_behind { self.reader.position } else { position };
         let mut records = mem::take(&mut self.records);
         if let Some(last) = records.last_mut() {
             let offset =
                 SourceOffset { partition: self.reader.partition.clone(), offset: Some(position.to_offset()) };
             last.source_offset = (position != self.reader.position).then_some(offset);
             self.polls.send(records).map_err(|_| Error::failed("The task has stopped."))?;
+        }
+        for sent in self.positions.drain(..) {
+            self.reader.recount.add_sent(sent);
         }
         (self.reader.position, self.bytes) = (position, 0);
         Ok(())

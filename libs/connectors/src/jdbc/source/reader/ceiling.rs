@@ -32,8 +32,8 @@ const LISTS_LOCKS: &str = "SELECT 1 FROM pg_catalog.pg_locks l
 /// Keeps other users' overloads out of the two queries below.
 const RESTRICT_PATH: &str = "SET LOCAL search_path = pg_catalog";
 /// The tables that this transaction has read, with their parents and sequences; whether all their
-/// writers are on this server; and whether sequences number the rows in order. Indexes are left
-/// out, because `VACUUM` locks them as a writer does.
+/// writers are on this server; and whether a sequence always assigns the column `$2` of the table
+/// `$1`, in order. Indexes are left out, because `VACUUM` locks them as a writer does.
 const RELATIONS: &str = "WITH RECURSIVE tables(id) AS (
         SELECT relation FROM pg_locks
         WHERE pid = pg_backend_pid() AND mode = 'AccessShareLock' AND relation >= 16384
@@ -44,7 +44,8 @@ const RELATIONS: &str = "WITH RECURSIVE tables(id) AS (
         UNION SELECT refobjid FROM pg_attrdef d JOIN tables ON adrelid = id JOIN pg_depend ON objid = d.oid
         WHERE classid = 'pg_attrdef'::regclass AND refclassid = 'pg_class'::regclass)
     SELECT coalesce(array_agg(id), '{}'), bool_and(relkind NOT IN ('f', 'm')) AND NOT pg_is_in_recovery(),
-        bool_and(seqcache = 1)
+        bool_and(seqcache = 1 AND seqincrement > 0 AND NOT seqcycle) AND EXISTS (SELECT FROM pg_attribute
+            WHERE attrelid = to_regclass($1) AND format('t.\"%s\"', attname) = $2 AND attidentity = 'a')
     FROM related JOIN pg_class c ON c.oid = id LEFT JOIN pg_sequence ON seqrelid = id
     WHERE relkind NOT IN ('i', 'I')";
 /// The other open transactions of this database: the virtual id, a name for the status, whether
@@ -83,7 +84,8 @@ pub(super) struct Ceiling {
     relations: String,
     /// PostgreSQL's transactions that are older than the ceiling, and when each was first seen.
     transactions: HashMap<String, Instant>,
-    /// Every transaction that could write below the ceiling is awaited.
+    /// The database assigns each position, and every transaction that could write below the
+    /// ceiling is awaited. A default proves nothing, since a writer may give its own value.
     pub(super) is_certain: bool,
 }
 
@@ -147,15 +149,22 @@ impl Ceiling {
         driver: &mut dyn Driver,
     ) -> Result<Option<String>> {
         let is_new = self.target.is_none();
-        let Some((target, _)) = self.current_ceiling(rows, driver)? else { return Ok(None) };
+        let ceiling = self.current_ceiling(rows, driver)?;
+        if ceiling.is_none() && !self.relations.is_empty() {
+            return Ok(None);
+        }
         let has_timestamp = rows.settings.has_timestamp;
         driver.run(RESTRICT_PATH)?;
         if is_new {
+            let table = rows.settings.query.is_empty().then_some(rows.from.as_str());
+            let names = [table, rows.order.incrementing.as_deref()]
+                .map(|name| name.map_or(Cell::Null, |name| Cell::Text(name.into())));
             let [relations, is_local, is_ordered] =
-                driver.texts::<3>(RELATIONS, &[])?.pop().unwrap_or_default();
+                driver.texts::<3>(RELATIONS, &names)?.pop().unwrap_or_default();
             self.relations = relations;
-            self.is_certain = is_local == "1" && (has_timestamp || is_ordered == "1");
+            self.is_certain = is_local == "1" && is_ordered == "1" && !has_timestamp;
         }
+        let Some((target, _)) = ceiling else { return Ok(None) };
         let open = driver.texts::<4>(TRANSACTIONS, &[Cell::Text(self.relations.as_str().into())])?;
         let known = std::mem::take(&mut self.transactions);
         let mut awaited = None;
@@ -173,7 +182,6 @@ impl Ceiling {
         }
         if awaited.is_none() {
             self.cleared = Some(target);
-            self.is_certain &= self.transactions.is_empty();
         }
         Ok(awaited)
     }
@@ -241,7 +249,7 @@ fn before_current_tick(last: Position, end: Option<i64>) -> Position {
 /// Queries the positions, meaning the timestamp or incrementing column values, of the new rows up
 /// to `ceiling`. Each maps to the value of the SQL expression `count`. `rest` is trailing SQL, such
 /// as `ORDER BY`.
-fn query_positions(
+pub(super) fn query_positions(
     rows: &NewRows<'_>,
     count: &str,
     ceiling: Option<Position>,
