@@ -440,6 +440,43 @@ class Databases(Pipelines):
         self.worker.put(target.name, {**config, "connection.trustSearchPath": "true"})
         self.becomes(["(a)"], target.rows, "p")
 
+    def test_a_sink_notices_later_grants_and_paths_that_functions_set(self) -> None:
+        self.server.database("CREATE USER latecomer; CREATE USER auditor")
+        trigger = """CREATE FUNCTION later() RETURNS trigger LANGUAGE plpgsql
+            AS $$BEGIN {}; RETURN new; END$$;
+            CREATE TRIGGER later BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION later()"""
+        for change in (
+            "GRANT CREATE ON SCHEMA audit TO latecomer",
+            "ALTER FUNCTION pass SET search_path = lobby",
+            trigger.format("SET LOCAL search_path = lobby"),
+            trigger.format("PERFORM set_config('search_path', new.v, true)"),
+            trigger.format("PERFORM helper()"),
+            "ALTER TABLE t ADD CHECK (helper())",
+        ):
+            target = self.server.database("""CREATE TABLE t (v text);
+                CREATE SCHEMA lobby; GRANT CREATE ON SCHEMA lobby TO latecomer;
+                CREATE FUNCTION helper() RETURNS bool LANGUAGE sql SET search_path = lobby AS 'SELECT true';
+                CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql SET search_path = audit
+                    AS $$BEGIN PERFORM set_config('app.last', new.v, true); RETURN new; END$$;
+                CREATE SCHEMA audit AUTHORIZATION auditor; ALTER FUNCTION pass OWNER TO auditor;
+                CREATE TRIGGER pass BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION pass()""")
+            name = self.sink(target, PLAIN_JSON, '{"v":"a"}')
+            self.becomes(["(a)"], target.rows, "t")
+            target.sql(change)
+            send(self.node, name, ['{"v":"b"}'])
+            self.worker.shows(name, "FAILED", "FROM latecomer;")
+            self.assertEqual(target.rows("t"), ["(a)"])
+            self.worker.clear()
+
+    def test_a_heartbeat_is_checked_in_the_path_that_it_sets(self) -> None:
+        source = self.server.database(f"{ONE_ROW} CREATE USER renter; CREATE SCHEMA AUTHORIZATION renter")
+        beat = "SET LOCAL search_path = {}; UPDATE a SET v = lower('Y')"
+        config = {**source.capture(), "heartbeat.interval.ms": 200}
+        name = self.capture(source, {**config, "heartbeat.action.query": beat.format("public")})
+        self.becomes(["(1,y)"], source.rows, "a")
+        self.worker.put(name, {**config, "heartbeat.action.query": beat.format("public, renter")})
+        self.worker.shows(name, "FAILED", "renter owns the schema")
+
     def test_a_poll_accounts_for_every_row(self) -> None:
         source = self.server.database("CREATE TABLE a (m money, n numeric(3), at timestamp NOT NULL)")
         source.sql("INSERT INTO a SELECT 12.5, g, '2024-01-01' FROM generate_series(1, 25) g")

@@ -193,16 +193,21 @@ impl Connection {
             return self.start_query(sql, parameters, write_text);
         };
         // `SET LOCAL` would log a warning outside a transaction block.
-        let set_path = |path| {
+        let set_path = |path: &str| {
             format!(
                 "SELECT WHERE pg_catalog.set_config('search_path', {}, true) IS NULL",
                 escape_literal(path)
             )
         };
-        let out = &mut self.socket.output;
-        execute(&set_path("pg_catalog"), [], write_text, out)?;
-        execute(sql, parameters, write_text, out)?;
-        self.start_query(&set_path(session_path), [], write_text)
+        let restore = set_path(session_path);
+        execute(&set_path("pg_catalog"), [], write_text, &mut self.socket.output)?;
+        // A pooler may lose a prepared statement. Only a caller that has some is ready for that.
+        if self.prepared.is_empty() {
+            execute(sql, parameters, write_text, &mut self.socket.output)?;
+        } else {
+            self.queue(sql, parameters, write_text)?;
+        }
+        self.start_query(&restore, [], write_text)
     }
 
     /// Starts a query with text parameters; `next_row` reads its rows.

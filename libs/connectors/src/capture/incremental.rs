@@ -343,7 +343,7 @@ impl Scan {
         connection: &mut Connection,
     ) -> Result<()> {
         let extended = connection.rows::<3>(EXTENSION_COLUMNS, &[&self.oid.to_string()])?;
-        let hidden = connection.hide_untrusted_schemas(&table.schema, &table.name)?;
+        let hidden = connection.hide_untrusted_schemas(&table.schema, &table.name, &self.filter)?;
         let filter = self.filter.to_lowercase();
         let words = Vec::from_iter(filter.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
         for [column, schema, _] in extended {

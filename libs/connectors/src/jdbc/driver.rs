@@ -22,6 +22,11 @@ pub(super) trait Driver: Send {
         Ok(())
     }
 
+    /// Fails if a write to the quoted table could run such an overload, as through a trigger.
+    fn refuse_triggered_overloads(&mut self, _table: &str) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns the number of `UPDATE` statements since the last call that matched no row.
     fn take_missed_updates(&mut self) -> u64;
 

@@ -56,6 +56,10 @@ impl Driver for Postgres {
         self.connection.refuse_overloads(sql)
     }
 
+    fn refuse_triggered_overloads(&mut self, table: &str) -> Result<()> {
+        self.connection.refuse_triggered_overloads(table)
+    }
+
     fn take_missed_updates(&mut self) -> u64 {
         std::mem::take(&mut self.connection.missed_updates)
     }

@@ -8,6 +8,8 @@ const AFTER_FROM: [&str; 9] =
     ["select", "where", "group", "order", "window", "for", "returning", "set", "values"];
 /// These keywords look up an operator by its name.
 const OPERATORS: [&str; 7] = ["like", "ilike", "similar", "between", "case", "natural", "distinct"];
+/// Stands for a search path that is known only when the SQL runs.
+const ANY_PATH: &str = "*";
 
 /// A summary of user-supplied SQL: the tables that it names, and whether it calls any function or
 /// operator. It serves to decide whether PostgreSQL's `search_path` is safe for that SQL.
@@ -18,6 +20,8 @@ pub(crate) struct Outline {
     pub(super) calls_nothing: bool,
     /// There is only one statement.
     pub(super) is_single: bool,
+    /// The search paths that the SQL sets.
+    pub(super) paths: Vec<String>,
 }
 
 impl Outline {
@@ -31,6 +35,7 @@ impl Outline {
             tables: statements.iter().copied().flat_map(tables).collect(),
             calls_nothing: statements.iter().copied().all(calls_nothing),
             is_single: statements.len() == 1,
+            paths: (0..all.len()).filter_map(|index| path_set_by(&all[index..])).collect(),
         }
     }
 }
@@ -111,6 +116,40 @@ fn calls_nothing(tokens: &[&str]) -> bool {
     }
 }
 
+/// Returns the search path that the start of `tokens` sets, if it may set one.
+fn path_set_by(tokens: &[&str]) -> Option<String> {
+    let is_string = |token: &str| token.starts_with('\'');
+    let path = match tokens {
+        ["search_path" | "\"search_path\"", "=" | "to", rest @ ..] => {
+            let list = rest.split(|token| *token == ";").next()?;
+            let is_plain = |token: &&str| *token == "," || is_string(token) || identifier(token).is_some();
+            (list.iter().all(is_plain) && !list.contains(&"default"))
+                .then(|| list.join(" ").replace('\'', "\""))
+        }
+        ["set" | "local" | "session", "schema", name, ..] if is_string(name) => {
+            Some(name.replace('\'', "\""))
+        }
+        ["set_config", "(", name, ",", value, next, ..] if is_string(name) => {
+            if !name.eq_ignore_ascii_case("'search_path'") {
+                return None;
+            }
+            (is_string(value) && *next == ",").then(|| value.trim_matches('\'').to_owned())
+        }
+        ["set_config" | "\"set_config\"", ..] | ["reset", "search_path" | "all", ..] => None,
+        // A string may be run as SQL, by `DO` or `EXECUTE`.
+        [text, ..] if text.ends_with(['\'', '$']) => {
+            let text = text.to_ascii_lowercase();
+            let sets_path =
+                text.contains("set") && text.contains("search_path") || text.contains("set schema '");
+            return sets_path.then(|| ANY_PATH.to_owned());
+        }
+        _ => return None,
+    };
+    // A name with a quote in it could hide the later ones.
+    let is_clear = |path: &String| path.matches('"').count().is_multiple_of(2) && !path.contains('\'');
+    Some(path.filter(is_clear).unwrap_or_else(|| ANY_PATH.to_owned()))
+}
+
 /// Returns a word or a quoted name without its quotes, and `None` for any other token.
 fn identifier(token: &str) -> Option<String> {
     match token.strip_prefix('"') {
@@ -126,12 +165,12 @@ fn is_identifier_char(letter: char) -> bool {
 }
 
 /// Splits SQL into words, quoted names, strings and single symbols, and drops its comments. All but
-/// quoted names are in lower case.
+/// quoted names and plain strings are in lower case.
 fn tokens(sql: &str) -> Vec<String> {
     let (mut found, mut rest) = (Vec::new(), sql.trim_ascii_start());
     while !rest.is_empty() {
         let (token, after) = rest.split_at(token_length(rest).unwrap_or(rest.len()));
-        if token.starts_with('"') {
+        if token.starts_with(['"', '\'']) {
             found.push(token.to_owned());
         } else if !token.starts_with("--") && !token.starts_with("/*") {
             found.push(token.to_ascii_lowercase());
@@ -149,6 +188,7 @@ fn token_length(sql: &str) -> Option<usize> {
         [b'/', b'*', ..] => comment_length(bytes),
         [b'\'' | b'"', ..] => quoted_length(bytes, false),
         [b'e' | b'E', b'\'', ..] => Some(1 + quoted_length(&bytes[1..], true)?),
+        [b'$', b'0'..=b'9', ..] => Some(1),
         [b'$', ..] => {
             let (tag, body) = sql.split_at(sql[1..].find('$')? + 2);
             Some(body.find(tag)? + 2 * tag.len())
@@ -201,6 +241,19 @@ mod tests {
         ] {
             let names = Vec::from_iter(Outline::new(sql).tables.iter().map(|parts| parts.join(".")));
             assert_eq!(names.join(" "), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn a_search_path_is_read_or_else_stands_for_all() {
+        for (sql, expected) in [
+            ("SET LOCAL search_path TO A, 'B'; SELECT f()", "a , \"B\""),
+            ("SELECT set_config('Search_Path', 'a,b', true)", "a,b"),
+            ("SELECT set_config('search_path', 'a' || x, true), set_config(x, 'a', true)", "**"),
+            ("DO $$BEGIN SET search_path = a; END$$; SET search_path = DEFAULT", "**"),
+            ("SELECT set_config('app.user', x, true), current_setting('search_path')", ""),
+        ] {
+            assert_eq!(Outline::new(sql).paths.concat(), expected, "{sql}");
         }
     }
 

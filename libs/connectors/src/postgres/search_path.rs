@@ -8,20 +8,39 @@
 
 use std::collections::BTreeSet;
 
-use super::Connection;
+use postgres_protocol::escape::escape_identifier;
+
 use super::outline::Outline;
+use super::{Connection, execute, write_text};
 use crate::database::{Cause, DatabaseError, Result};
 
 /// PostgreSQL's errors for a missing function, table, column or type, and an unsupported feature.
 pub(crate) const UNSUPPORTED: [&str; 5] = ["42883", "42P01", "42703", "42704", "0A000"];
 const OPEN_SCHEMAS: &str = include_str!("open_schemas.sql");
+const REACHED_FUNCTIONS: &str = include_str!("reached_functions.sql");
+const SESSION_PATH: &str =
+    "SELECT pg_catalog.current_setting('search_path'), pg_catalog.current_schemas(false)";
+/// With large catalogues the server would compile the checks, which takes far longer than they run.
+const DISABLE_JIT: &str = "SELECT WHERE CASE WHEN pg_catalog.current_setting('jit', true) IS NOT NULL
+    THEN pg_catalog.set_config('jit', 'off', true) IS NULL END";
 
 impl Connection {
     /// Guards against running another user's code with the connector's privileges. Fails if a
     /// function or operator in `sql` could resolve to a schema on the search path where an
     /// untrusted user has, or can create, an overload.
     pub(crate) fn refuse_overloads(&mut self, sql: &str) -> Result<()> {
-        self.search_path_error(&Outline::new(sql))?.map_or(Ok(()), Err)
+        self.configured_sql_error(sql, None)?.map_or(Ok(()), Err)
+    }
+
+    /// Fails if a write to the quoted `table` could run an untrusted user's overload, as through a
+    /// trigger. No statement may be queued. A server without PostgreSQL's catalogues fails the
+    /// first call, which may abort its transaction, and is not asked again.
+    pub(crate) fn refuse_triggered_overloads(&mut self, table: &str) -> Result<()> {
+        let checked = self.search_path_error(&format!("INSERT INTO {table}"), None, true);
+        self.trusts_search_path |= checked.as_ref().is_err_and(|error| UNSUPPORTED.contains(&&*error.code));
+        checked?.map_or(Ok(()), |error| {
+            Err(error.within(format_args!("{table} has a trigger or calls a function")))
+        })
     }
 
     /// Runs SQL from a connector setting. Refuses if another database user could hijack it by
@@ -29,8 +48,11 @@ impl Connection {
     /// without tables, tries it with only `pg_catalog` in the path.
     pub(crate) fn run_configured(&mut self, sql: &str) -> Result<()> {
         let outline = Outline::new(sql);
-        let Some(refusal) = self.search_path_error(&outline)? else { return self.command(sql).map(drop) };
-        if !outline.tables.is_empty() || !outline.is_single {
+        let Some(refusal) = self.configured_sql_error(sql, None)? else { return self.command(sql).map(drop) };
+        if !outline.tables.is_empty()
+            || !outline.is_single
+            || self.configured_sql_error(sql, Some("pg_catalog"))?.is_some()
+        {
             return Err(refusal);
         }
         match self.command(&format!("SET LOCAL search_path = pg_catalog; {sql}")) {
@@ -42,33 +64,74 @@ impl Connection {
     /// Removes from the search path the schemas in which an untrusted user could overload a
     /// function used in a query of `table`. Returns their quoted names. Call it in a transaction,
     /// immediately before the query, because any call to [`Self::rows`] restores the session's
-    /// search path.
-    pub(crate) fn hide_untrusted_schemas(&mut self, schema: &str, table: &str) -> Result<Vec<String>> {
+    /// search path. Fails if the query's `filter` would bring such a schema back.
+    pub(crate) fn hide_untrusted_schemas(
+        &mut self,
+        schema: &str,
+        table: &str,
+        filter: &str,
+    ) -> Result<Vec<String>> {
         if self.trusts_search_path {
             return Ok(Vec::new());
         }
         let (mut kept, mut hidden) = (vec!["pg_catalog".to_owned()], Vec::new());
-        for [name, risk, _] in self.path_risks(&[vec![schema.to_owned(), table.to_owned()]], false)? {
+        let [session, schemas] = self.rows_in_session_path::<2>(SESSION_PATH, &[])?.pop().unwrap_or_default();
+        let tables = serde_json::json!([[schema, table]]).to_string();
+        for [name, risk, _] in
+            self.catalogue_rows::<3>(&session, OPEN_SCHEMAS, &[&session, &tables, "false", &schemas, "0"])?
+        {
             let list = if risk.is_empty() { &mut kept } else { &mut hidden };
             list.push(name);
         }
-        self.command(&format!("SET LOCAL search_path = {}", kept.join(", ")))?;
+        let path = kept.join(", ");
+        let sql =
+            format!("SELECT FROM {}.{} WHERE {filter}", escape_identifier(schema), escape_identifier(table));
+        self.search_path_error(&sql, Some(&path), true)?.map_or(Ok(()), Err)?;
+        self.command(&format!("SET LOCAL search_path = {path}"))?;
         Ok(hidden)
     }
 
-    /// Checks whether the statement that `outline` summarises could run an untrusted user's
-    /// function with the connector's permissions. That can happen if such a user has or can create
-    /// overloads in a schema on `search_path`. Returns the error with which to refuse the
-    /// statement, or `None` if it may run.
-    fn search_path_error(&mut self, outline: &Outline) -> Result<Option<DatabaseError>> {
+    /// Returns the error with which to refuse SQL from a setting, or `None` if it may run.
+    fn configured_sql_error(&mut self, sql: &str, path: Option<&str>) -> Result<Option<DatabaseError>> {
+        match self.search_path_error(sql, path, false) {
+            // A server that only speaks PostgreSQL's protocol may lack these catalogues.
+            Err(error) if UNSUPPORTED.contains(&&*error.code) => Ok(None),
+            outcome => outcome,
+        }
+    }
+
+    /// Returns the error with which to refuse `sql` if it, or a function that it reaches, searches
+    /// an open schema. It begins in `path`, or else in the session's. With `is_safe_itself`, that
+    /// path matters only to the functions.
+    fn search_path_error(
+        &mut self,
+        sql: &str,
+        path: Option<&str>,
+        is_safe_itself: bool,
+    ) -> Result<Option<DatabaseError>> {
+        let outline = Outline::new(sql);
         if self.trusts_search_path || outline.calls_nothing && outline.tables.is_empty() {
             return Ok(None);
         }
-        let mut risks = match self.path_risks(&outline.tables, outline.calls_nothing) {
-            // A server that only speaks PostgreSQL's protocol may lack these catalogues.
-            Err(error) if UNSUPPORTED.contains(&&*error.code) => return Ok(None),
-            risks => risks?,
-        };
+        let [session, schemas] = self.rows_in_session_path::<2>(SESSION_PATH, &[])?.pop().unwrap_or_default();
+        let mut paths = outline.paths;
+        paths.push(path.unwrap_or(&session).to_owned());
+        let functions = self.catalogue_rows::<3>(&session, REACHED_FUNCTIONS, &[sql, &paths.join(",")])?;
+        if is_safe_itself {
+            paths.pop();
+        }
+        let mut searches = BTreeSet::from_iter(paths.into_iter().map(|path| (path, "0")));
+        for [own_path, body, owner] in &functions {
+            searches.insert((own_path.clone(), owner.as_str()));
+            searches.extend(Outline::new(body).paths.into_iter().map(|path| (path, owner.as_str())));
+        }
+        let tables = serde_json::json!(outline.tables).to_string();
+        let calls_nothing = outline.calls_nothing.to_string();
+        let mut risks: Vec<[String; 3]> = Vec::new();
+        for (path, owner) in searches {
+            let parameters: [&str; 5] = [&path, &tables, &calls_nothing, &schemas, owner];
+            risks.extend(self.catalogue_rows::<3>(&session, OPEN_SCHEMAS, &parameters)?);
+        }
         risks.retain(|[_, risk, _]| !risk.is_empty());
         let Some([_, risk, _]) = risks.first() else { return Ok(None) };
         let cures: BTreeSet<&str> = risks.iter().map(|[_, _, cure]| cure.as_str()).collect();
@@ -81,17 +144,18 @@ impl Connection {
         Ok(Some(DatabaseError::new(Cause::Other, message)))
     }
 
-    /// Checks whether other database users could hijack a query by defining functions or operators
-    /// in the schemas of the search path. Returns one `[schema, risk, SQL that fixes it]` row for
-    /// each risk. A safe schema has one row, whose last two fields are empty.
-    fn path_risks(&mut self, tables: &[Vec<String>], calls_nothing: bool) -> Result<Vec<[String; 3]>> {
-        let path = self.rows_in_session_path::<1>("SELECT pg_catalog.current_setting('search_path')", &[])?;
-        let path = path.into_flattened().concat();
-        let tables = serde_json::json!(tables).to_string();
-        // The check is restricted to `pg_catalog` even if the connection's other queries are not.
-        let restriction = self.search_path.replace(path.clone());
-        let risks = self.rows(OPEN_SCHEMAS, &[&path, &tables, &calls_nothing.to_string()]);
+    /// Runs a query with only `pg_catalog` in the search path, even if the connection's other
+    /// queries are not restricted, and then restores the path `session`.
+    fn catalogue_rows<const N: usize>(
+        &mut self,
+        session: &str,
+        sql: &str,
+        parameters: &[&str],
+    ) -> Result<Vec<[String; N]>> {
+        execute(DISABLE_JIT, [], write_text, &mut self.socket.output)?;
+        let restriction = self.search_path.replace(session.to_owned());
+        let rows = self.rows(sql, parameters);
         self.search_path = restriction;
-        risks
+        rows
     }
 }

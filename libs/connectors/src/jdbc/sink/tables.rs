@@ -22,12 +22,6 @@ const LAYOUTS_MAX: usize = 1000;
 /// MariaDB's and MySQL's, in which a trailing space makes another key.
 const EXACT_COLLATIONS: &str = "SELECT collation_name FROM information_schema.collations \
     WHERE collation_name IN ('utf8mb4_nopad_bin', 'utf8mb4_0900_bin')";
-/// The triggers of the table `$1` and of its partitions that use the session's search path.
-const TRIGGERS: &str = "WITH RECURSIVE tree(id) AS (SELECT $1::pg_catalog.regclass::pg_catalog.oid
-        UNION SELECT inhrelid FROM pg_catalog.pg_inherits JOIN tree ON inhparent OPERATOR(pg_catalog.=) id)
-    SELECT tgname::pg_catalog.text FROM tree JOIN pg_catalog.pg_trigger ON tgrelid OPERATOR(pg_catalog.=) id
-    JOIN pg_catalog.pg_proc p ON p.oid OPERATOR(pg_catalog.=) tgfoid WHERE NOT tgisinternal
-    AND pg_catalog.concat(proconfig) OPERATOR(pg_catalog.!~) 'search_path='";
 
 /// The JDBC sink's mapping from records to database tables. It caches how fields map to columns for
 /// each topic and schema.
@@ -389,21 +383,14 @@ fn shares_column(column: &Column, all: &[Column], existing: &[TableColumn]) -> b
 }
 
 /// Guards writes to `table` against running code that another PostgreSQL user has planted as a
-/// function or operator overload. Fails if a trigger could call such an overload. Also annotates
-/// the `columns` that have extension types with the extension's schema, so that statements can name
-/// operators unambiguously.
+/// function or operator overload. Annotates the `columns` that have extension types with the
+/// extension's schema, so that statements can name operators unambiguously.
 fn rule_out_overloads(
     driver: &mut dyn Driver,
     table: &TableId,
     columns: &mut [Column],
 ) -> crate::database::Result<()> {
     let parameters = [Cell::Text(Dialect::Postgres.table(table).into())];
-    if !driver.texts::<1>(TRIGGERS, &parameters)?.is_empty() {
-        let write = format!("INSERT INTO {}", Dialect::Postgres.table(table));
-        driver
-            .refuse_overloads(&write)
-            .map_err(|error| error.within(format_args!("{table} has a trigger")))?;
-    }
     for [name, schema, kind] in driver.texts::<3>(EXTENSION_COLUMNS, &parameters)? {
         if let Some(column) = columns.iter_mut().find(|column| column.name == name) {
             column.extension = Some([schema, kind]);
