@@ -16,6 +16,8 @@ use ottla_protocol::{
 pub const IN_FLIGHT_MAX: usize = 5;
 /// How long a link may take to open, in ms (`socket.connection.setup.timeout.ms`).
 const SETUP_TIMEOUT_MS: i64 = 10_000;
+/// How long a node counts as unresponsive after a timeout, in ms, unless it responds earlier.
+const UNRESPONSIVE_MS: i64 = 60_000;
 /// The version at which API versions are first asked for (KIP-511); a broker that does not know it
 /// says which it does.
 const API_VERSIONS_VERSION: i16 = 4;
@@ -169,6 +171,8 @@ pub struct Network {
     client_id: Str,
     links: SmallMap<LinkId, Link>,
     by_target: SmallMap<(Target, Lane, usize), LinkId>,
+    /// The nodes that have not responded since a link to them timed out, with the timeout's time.
+    unresponsive: SmallMap<Target, Instant>,
     next_link: u64,
     next_request: u64,
     in_flight_max: usize,
@@ -250,6 +254,7 @@ impl Network {
             client_id: client_id.into(),
             links: SmallMap::new(),
             by_target: SmallMap::new(),
+            unresponsive: SmallMap::new(),
             next_link: 0,
             next_request: 0,
             in_flight_max: IN_FLIGHT_MAX,
@@ -461,6 +466,7 @@ impl Network {
     /// Matches a response frame to the ApiVersions handshake or to the oldest request in flight.
     fn handle_response(&mut self, id: LinkId, frame: Bytes) {
         let Some(link) = self.links.get_mut(&id) else { return };
+        self.unresponsive.remove(&link.target);
         if let Phase::Asking { version } = link.phase {
             return self.handle_versions_response(id, version, frame);
         }
@@ -573,7 +579,31 @@ impl Network {
             opening || link.deadline().is_some_and(|deadline| deadline <= now)
         };
         let lost: Vec<LinkId> = self.links.iter().filter(|(_, link)| late(link)).map(|(id, _)| *id).collect();
+        self.unresponsive.retain(|_, since| now < since.plus_ms(UNRESPONSIVE_MS));
         for id in lost {
+            if let Some(link) = self.links.get(&id) {
+                self.unresponsive.insert(link.target.clone(), now);
+            }
+            self.fail_link(id, &Failure::TimedOut);
+        }
+    }
+
+    /// Returns the nodes that have timed out recently, and have not responded since.
+    pub(crate) fn unresponsive(&self) -> impl Iterator<Item = &Target> {
+        self.unresponsive.keys()
+    }
+
+    /// Fails the links that are still being set up to unresponsive nodes that have left the
+    /// cluster. None of their requests has been sent.
+    pub(crate) fn abandon_setups(&mut self, has_left: impl Fn(&Target) -> bool) {
+        let is_futile = |link: &Link| {
+            !matches!(link.phase, Phase::Ready(_))
+                && self.unresponsive.contains_key(&link.target)
+                && has_left(&link.target)
+        };
+        let futile: Vec<LinkId> =
+            self.links.iter().filter(|(_, link)| is_futile(link)).map(|(id, _)| *id).collect();
+        for id in futile {
             self.fail_link(id, &Failure::TimedOut);
         }
     }

@@ -319,6 +319,12 @@ impl Session {
         }
     }
 
+    /// Returns the brokers that have timed out recently, and have not responded since.
+    #[doc(hidden)]
+    pub fn unresponsive_brokers(&self) -> impl Iterator<Item = &Target> {
+        self.network.unresponsive()
+    }
+
     /// Returns the address for a request that any broker can serve. The known brokers take turns.
     /// While none is known, the bootstrap addresses and formerly known brokers are used.
     fn any_broker(&self) -> Option<Target> {
@@ -328,7 +334,14 @@ impl Session {
 Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstrap.len())?) }.cloned();
         }
         let turn = self.turn.checked_rem(self.cluster.brokers.len())?;
-        self.cluster.brokers.values().nth(turn).cloned()
+        let brokers = self.cluster.brokers.values();
+        let mut in_turn = brokers.clone().skip(turn).chain(brokers.take(turn));
+        // While refreshes fail, no broker is skipped: the unresponsive one may be the first back.
+        let is_skipped = |broker: &Target| {
+            self.trouble.is_none() && self.unresponsive_brokers().any(|hung| hung == broker)
+        };
+        let preferred = in_turn.clone().find(|broker| !is_skipped(broker));
+        preferred.or_else(|| in_turn.next()).cloned()
     }
 
     /// Handles an event on one of the session's connections, and then calls `tick`.
@@ -389,6 +402,8 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
                 _ => others.push(reply),
             }
         }
+        // New metadata may have failed the requests that waited for a broker that has left.
+        others.extend(self.network.take_replies());
         others
     }
 
@@ -402,6 +417,8 @@ Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstra
         match answer {
             Ok(answer) if !answer.brokers.is_empty() => {
                 self.cluster.update(&answer, all);
+                let brokers = &self.cluster.brokers;
+                self.network.abandon_setups(|target| brokers.values().all(|broker| broker != target));
                 self.updates += 1;
                 self.trouble = None;
                 if stale {

@@ -3,6 +3,7 @@
 mod brokers;
 mod consuming;
 mod fetching;
+mod hung_brokers;
 mod late_answers;
 mod logs;
 mod pipelining;

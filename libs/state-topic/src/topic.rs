@@ -196,6 +196,9 @@ impl StateTopic {
         let position = self.read(now, compressors, apply)?;
         self.barriers.tick(at, &mut self.admin, &self.config.topic, position);
         let read = ReadProgress { position: position.unwrap_or(0), version: self.version };
+        let of_reader = self.reader.iter_mut().flat_map(|reader| reader.session().unresponsive_brokers());
+        let unresponsive = self.admin.session().unresponsive_brokers().chain(of_reader);
+        self.writer.avoid_brokers(unresponsive.cloned().collect());
         self.writer.tick(now, compressors, &self.config, read);
         Ok(())
     }

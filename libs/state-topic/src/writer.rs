@@ -9,7 +9,7 @@ use ottla_base::backoff::Backoff;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::producer::{TransactionConfig, TransactionStatus};
-use ottla_client::{DeliveryError, LinkEffect, Producer, ProducerConfig, ProducerRecord};
+use ottla_client::{DeliveryError, LinkEffect, Producer, ProducerConfig, ProducerRecord, Target};
 use ottla_log::record::Compressors;
 use ottla_protocol::ErrorCode;
 
@@ -49,6 +49,8 @@ pub(crate) struct Writer {
     failures: u32,
     /// A producer that has failed, until its links are closed.
     retired: Option<Producer>,
+    /// The brokers on which the topic's other clients have timed out.
+    unresponsive: Vec<Target>,
 }
 
 /// A write of records to the state topic that is still in progress. It remembers the version of the
@@ -86,7 +88,16 @@ enum Step {
 impl Writer {
     /// Creates an idle writer for transactional appends to a state topic. It has no producer yet.
     pub(crate) fn new(rng: Rng) -> Self {
-        Self { rng, producer: None, generation: 0, append: None, outcome: None, failures: 0, retired: None }
+        Self {
+            rng,
+            producer: None,
+            generation: 0,
+            append: None,
+            outcome: None,
+            failures: 0,
+            retired: None,
+            unresponsive: Vec::new(),
+        }
     }
 
     /// Starts a conditional append of `records` to the state topic, to finish by `deadline`. They
@@ -143,6 +154,15 @@ impl Writer {
         if let Some(Append { step: Step::Committing { first, is_seen, .. }, .. }) = &mut self.append {
             *is_seen |= offset == *first;
         }
+    }
+
+    /// Notes the brokers on which the topic's other clients have timed out. A new one retires an
+    /// idle producer, which could otherwise spend the whole next append waiting for that broker.
+    pub(crate) fn avoid_brokers(&mut self, unresponsive: Vec<Target>) {
+        if !self.is_appending() && unresponsive.iter().any(|broker| !self.unresponsive.contains(broker)) {
+            self.retire();
+        }
+        self.unresponsive = unresponsive;
     }
 
     /// Advances the producer and any append in progress. An append fails with `Error::TimedOut` at
@@ -265,11 +285,9 @@ impl Writer {
             timeout_ms: TRANSACTION_TIMEOUT_MS,
             uses_kip_890: true,
         };
-        let settings = ProducerConfig {
-            session: config.session.clone(),
-            max_request_size: REQUEST_BYTES_MAX,
-            ..Default::default()
-        };
+        let mut session = config.session.clone();
+        session.bootstrap.sort_by_key(|address| self.unresponsive.contains(address));
+        let settings = ProducerConfig { session, max_request_size: REQUEST_BYTES_MAX, ..Default::default() };
         let mut producer = Producer::transactional(settings, transactions, self.rng.fork());
         producer.session().forbid_topic_creation();
         producer
@@ -320,4 +338,25 @@ fn fatal_error(error: &DeliveryError, config: &Config) -> Option<Error> {
         ) => Error::Refused(format!("the brokers refuse a transaction: {error:?}")),
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::SessionConfig;
+
+    use super::*;
+
+    #[test]
+    fn a_hung_broker_retires_the_idle_producer_once_and_is_tried_last() {
+        let bootstrap = Target::parse_list("b:1,b:2").unwrap();
+        let hung = bootstrap.first().unwrap().clone();
+        let config = Config::new(SessionConfig { bootstrap, ..Default::default() }, "t", &[]);
+        let mut writer = Writer::new(Rng::new(1));
+        writer.producer = Some(writer.new_producer(&config));
+        writer.avoid_brokers(vec![hung.clone()]);
+        assert!(writer.producer.is_none());
+        writer.producer = Some(writer.new_producer(&config));
+        writer.avoid_brokers(vec![hung.clone()]);
+        assert_eq!(writer.producer(1).unwrap().session().config().bootstrap.last(), Some(&hung));
+    }
 }
