@@ -351,7 +351,7 @@ mod tests {
         let bootstrap = Target::parse_list("b:1,b:2").unwrap();
         let hung = bootstrap.first().unwrap().clone();
         let config = Config::new(SessionConfig { bootstrap, ..Default::default() }, "t", &[]);
-        let mut writer = Writer::new(Rng::new(1));
+        let mut writer = Writer::new(Rng::from_seed(1));
         writer.producer = Some(writer.new_producer(&config));
         writer.avoid_brokers(vec![hung.clone()]);
         assert!(writer.producer.is_none());
