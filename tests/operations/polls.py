@@ -131,14 +131,14 @@ class Polls(Pipelines):
             source.sql("INSERT INTO a VALUES (3)")
             self.worker.shows(name, "has gaps")
 
-    def test_only_an_identity_column_may_have_gaps_without_a_warning(self) -> None:
+    def test_a_gap_warns_even_in_an_identity_column(self) -> None:
         source = self.server.database(f"""{TABLES} INSERT INTO a VALUES (5);
             CREATE TABLE c (id int GENERATED ALWAYS AS IDENTITY (START 5));
             INSERT INTO c DEFAULT VALUES; GRANT SELECT ON c TO poller""")
         name = self.poll(source, "incrementing", {"table.whitelist": "a,c"})
         self.becomes([5], self.ids, f"{name}c")
         self.worker.shows(name, f"{name}a may miss")
-        lacks(self.worker.status(name), f"{name}c may miss")
+        self.worker.shows(name, f"{name}c may miss")
 
     def test_a_row_behind_the_offset_is_delivered_once(self) -> None:
         source = self.server.database(f"{TABLES} INSERT INTO a VALUES (1, '2020-01-01'), (5, '2020-01-05')")

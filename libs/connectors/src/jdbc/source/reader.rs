@@ -280,7 +280,6 @@ impl Reader {
         });
         self.context.warn(&format!("open transaction of {}", self.topic), warning);
         let described = described.unwrap_or_default();
-        let is_certain = ceiling.is_certain;
         if settings.has_timestamp {
             self.warn_of_late_rows(settings);
         }
@@ -297,7 +296,6 @@ impl Reader {
                 order: &order,
                 described: &described,
                 polls,
-                is_certain,
                 is_behind,
                 shape: None,
                 records: Vec::new(),
@@ -313,7 +311,7 @@ impl Reader {
             failure.map_err(name_source)?;
             scan.send_batch(scan.last)
         };
-        for (after, last) in self.find_missed(&rows, readers, is_certain, driver).map_err(name_source)? {
+        for (after, last) in self.find_missed(&rows, readers, driver).map_err(name_source)? {
             let (conditions, parameters) = rows.rewound(after).conditions(Some(last));
             send(self, driver, &rows.select(&conditions, ""), &parameters, true)?;
         }
@@ -339,7 +337,6 @@ impl Reader {
         &mut self,
         rows: &NewRows<'_>,
         readers: u32,
-        is_certain: bool,
         driver: &mut dyn Driver,
     ) -> Result<Vec<(Position, Position)>> {
         if rows.order.columns().is_empty() {
@@ -366,7 +363,7 @@ impl Reader {
                         If they are wanted, set the offset back.";
             warn("unread rows", Some(text));
         }
-        if !is_certain && self.position.incrementing.is_some_and(|number| number > findings.rows) {
+        if self.position.incrementing.is_some_and(|number| number > findings.rows) {
             self.warn_of_late_rows(rows.settings);
         }
         Ok(findings.missed)
@@ -639,8 +636,6 @@ struct Scan<'a> {
     order: &'a OrderBy,
     described: &'a [TableColumn],
     polls: &'a SyncSender<Vec<SourceRecord>>,
-    /// No open transaction can commit a row among those of this query.
-    is_certain: bool,
     /// The rows lie behind the reader's position, which stays as it is.
     is_behind: bool,
 
@@ -667,7 +662,7 @@ impl Scan<'_> {
             self.send_batch(if position == self.last { self.reader.position } else { self.last })?;
         }
         let next = self.last.incrementing.unwrap_or(0).saturating_add(1);
-        if !self.is_certain && position.incrementing.is_some_and(|number| number > next) {
+        if position.incrementing.is_some_and(|number| number > next) {
             self.reader.warn_of_late_rows(self.settings);
         }
         self.positions.push(position);
@@ -745,7 +740,7 @@ impl Scan<'_> {
             self.polls.send(records).map_err(|_| Error::failed("The task has stopped."))?;
         }
         for sent in self.positions.drain(..) {
-            self.reader.recount.add_sent(sent);
+            self.reader.recount.add_sent(sent, self.is_behind);
         }
         (self.reader.position, self.bytes) = (position, 0);
         Ok(())

@@ -31,9 +31,8 @@ const LISTS_LOCKS: &str = "SELECT 1 FROM pg_catalog.pg_locks l
     AND NOT pg_catalog.pg_is_in_recovery() LIMIT 1";
 /// Keeps other users' overloads out of the two queries below.
 const RESTRICT_PATH: &str = "SET LOCAL search_path = pg_catalog";
-/// The tables that this transaction has read, with their parents and sequences; whether all their
-/// writers are on this server; and whether a sequence always assigns the column `$2` of the table
-/// `$1`, in order. Indexes are left out, because `VACUUM` locks them as a writer does.
+/// The tables that this transaction has read, with their parents and sequences. Indexes are left
+/// out, because `VACUUM` locks them as a writer does.
 const RELATIONS: &str = "WITH RECURSIVE tables(id) AS (
         SELECT relation FROM pg_locks
         WHERE pid = pg_backend_pid() AND mode = 'AccessShareLock' AND relation >= 16384
@@ -43,10 +42,7 @@ const RELATIONS: &str = "WITH RECURSIVE tables(id) AS (
         WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass AND refobjsubid > 0
         UNION SELECT refobjid FROM pg_attrdef d JOIN tables ON adrelid = id JOIN pg_depend ON objid = d.oid
         WHERE classid = 'pg_attrdef'::regclass AND refclassid = 'pg_class'::regclass)
-    SELECT coalesce(array_agg(id), '{}'), bool_and(relkind NOT IN ('f', 'm')) AND NOT pg_is_in_recovery(),
-        bool_and(seqcache = 1 AND seqincrement > 0 AND NOT seqcycle) AND EXISTS (SELECT FROM pg_attribute
-            WHERE attrelid = to_regclass($1) AND format('t.\"%s\"', attname) = $2 AND attidentity = 'a')
-    FROM related JOIN pg_class c ON c.oid = id LEFT JOIN pg_sequence ON seqrelid = id
+    SELECT coalesce(array_agg(id), '{}') FROM related JOIN pg_class c ON c.oid = id
     WHERE relkind NOT IN ('i', 'I')";
 /// The other open transactions of this database: the virtual id, a name for the status, whether
 /// each writes one of the relations `$1`, and whether it has written anything.
@@ -84,9 +80,6 @@ pub(super) struct Ceiling {
     relations: String,
     /// PostgreSQL's transactions that are older than the ceiling, and when each was first seen.
     transactions: HashMap<String, Instant>,
-    /// The database assigns each position, and every transaction that could write below the
-    /// ceiling is awaited. A default proves nothing, since a writer may give its own value.
-    pub(super) is_certain: bool,
 }
 
 impl Ceiling {
@@ -149,22 +142,12 @@ impl Ceiling {
         driver: &mut dyn Driver,
     ) -> Result<Option<String>> {
         let is_new = self.target.is_none();
-        let ceiling = self.current_ceiling(rows, driver)?;
-        if ceiling.is_none() && !self.relations.is_empty() {
-            return Ok(None);
-        }
+        let Some((target, _)) = self.current_ceiling(rows, driver)? else { return Ok(None) };
         let has_timestamp = rows.settings.has_timestamp;
         driver.run(RESTRICT_PATH)?;
         if is_new {
-            let table = rows.settings.query.is_empty().then_some(rows.from.as_str());
-            let names = [table, rows.order.incrementing.as_deref()]
-                .map(|name| name.map_or(Cell::Null, |name| Cell::Text(name.into())));
-            let [relations, is_local, is_ordered] =
-                driver.texts::<3>(RELATIONS, &names)?.pop().unwrap_or_default();
-            self.relations = relations;
-            self.is_certain = is_local == "1" && is_ordered == "1" && !has_timestamp;
+            self.relations = driver.texts::<1>(RELATIONS, &[])?.into_flattened().concat();
         }
-        let Some((target, _)) = ceiling else { return Ok(None) };
         let open = driver.texts::<4>(TRANSACTIONS, &[Cell::Text(self.relations.as_str().into())])?;
         let known = std::mem::take(&mut self.transactions);
         let mut awaited = None;

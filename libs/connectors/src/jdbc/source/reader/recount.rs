@@ -18,6 +18,8 @@ const RANGES_MAX: usize = 4096;
 const STEP_POSITIONS_MAX: usize = 50_000;
 /// A task spends one part in this many of its time on recounts.
 const TIME_PARTS: u32 = 100;
+/// After this many rereads in a row that differ from their count, late rows are only reported.
+const MISMATCHES_MAX: u32 = 3;
 const PASS_PAUSE: Duration = Duration::from_secs(1);
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
@@ -34,6 +36,9 @@ pub(super) struct Recount {
     /// The running pass has reached the first position, and ends at the second.
     pass: Option<(Position, Position)>,
     due: Instant,
+    /// The rows that the last pass has asked to read again, and those that were then sent.
+    reread: (Tally, Tally),
+    mismatches: u32,
 }
 
 /// The outcome of a complete pass.
@@ -58,12 +63,17 @@ impl Recount {
             ranges: Vec::new(),
             pass: None,
             due: Instant::now(),
+            reread: Default::default(),
+            mismatches: 0,
         }
     }
 
     /// Tallies a row that was sent. It counts as found too, since a running pass ends before it.
-    pub(super) fn add_sent(&mut self, position: Position) {
+    pub(super) fn add_sent(&mut self, position: Position, is_reread: bool) {
         let tally = Tally::new(position, 1);
+        if is_reread {
+            self.reread.1.include(tally);
+        }
         let range = self.range_at(position);
         range.sent.include(tally);
         range.found.include(tally);
@@ -124,15 +134,21 @@ impl Recount {
     }
 
     /// Compares the tallies after a pass. A missed range counts as unsent from now on, so the next
-    /// pass finds it again if reading it fails.
+    /// pass finds it again if reading it fails, up to `MISMATCHES_MAX` times.
     fn compare(&mut self, is_exactly_once: bool) -> Findings {
+        let (asked, sent) = std::mem::take(&mut self.reread);
+        if asked.rows > 0 {
+            self.mismatches = if asked == sent { 0 } else { self.mismatches + 1 };
+        }
+        let may_reread = !is_exactly_once && self.mismatches < MISMATCHES_MAX;
         let earlier = self.earlier.1;
         let has_unreadable = self.earlier.0.replace(earlier).is_some_and(|known| earlier.has_gained(known));
         let mut findings = Findings { has_unreadable, rows: earlier.rows, ..Findings::default() };
         let mut after = self.start;
         for range in &mut self.ranges {
             let has_gained = range.found.has_gained(range.sent);
-            if has_gained && !is_exactly_once {
+            if has_gained && may_reread {
+                self.reread.0.include(range.found);
                 let adjoining = findings.missed.pop_if(|(_, last)| *last == after);
                 findings.missed.push((adjoining.map_or(after, |(first, _)| first), range.last));
                 findings.has_repeats |= range.sent.rows > 0;
@@ -216,11 +232,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn rereads_end_only_if_they_keep_differing_from_the_count() {
+        for is_delivered in [false, true] {
+            let mut recount = Recount::new(Position::default(), Position::default());
+            for pass in 0..10_u32 {
+                let late = Position { timestamp: None, incrementing: Some(pass.into()) };
+                recount.range_at(late).found.include(Tally::new(late, 1));
+                let findings = recount.compare(false);
+                let has_ended = !is_delivered && pass >= MISMATCHES_MAX;
+                assert_eq!((findings.missed.is_empty(), findings.has_unreadable), (has_ended, has_ended));
+                if is_delivered {
+                    recount.add_sent(late, true);
+                    recount.range_at(late).found = Tally::new(late, 1);
+                }
+            }
+        }
+    }
+
+    #[test]
     fn a_late_row_among_many_repeats_few_and_none_under_exactly_once() {
         let at = |number: i64| Position { timestamp: None, incrementing: Some(number) };
         for is_exactly_once in [false, true] {
             let mut recount = Recount::new(Position::default(), Position::default());
-            (0..100_000).for_each(|number| recount.add_sent(at(2 * number)));
+            (0..100_000).for_each(|number| recount.add_sent(at(2 * number), false));
             assert!(recount.ranges.len() <= RANGES_MAX);
             assert!(recount.compare(is_exactly_once).missed.is_empty());
             recount.range_at(at(5001)).found.include(Tally::new(at(5001), 1));
