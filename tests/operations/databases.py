@@ -452,10 +452,20 @@ class Databases(Pipelines):
             trigger.format("PERFORM set_config('search_path', new.v, true)"),
             trigger.format("PERFORM helper()"),
             "ALTER TABLE t ADD CHECK (helper())",
+            "CREATE TABLE part (CHECK (helper())) INHERITS (t)",
+            "CREATE TABLE part (m mood) INHERITS (t); CREATE INDEX ON part (weigh(m))",
+            trigger.format("PERFORM ### NULL"),
+            trigger.format("PERFORM 'ok'::mood::int"),
         ):
             target = self.server.database("""CREATE TABLE t (v text);
                 CREATE SCHEMA lobby; GRANT CREATE ON SCHEMA lobby TO latecomer;
                 CREATE FUNCTION helper() RETURNS bool LANGUAGE sql SET search_path = lobby AS 'SELECT true';
+                CREATE TYPE mood AS ENUM ('ok');
+                CREATE FUNCTION weigh(mood) RETURNS int IMMUTABLE LANGUAGE sql
+                    SET search_path = lobby AS 'SELECT 1';
+                CREATE CAST (mood AS int) WITH FUNCTION weigh;
+                CREATE OPERATOR ### (RIGHTARG = mood, FUNCTION = weigh);
+                CREATE SCHEMA v; CREATE DOMAIN v.new AS int CHECK (helper());
                 CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql SET search_path = audit
                     AS $$BEGIN PERFORM set_config('app.last', new.v, true); RETURN new; END$$;
                 CREATE SCHEMA audit AUTHORIZATION auditor; ALTER FUNCTION pass OWNER TO auditor;

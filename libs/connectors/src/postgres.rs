@@ -46,6 +46,8 @@ pub(crate) struct Connection {
     pub(crate) keeps_statements: bool,
     /// The operator trusts all users who can put code into the search path.
     pub(crate) trusts_search_path: bool,
+    /// A check of the search path has run, so the server has PostgreSQL's catalogues.
+    has_catalogues: bool,
     /// Counts the updates that have found no row.
     pub(crate) missed_updates: u64,
     /// The columns of the query whose rows are being read.
@@ -92,6 +94,7 @@ impl Connection {
             prepared: HashMap::new(),
             keeps_statements: true,
             trusts_search_path: false,
+            has_catalogues: false,
             missed_updates: 0,
             columns: Vec::new(),
             search_path: None,
@@ -201,12 +204,7 @@ impl Connection {
         };
         let restore = set_path(session_path);
         execute(&set_path("pg_catalog"), [], write_text, &mut self.socket.output)?;
-        // A pooler may lose a prepared statement. Only a caller that has some is ready for that.
-        if self.prepared.is_empty() {
-            execute(sql, parameters, write_text, &mut self.socket.output)?;
-        } else {
-            self.queue(sql, parameters, write_text)?;
-        }
+        execute(sql, parameters, write_text, &mut self.socket.output)?;
         self.start_query(&restore, [], write_text)
     }
 

@@ -1,22 +1,47 @@
 -- Lists the search path, body and owner of each function that the SQL $1 may run in the path $2.
+-- With $3, the session's path, which the caller has saved as ottla.path, is searched too.
 -- It follows the names in SQL text, partitions, triggers, the actions of foreign keys, and the
 -- dependencies of each object and of its parts, such as defaults, checks, rules and policies.
 -- Objects below the OID 16384 are built in. OFFSET 0 keeps each step on an index.
 WITH RECURSIVE kinds(kind, class) AS (VALUES ('function', 'pg_proc'::regclass), ('type', 'pg_type'),
     ('operator', 'pg_operator'), ('written', 'pg_class'), ('read', 'pg_class')),
 reached(kind, id, path, body, owner) AS (
-    SELECT 'statement', 0::oid, $2::text COLLATE "C", $1::text COLLATE "C", 0::oid
+    SELECT 'statement', 0::oid, concat_ws(',', nullif($2::text, ''),
+        CASE WHEN $3::bool THEN current_setting('ottla.path') END) COLLATE "C", $1::text COLLATE "C", 0::oid
     UNION SELECT step.kind, step.id, coalesce(own_path, path), prosrc, proowner
     FROM reached r CROSS JOIN LATERAL (
         SELECT named.kind, named.id FROM (
-            SELECT array_agg(coalesce(replace(word[1], '""', '"'), lower(word[2]))::name) AS words
-            FROM regexp_matches(body || ' ' || replace(path, '$user', current_user),
-                '"((?:[^"]|"")*)"|((?:[\w$]|[^[:ascii:]])+)', 'g') word) split,
+            SELECT array_agg(word::name) FILTER (WHERE NOT is_path) AS words,
+                array_agg(word::name) FILTER (WHERE is_path) AS schemas,
+                ' ' || string_agg(word, ' ') || ' ' AS spaced
+            FROM (VALUES (body, false), ('pg_catalog,' || replace(path, '$user', current_user), true),
+                (substring(body, '(?i)(?:search_path|schema\s).*'), true)) texts(content, is_path),
+                regexp_matches(content, '"((?:[^"]|"")*)"|((?:[\w$]|[^[:ascii:]])+|[-+*/<>=~!@#%^&|`?]+|[.])', 'g') token,
+                coalesce(replace(token[1], '""', '"'), lower(token[2])) word) split,
         LATERAL (
-            SELECT 'function', oid, pronamespace FROM pg_proc WHERE proname = ANY (words) AND body ~ '[(]'
+            SELECT 'function', oid, pronamespace, proname FROM pg_proc WHERE proname = ANY (words) AND body ~ '[(]'
+            UNION ALL SELECT 'type', oid, typnamespace, typname FROM pg_type
+            WHERE typname = ANY (words) AND body ~ '[(:;'']'
+            -- An operator may touch a sign, or be spelled as a keyword.
+            UNION ALL SELECT 'operator', oid, oprnamespace, oprname FROM pg_operator
+            WHERE oid >= 16384 AND (strpos(replace(body, '!=', '!= <>'), oprname) > 0
+                OR words && '{like,ilike,similar}' AND oprname ~ '^!?~~?[*]?$'
+                OR words && '{in,between,case,distinct,nullif,using,natural}' AND oprname ~ '^[<=>]{1,2}$')
             UNION ALL SELECT CASE WHEN words && '{insert,update,delete,merge,truncate}' THEN 'written' ELSE 'read' END,
-                oid, relnamespace FROM pg_class WHERE relname = ANY (words) OFFSET 0) named(kind, id, schema)
-        WHERE body IS NOT NULL AND (SELECT nspname FROM pg_namespace WHERE oid = schema) = ANY (words)
+                oid, relnamespace, relname FROM pg_class WHERE relname = ANY (words) OFFSET 0) named(kind, id, schema, name)
+        WHERE body IS NOT NULL AND (SELECT nspname = ANY (schemas)
+            OR strpos(spaced, format(' %s . %s ', nspname, name)) > 0 FROM pg_namespace WHERE oid = schema)
+        -- Any user may add a cast between this type and one of their own, which is left out.
+        UNION ALL SELECT 'function', castfunc FROM pg_cast c
+        WHERE r.kind = 'type' AND c.oid >= 16384 AND r.id IN (castsource, casttarget)
+            AND (SELECT count(DISTINCT typowner) = 1 FROM pg_type t WHERE t.oid IN (castsource, casttarget)
+                AND (t.oid = r.id OR NOT (SELECT rolsuper FROM pg_roles WHERE oid = typowner)))
+        UNION ALL SELECT target.kind, refobjid FROM (
+            SELECT tableoid, oid FROM pg_constraint WHERE conrelid = r.id AND contype = 'c' AND conislocal
+            UNION ALL SELECT 'pg_class'::regclass, indexrelid FROM pg_index
+            WHERE indrelid = r.id AND coalesce(indexprs, indpred) IS NOT NULL) part(class, id),
+            LATERAL (SELECT * FROM pg_depend WHERE classid = part.class AND objid = part.id OFFSET 0) used, kinds target
+        WHERE r.kind = 'partition' AND target.class = refclassid AND refclassid <> 'pg_class'::regclass
         UNION ALL SELECT 'partition', inhrelid FROM pg_inherits
         WHERE r.kind IN ('written', 'partition') AND inhparent = r.id
             AND (SELECT relhassubclass FROM pg_class WHERE oid = r.id)

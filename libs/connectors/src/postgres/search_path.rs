@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use postgres_protocol::escape::escape_identifier;
 
 use super::outline::Outline;
-use super::{Connection, execute, write_text};
+use super::{Connection, execute, unexpected_response, write_text};
 use crate::database::{Cause, DatabaseError, Result};
 
 /// PostgreSQL's errors for a missing function, table, column or type, and an unsupported feature.
@@ -23,6 +23,12 @@ const SESSION_PATH: &str =
 /// With large catalogues the server would compile the checks, which takes far longer than they run.
 const DISABLE_JIT: &str = "SELECT WHERE CASE WHEN pg_catalog.current_setting('jit', true) IS NOT NULL
     THEN pg_catalog.set_config('jit', 'off', true) IS NULL END";
+/// The server keeps the session's path during a check, which saves a round trip.
+const RESTRICT_PATH: &str = "SELECT WHERE CASE
+    WHEN pg_catalog.set_config('ottla.path', pg_catalog.current_setting('search_path'), true) IS NOT NULL
+    THEN pg_catalog.set_config('search_path', 'pg_catalog', true) IS NULL END";
+const RESTORE_PATH: &str =
+    "SELECT WHERE set_config('search_path', current_setting('ottla.path'), true) IS NULL";
 
 impl Connection {
     /// Guards against running another user's code with the connector's privileges. Fails if a
@@ -33,11 +39,13 @@ impl Connection {
     }
 
     /// Fails if a write to the quoted `table` could run an untrusted user's overload, as through a
-    /// trigger. No statement may be queued. A server without PostgreSQL's catalogues fails the
-    /// first call, which may abort its transaction, and is not asked again.
+    /// trigger. A server without PostgreSQL's catalogues fails the first call, which may abort its
+    /// transaction, and is not asked again. Only later calls may follow queued statements.
     pub(crate) fn refuse_triggered_overloads(&mut self, table: &str) -> Result<()> {
         let checked = self.search_path_error(&format!("INSERT INTO {table}"), None, true);
-        self.trusts_search_path |= checked.as_ref().is_err_and(|error| UNSUPPORTED.contains(&&*error.code));
+        self.trusts_search_path |=
+            !self.has_catalogues && checked.as_ref().is_err_and(|error| UNSUPPORTED.contains(&&*error.code));
+        self.has_catalogues |= checked.is_ok();
         checked?.map_or(Ok(()), |error| {
             Err(error.within(format_args!("{table} has a trigger or calls a function")))
         })
@@ -78,7 +86,7 @@ impl Connection {
         let [session, schemas] = self.rows_in_session_path::<2>(SESSION_PATH, &[])?.pop().unwrap_or_default();
         let tables = serde_json::json!([[schema, table]]).to_string();
         for [name, risk, _] in
-            self.catalogue_rows::<3>(&session, OPEN_SCHEMAS, &[&session, &tables, "false", &schemas, "0"])?
+            self.catalogue_rows::<3>(OPEN_SCHEMAS, &[&session, &tables, "false", &schemas, "0"])?
         {
             let list = if risk.is_empty() { &mut kept } else { &mut hidden };
             list.push(name);
@@ -113,12 +121,16 @@ impl Connection {
         if self.trusts_search_path || outline.calls_nothing && outline.tables.is_empty() {
             return Ok(None);
         }
-        let [session, schemas] = self.rows_in_session_path::<2>(SESSION_PATH, &[])?.pop().unwrap_or_default();
         let mut paths = outline.paths;
-        paths.push(path.unwrap_or(&session).to_owned());
-        let functions = self.catalogue_rows::<3>(&session, REACHED_FUNCTIONS, &[sql, &paths.join(",")])?;
-        if is_safe_itself {
-            paths.pop();
+        let named = Vec::from_iter(paths.iter().map(String::as_str).chain(path)).join(",");
+        let functions =
+            self.catalogue_rows::<3>(REACHED_FUNCTIONS, &[sql, &named, &path.is_none().to_string()])?;
+        if is_safe_itself && paths.is_empty() && functions.is_empty() {
+            return Ok(None);
+        }
+        let [session, schemas] = self.rows_in_session_path::<2>(SESSION_PATH, &[])?.pop().unwrap_or_default();
+        if !is_safe_itself {
+            paths.push(path.unwrap_or(&session).to_owned());
         }
         let mut searches = BTreeSet::from_iter(paths.into_iter().map(|path| (path, "0")));
         for [own_path, body, owner] in &functions {
@@ -130,7 +142,7 @@ impl Connection {
         let mut risks: Vec<[String; 3]> = Vec::new();
         for (path, owner) in searches {
             let parameters: [&str; 5] = [&path, &tables, &calls_nothing, &schemas, owner];
-            risks.extend(self.catalogue_rows::<3>(&session, OPEN_SCHEMAS, &parameters)?);
+            risks.extend(self.catalogue_rows::<3>(OPEN_SCHEMAS, &parameters)?);
         }
         risks.retain(|[_, risk, _]| !risk.is_empty());
         let Some([_, risk, _]) = risks.first() else { return Ok(None) };
@@ -145,17 +157,18 @@ impl Connection {
     }
 
     /// Runs a query with only `pg_catalog` in the search path, even if the connection's other
-    /// queries are not restricted, and then restores the path `session`.
-    fn catalogue_rows<const N: usize>(
-        &mut self,
-        session: &str,
-        sql: &str,
-        parameters: &[&str],
-    ) -> Result<Vec<[String; N]>> {
+    /// queries are not restricted, and then restores the path. It takes one round trip.
+    fn catalogue_rows<const N: usize>(&mut self, sql: &str, parameters: &[&str]) -> Result<Vec<[String; N]>> {
         execute(DISABLE_JIT, [], write_text, &mut self.socket.output)?;
-        let restriction = self.search_path.replace(session.to_owned());
-        let rows = self.rows(sql, parameters);
-        self.search_path = restriction;
-        rows
+        execute(RESTRICT_PATH, [], write_text, &mut self.socket.output)?;
+        let parameters = parameters.iter().copied().map(Some);
+        // A pooler may lose a prepared statement. Only a caller that has some is ready for that.
+        if self.prepared.is_empty() {
+            execute(sql, parameters, write_text, &mut self.socket.output)?;
+        } else {
+            self.queue(sql, parameters, write_text)?;
+        }
+        self.start_with_texts(RESTORE_PATH, &[])?;
+        self.all_rows()?.into_iter().map(|row| row.try_into().map_err(|_| unexpected_response())).collect()
     }
 }
