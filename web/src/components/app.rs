@@ -419,7 +419,7 @@ impl Component for App {
             Msg::ShowDetails => self.shows_details = Some(!self.shows_replication_details()),
             Msg::Edit(edit) => self.edit(edit),
             Msg::StorageChanged => self.refresh_files(),
-            Msg::Files(request) => self.send(&Command::Files(request)),
+            Msg::Files(request) => self.send_file_request(&request),
             Msg::DismissFileNotice => self.editing.notice = None,
             Msg::Leaf(sidebar) => self.sidebar = sidebar,
             Msg::Help(help) => {
@@ -564,7 +564,7 @@ impl Component for App {
                     Some(solved) => solved.into_iter().for_each(|lesson| self.mark_solved(lesson)),
                     None => {
                         self.offered = Some(text.clone());
-                        self.send(&Command::Files(FileRequest::Trust(false)));
+                        self.send_file_request(&FileRequest::Trust(false));
                         self.send(&Command::Lesson { text, is_begun: false });
                     }
                 }

@@ -3,10 +3,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use ottla_core::feed;
 use wasm_bindgen::prelude::*;
 use web_sys::{DedicatedWorkerGlobalScope, MessageEvent};
 
-use crate::link::{Command, Report, decode};
+use crate::link::{Command, FILE_REQUEST_SCHEMA, Report, decode};
+use crate::playground::own_files::FileRequest;
 use crate::reporter::Reporter;
 
 const TICK_MS: i32 = 16;
@@ -23,6 +25,10 @@ pub trait Work {
     /// it.
     #[doc(hidden)]
     fn hear(&mut self, _line: &str) {}
+
+    /// Handles the page's request about the visitor's own files. The default ignores it.
+    #[doc(hidden)]
+    fn handle_file_request(&mut self, _request: FileRequest) {}
 }
 
 /// Returns the JavaScript global scope of the current web worker.
@@ -48,7 +54,11 @@ pub fn serve(scope: &DedicatedWorkerGlobalScope, work: Rc<RefCell<impl Work + 's
         if let Some(line) = event.data().as_string() {
             return worker.borrow_mut().hear(&line);
         }
-        match decode(&js_sys::Uint8Array::new(&event.data()).to_vec()) {
+        let frame = js_sys::Uint8Array::new(&event.data()).to_vec();
+        if let Ok(request) = feed::decode(FILE_REQUEST_SCHEMA, &frame) {
+            return worker.borrow_mut().handle_file_request(request);
+        }
+        match decode(&frame) {
             Ok(command) => worker.borrow_mut().handle(command),
             // A page of another build cannot decode this report either, and so detects the
             // mismatch.

@@ -354,7 +354,7 @@ impl App {
     /// a real cluster.
     pub(super) fn send_files(&self, changes: FileChanges) {
         if !changes.is_empty() && !self.settings.is_attached {
-            self.send(&Command::Files(FileRequest::Update(changes)));
+            self.send_file_request(&FileRequest::Update(changes));
         }
     }
 

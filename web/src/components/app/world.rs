@@ -117,6 +117,13 @@ impl App {
         }
     }
 
+    /// Sends a request about the visitor's own files to the simulation engine, if there is one.
+    pub(super) fn send_file_request(&self, request: &FileRequest) {
+        if let Some(engine) = &self.engine {
+            engine.send_file_request(request);
+        }
+    }
+
     /// Handles a message from the web worker that runs the simulation. Returns true if the page
     /// must be rendered again.
     pub(super) fn handle_worker_message(&mut self, ctx: &Context<Self>, arrival: Arrival) -> bool {
@@ -287,7 +294,7 @@ impl App {
             // Late reports of the last world must not be stored as this one's work.
             self.kept = None;
         }
-        self.send(&Command::Files(FileRequest::Trust(self.is_trusted)));
+        self.send_file_request(&FileRequest::Trust(self.is_trusted));
         match self.recording.clone() {
             _ if self.settings.is_attached => {}
             Some((recording, until_us)) => {
