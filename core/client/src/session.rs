@@ -330,8 +330,11 @@ impl Session {
     fn any_broker(&self) -> Option<Target> {
         if self.cluster.brokers.is_empty() {
             let (bootstrap, (former, failures)) = (&self.config.bootstrap, &self.former);
-            return match failures.checked_rem(bootstrap.len() + former.len())?.checked_sub(bootstrap.len()) {
-Some(at) => former.get(at), None => bootstrap.get(self.turn.checked_rem(bootstrap.len())?) }.cloned();
+            let index = failures.checked_rem(bootstrap.len() + former.len())?;
+            return match index.checked_sub(bootstrap.len()) {
+                Some(at) => former.get(at).cloned(),
+                None => bootstrap.get(self.turn.checked_rem(bootstrap.len())?).cloned(),
+            };
         }
         let turn = self.turn.checked_rem(self.cluster.brokers.len())?;
         let brokers = self.cluster.brokers.values();
