@@ -38,6 +38,7 @@ reached(kind, id, path, body, owner) AS (
                 AND (t.oid = r.id OR NOT (SELECT rolsuper FROM pg_roles WHERE oid = typowner)))
         UNION ALL SELECT target.kind, refobjid FROM (
             SELECT tableoid, oid FROM pg_constraint WHERE conrelid = r.id AND contype = 'c' AND conislocal
+            UNION ALL SELECT 'pg_class'::regclass, partrelid FROM pg_partitioned_table WHERE partrelid = r.id
             UNION ALL SELECT 'pg_class'::regclass, indexrelid FROM pg_index
             WHERE indrelid = r.id AND coalesce(indexprs, indpred) IS NOT NULL) part(class, id),
             LATERAL (SELECT * FROM pg_depend WHERE classid = part.class AND objid = part.id OFFSET 0) used, kinds target
