@@ -8,7 +8,7 @@ mod settings;
 mod source;
 mod upstream;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(crate) use self::query::PLANNER_VERSION;
 pub use self::query::{Explanation, PersistentQuery};
@@ -19,7 +19,7 @@ pub use self::source::{Column, Role, Source, SourceWindow, TimestampColumn};
 pub(crate) use self::source::{PSEUDO_COLUMNS, WINDOW_BOUNDS, is_reserved, kind_name};
 use crate::command::{Change, Command};
 pub use crate::format::{Encoding, Format};
-use crate::syntax::{CustomTypes, Name, Query, SourceKind};
+use crate::syntax::{CustomTypes, Name, Query, SourceKind, Statement, parse};
 use crate::{Error, Result};
 
 /// The streams, tables, custom types and persistent queries that SQL statements have created.
@@ -28,8 +28,9 @@ pub struct Catalog {
     sources: BTreeMap<String, Source>,
     types: CustomTypes,
     queries: BTreeMap<String, PersistentQuery>,
-    /// The topics of streams that a terminated query has written, in an order that is not known.
-    former_sinks: BTreeSet<String>,
+    /// The topics that a terminated or dropped query has written. They may lack versions of rows,
+    /// and a stream's records may be out of time order.
+    former_sinks: BTreeMap<String, SourceKind>,
     /// The number of the next command, which makes the id of its query unique.
     next_number: u64,
 }
@@ -84,24 +85,34 @@ impl Catalog {
                 self.queries.extend(query.clone().map(|query| (query.id.clone(), query)));
             }
             Change::Drop { name } => {
-                if let Some(source) = self.sources.remove(name) {
+                self.terminate(|query| query.sink.name == *name);
+                if let Some(source) = self.sources.remove(name)
+                    && let Ok(Statement::Drop { delete_topic: true, .. }) =
+                        parse(&command.statement, &self.types)
+                {
                     self.former_sinks.remove(&source.topic);
                 }
-                self.queries.retain(|_, query| query.sink.name != *name);
             }
             Change::PutType { name, definition } => _ = self.types.insert(name.clone(), definition.clone()),
             Change::DropType { name } => _ = self.types.remove(name),
-            Change::Terminate { ids } => {
-                let sinks = ids.iter().filter_map(|id| self.queries.remove(id)).map(|query| query.sink);
-                self.former_sinks
-                    .extend(sinks.filter(|sink| sink.kind == SourceKind::Stream).map(|sink| sink.topic));
-            }
+            Change::Terminate { ids } => self.terminate(|query| ids.contains(&query.id)),
             Change::SetPaused { ids, is_paused } => {
                 let chosen = self.queries.values_mut().filter(|query| ids.contains(&query.id));
                 chosen.for_each(|query| query.is_paused = *is_paused);
             }
         }
         Ok(())
+    }
+
+    /// Removes the chosen persistent queries, and remembers the topics that they have written.
+    fn terminate(&mut self, is_chosen: impl Fn(&PersistentQuery) -> bool) {
+        for query in self.queries.values().filter(|query| is_chosen(query) && query.writes_sink()) {
+            let kind = self.former_sinks.entry(query.sink.topic.clone()).or_insert(SourceKind::Table);
+            if query.sink.kind == SourceKind::Stream {
+                *kind = SourceKind::Stream;
+            }
+        }
+        self.queries.retain(|_, query| !is_chosen(query));
     }
 
     /// Adds a source directly, without a command, such as a topic with inferred columns. Use it on

@@ -23,12 +23,12 @@ impl Catalog {
             .filter(|writer| writer.id != query.id && !is_in_cycle(writer));
         let readers: Vec<_> = writers.clone().chain([query]).collect();
         let ended = readers.iter().flat_map(|reader| &reader.sources).filter_map(|source| {
-            if self.former_sinks.contains(&source.topic) {
-                return Some(Stage::ended(&source.topic));
-            }
             let is_followed = readers.iter().any(|writer| writer.sink.topic == source.topic);
-            (source.kind == SourceKind::Table && source.is_derived && !is_followed)
-                .then(|| Stage::ended_table(&source.topic))
+            match self.former_sinks.get(&source.topic) {
+                Some(SourceKind::Stream) => Some(Stage::ended(&source.topic)),
+                None if source.kind == SourceKind::Stream || !source.is_derived || is_followed => None,
+                _ => Some(Stage::ended_table(&source.topic)),
+            }
         });
         // A query that cannot be built writes nothing.
         ended.chain(writers.filter_map(|writer| writer.stages(service_id)).flatten()).collect()
@@ -54,12 +54,19 @@ impl Catalog {
         self.writers_of_topic(topic).next().is_some()
     }
 
+    /// Tells whether a topic holds the output of a persistent query, even of one that has ended.
+    pub(crate) fn has_query_output(&self, topic: &str) -> bool {
+        self.has_writer(topic) || self.former_sinks.contains_key(topic)
+    }
+
     /// Tells whether persistent queries may have written the topic's records out of timestamp
     /// order.
     #[doc(hidden)]
     pub fn is_out_of_order(&self, topic: &str) -> bool {
-        let is_mixed =
-            |topic: &str| self.former_sinks.contains(topic) || self.writers_of_topic(topic).count() > 1;
+        let is_mixed = |topic: &str| {
+            self.former_sinks.get(topic) == Some(&SourceKind::Stream)
+                || self.writers_of_topic(topic).count() > 1
+        };
         let disorders = |writer: &PersistentQuery| {
             writer.sink.kind == SourceKind::Stream
                 && (writer.ordered_tasks_max().is_none()

@@ -98,9 +98,9 @@ impl<H: Host> Executor<'_, H> {
             self.host.need(Permission::Read(&found.source.topic)).await?;
             notices.extend(found.notice);
             found.source.name.clone_from(&relation.name.text);
-            // A table may be declared over a topic that a query writes under another name.
-            found.source.is_derived |=
-                found.source.kind == SourceKind::Table && self.host.catalog().has_writer(&found.source.topic);
+            // A table may be declared over a topic that a query has written under another name.
+            found.source.is_derived |= found.source.kind == SourceKind::Table
+                && self.host.catalog().has_query_output(&found.source.topic);
             catalog.declare(found.source.for_query(query));
         }
         Ok((catalog, notices))

@@ -595,3 +595,30 @@ fn a_row_that_came_and_went_within_a_cache_is_reported_whatever_its_timestamp() 
         assert_doubts(&mut site, 1);
     }
 }
+
+#[test]
+fn a_table_over_the_topic_of_an_ended_query_may_lack_versions() {
+    for (kind, select, is_dropped) in [
+        ("TABLE", "k, MAX(n) AS m FROM u GROUP BY k", true),
+        ("TABLE", "k, MAX(n) AS m FROM u GROUP BY k", false),
+        ("STREAM", "k, n AS m FROM u PARTITION BY k", true),
+        ("STREAM", "k, n AS m FROM u PARTITION BY k", false),
+    ] {
+        let (mut site, start) = site(&[]);
+        site.streams(&["u", "s"], 1, "");
+        site.write(event("u", 0, [1, 7, start]));
+        site.write(event("s", 0, [1, 0, start + 1]));
+        let with = "WITH (KAFKA_TOPIC='r', FORMAT='JSON')";
+        let writer = site.run(&format!("CREATE {kind} r {with} AS SELECT {select}"));
+        site.pass(15_000);
+        site.kill(0, false);
+        site.run(&if is_dropped { format!("DROP {kind} r") } else { format!("TERMINATE {writer}") });
+        site.start(0);
+        site.run(&format!(
+            "CREATE TABLE c (id INT PRIMARY KEY, m INT) {with};
+             CREATE STREAM j AS SELECT k, m FROM s LEFT JOIN c ON k = id"
+        ));
+        site.until_rows("SELECT m FROM j", &[[7]]);
+        assert_doubts(&mut site, 1);
+    }
+}

@@ -67,6 +67,15 @@ fn queries_are_paused_terminated_and_dropped_with_their_sinks() {
 }
 
 #[test]
+fn the_output_of_a_dropped_query_is_out_of_order_until_its_topic_is_deleted() {
+    let mut session = shop();
+    session.run("CREATE STREAM sold AS SELECT * FROM orders; DROP STREAM sold;").unwrap();
+    assert!(session.catalog.is_out_of_order("SOLD"));
+    session.run("CREATE STREAM sold AS SELECT * FROM orders; DROP STREAM sold DELETE TOPIC;").unwrap();
+    assert!(!session.catalog.is_out_of_order("SOLD"));
+}
+
+#[test]
 fn a_replaced_query_keeps_its_id_and_its_stores() {
     let mut session = shop();
     let internal = |session: &Session| {

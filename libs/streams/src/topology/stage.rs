@@ -30,7 +30,7 @@ pub struct Stage {
 impl Stage {
     /// Creates a stand-in for the upstream subtopology that wrote `topic`, for use once every
     /// application that wrote to it has ended. The topic's records are not assumed to be in
-    /// timestamp order.
+    /// timestamp order, or to include every version of a row.
     pub fn ended(topic: &str) -> Self {
         Self {
             group: Str::default(),
@@ -39,7 +39,7 @@ impl Stage {
             outputs: vec![topic.into()],
             holds_records: false,
             combining_sink: None,
-            is_history_unknown: false,
+            is_history_unknown: true,
             ordered_tasks_max: None,
         }
     }
@@ -47,7 +47,7 @@ impl Stage {
     /// Creates a stand-in for the subtopology that wrote the table in `topic`, for use when its
     /// commits cannot be followed. The table may lack any earlier version of its rows.
     pub fn ended_table(topic: &str) -> Self {
-        Self { is_history_unknown: true, ordered_tasks_max: Some(usize::MAX), ..Self::ended(topic) }
+        Self { ordered_tasks_max: Some(usize::MAX), ..Self::ended(topic) }
     }
 }
 
