@@ -176,8 +176,48 @@ class Polls(Pipelines):
         self.worker.call("PUT", f"/connectors/{name}/resume")
         self.becomes([9], self.ids, name)
         session.execute("INSERT INTO a VALUES (2), (7)")
-        self.worker.shows(name, "has gaps", "lacks rows")
+        self.worker.shows(name, "has gaps", "lacks rows", "A query does not show")
         self.becomes([9, 7], self.ids, name)
+
+    def test_a_table_that_is_emptied_or_refilled_between_polls_warns(self) -> None:
+        for change in (
+            "TRUNCATE a RESTART IDENTITY",
+            f"TRUNCATE a RESTART IDENTITY; {INSERT * 4}",
+            f"DROP TABLE a, b; {TABLES} {INSERT * 3}",
+        ):
+            source = self.server.database(TABLES)
+            name = self.poll(source, "incrementing")
+            for ids in ([1], [1, 2], [1, 2, 3]):
+                source.sql(INSERT)
+                self.becomes(ids, self.ids, f"{name}a")
+            lacks(self.worker.status(name), "may lack")
+            lacks(self.worker.status(name), "would miss")
+            self.begin(source, change).commit()
+            self.worker.shows(name, "is gone or has changed")
+
+    def test_a_resumed_task_warns_if_its_table_was_emptied(self) -> None:
+        source = self.server.database(TABLES + INSERT)
+        name = self.poll(source, "incrementing")
+        self.becomes(True, lambda: bool(self.worker.offsets(name)))
+        self.worker.call("PUT", f"/connectors/{name}/stop")
+        self.worker.shows(name, "STOPPED")
+        source.sql("TRUNCATE a RESTART IDENTITY")
+        self.worker.call("PUT", f"/connectors/{name}/resume")
+        self.worker.shows(name, "is gone or has changed")
+
+    def test_numbers_that_need_not_rise_warn_from_the_first_row(self) -> None:
+        session = sqlite3.connect(self.place.path / "reuse.db", isolation_level=None)
+        self.addCleanup(session.close)
+        session.execute("PRAGMA journal_mode = WAL")
+        for table, key in (("a", "PRIMARY KEY AUTOINCREMENT"), ("b", "PRIMARY KEY"), ("c", "NOT NULL")):
+            session.execute(f"CREATE TABLE {table} (id INTEGER {key}, v TEXT)")
+            session.execute(f"INSERT INTO {table} VALUES (1, 'old')")
+        name = self.poll(self.server.database(), "incrementing", {"connection.url": "jdbc:sqlite:reuse.db"})
+        self.worker.shows(name, "declared AUTOINCREMENT", "does not count up")
+        session.executescript("BEGIN; DELETE FROM b; INSERT INTO b (v) VALUES ('new'); COMMIT")
+        self.worker.shows(name, f"{name}b may lack rows")
+        lacks(self.worker.status(name), f"{name}a would miss")
+        lacks(self.worker.status(name), f"{name}a may lack")
 
     def test_mariadb_is_read_up_to_its_first_uncommitted_row(self) -> None:
         maria = MariaDb(self.place)

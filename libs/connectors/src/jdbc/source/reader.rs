@@ -2,6 +2,7 @@
 
 mod ceiling;
 mod recount;
+mod reuse;
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -14,6 +15,7 @@ use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
 use self::ceiling::{Ceiling, ReadLimit};
 use self::recount::Recount;
+use self::reuse::Reuse;
 use super::columns::{self, Mapping};
 use super::tables::current_database;
 use crate::calendar::{SECOND, offset_at};
@@ -184,6 +186,7 @@ pub(super) struct Reader {
     has_advanced: bool,
     ceiling: Ceiling,
     recount: Recount,
+    reuse: Reuse,
     /// The status warns of late rows.
     may_miss_rows: bool,
     context: Context,
@@ -232,6 +235,7 @@ impl Reader {
             has_advanced: false,
             ceiling: Ceiling::default(),
             recount: Recount::new(floor, position),
+            reuse: Reuse::new(position.incrementing),
             may_miss_rows: false,
             context: context.clone(),
         })
@@ -318,6 +322,7 @@ impl Reader {
         let (sql, parameters) = match readable {
             ReadLimit::Nothing => {
                 self.has_advanced = false;
+                self.warn_of_reuse(&rows, &described, driver).map_err(name_source)?;
                 self.ceiling = ceiling;
                 return Ok(());
             }
@@ -325,6 +330,7 @@ impl Reader {
             ReadLimit::All => rows.statement(None, driver)?,
         };
         send(self, driver, &sql, &parameters, false)?;
+        self.warn_of_reuse(&rows, &described, driver).map_err(name_source)?;
         self.has_advanced = self.position != start && !settings.suffix.is_empty();
         ceiling.finish_query(self.has_advanced.then_some(self.position));
         self.ceiling = ceiling;
@@ -664,6 +670,9 @@ impl Scan<'_> {
         let next = self.last.incrementing.unwrap_or(0).saturating_add(1);
         if position.incrementing.is_some_and(|number| number > next) {
             self.reader.warn_of_late_rows(self.settings);
+        }
+        if let (false, None, Some(number)) = (self.is_behind, position.timestamp, position.incrementing) {
+            self.reader.reuse.add_read(number, cells);
         }
         self.positions.push(position);
         self.last = position;
