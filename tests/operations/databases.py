@@ -26,6 +26,27 @@ FAILS = "LANGUAGE plpgsql AS $$BEGIN RAISE 'overloaded'; END$$"
 OVERLOADS = f"""CREATE FUNCTION to_jsonb(pg_attribute) RETURNS jsonb {FAILS};
     CREATE FUNCTION greater(varchar, varchar) RETURNS bool {FAILS};
     CREATE OPERATOR > (FUNCTION = greater, LEFTARG = varchar, RIGHTARG = varchar);"""
+TRIGGER = """CREATE FUNCTION later() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN {}; RETURN new; END$$;
+    CREATE TRIGGER later BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION later();"""
+# Both functions search an open schema, but a write to t reaches neither.
+UNREACHED = """CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE t (v text, m mood);
+    CREATE SCHEMA porch; GRANT CREATE ON SCHEMA porch TO passer;
+    CREATE TYPE tone AS ENUM ('ok'); ALTER TYPE tone OWNER TO maker;
+    CREATE FUNCTION tune(mood) RETURNS tone LANGUAGE sql SET search_path = porch
+        AS 'SELECT NULL::public.tone';
+    CREATE CAST (mood AS tone) WITH FUNCTION tune; ALTER FUNCTION tune OWNER TO maker;
+    CREATE TYPE size AS ENUM ('ok'); CREATE TABLE sizes (s size);
+    CREATE FUNCTION weigh(size, size) RETURNS int LANGUAGE sql SET search_path = porch AS 'SELECT 0';
+    ALTER FUNCTION weigh OWNER TO maker;"""
+CLASS = "CREATE OPERATOR CLASS ops {} FOR TYPE size USING btree AS FUNCTION 1 weigh(size, size);"
+AUDIT = TRIGGER.format("EXECUTE format('SELECT %L', new.v)")
+UNNAMED_CALLS = (
+    CLASS.format("") + "ALTER TABLE t ADD s size; CREATE INDEX ON t (s ops)",
+    CLASS.format("") + "CREATE TABLE p (s size) INHERITS (t); CREATE INDEX ON p (s ops)",
+    CLASS.format("") + "DROP TABLE t; CREATE TABLE t (v text, s size) PARTITION BY RANGE (s ops)",
+    CLASS.format("DEFAULT") + TRIGGER.format("PERFORM greatest(s, s) FROM sizes"),
+    TRIGGER.format("PERFORM new.m::tone") + "ALTER TYPE mood OWNER TO passer",
+)
 
 
 class Databases(Pipelines):
@@ -442,20 +463,17 @@ class Databases(Pipelines):
 
     def test_a_sink_notices_later_grants_and_paths_that_functions_set(self) -> None:
         self.server.database("CREATE USER latecomer; CREATE USER auditor")
-        trigger = """CREATE FUNCTION later() RETURNS trigger LANGUAGE plpgsql
-            AS $$BEGIN {}; RETURN new; END$$;
-            CREATE TRIGGER later BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION later()"""
         for change in (
             "GRANT CREATE ON SCHEMA audit TO latecomer",
             "ALTER FUNCTION pass SET search_path = lobby",
-            trigger.format("SET LOCAL search_path = lobby"),
-            trigger.format("PERFORM set_config('search_path', new.v, true)"),
-            trigger.format("PERFORM helper()"),
+            TRIGGER.format("SET LOCAL search_path = lobby"),
+            TRIGGER.format("PERFORM set_config('search_path', new.v, true)"),
+            TRIGGER.format("PERFORM helper()"),
             "ALTER TABLE t ADD CHECK (helper())",
             "CREATE TABLE part (CHECK (helper())) INHERITS (t)",
             "CREATE TABLE part (m mood) INHERITS (t); CREATE INDEX ON part (weigh(m))",
-            trigger.format("PERFORM ### NULL"),
-            trigger.format("PERFORM 'ok'::mood::int"),
+            TRIGGER.format("PERFORM ### NULL"),
+            TRIGGER.format("PERFORM 'ok'::mood::int"),
         ):
             target = self.server.database("""CREATE TABLE t (v text);
                 CREATE SCHEMA lobby; GRANT CREATE ON SCHEMA lobby TO latecomer;
@@ -477,6 +495,16 @@ class Databases(Pipelines):
             self.worker.shows(name, "FAILED", "FROM latecomer;")
             self.assertEqual(target.rows("t"), ["(a)"])
             self.worker.clear()
+
+    def test_a_sink_follows_operator_classes_and_casts(self) -> None:
+        self.server.database("CREATE USER passer; CREATE USER maker")
+        target = self.server.database(UNREACHED + CLASS.format("DEFAULT") + AUDIT)
+        self.sink(target, PLAIN_JSON, '{"v":"a"}')
+        self.becomes(["(a,)"], target.rows, "t")
+        for call in UNNAMED_CALLS:
+            self.worker.clear()
+            target = self.server.database(UNREACHED + call)
+            self.worker.shows(self.sink(target, PLAIN_JSON, '{"v":"a"}'), "FAILED", "FROM passer;")
 
     def test_a_heartbeat_is_checked_in_the_path_that_it_sets(self) -> None:
         source = self.server.database(f"{ONE_ROW} CREATE USER renter; CREATE SCHEMA AUTHORIZATION renter")

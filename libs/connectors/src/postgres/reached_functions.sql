@@ -2,12 +2,17 @@
 -- With $3, the session's path, which the caller has saved as ottla.path, is searched too.
 -- It follows the names in SQL text, partitions, triggers, the actions of foreign keys, and the
 -- dependencies of each object and of its parts, such as defaults, checks, rules and policies.
+-- $4 has the seeds: further functions to begin at, which implied_functions.sql has found. If that
+-- query may find any function, a row without an owner has all reached objects as its body.
 -- Objects below the OID 16384 are built in. OFFSET 0 keeps each step on an index.
 WITH RECURSIVE kinds(kind, class) AS (VALUES ('function', 'pg_proc'::regclass), ('type', 'pg_type'),
     ('operator', 'pg_operator'), ('written', 'pg_class'), ('read', 'pg_class')),
 reached(kind, id, path, body, owner) AS (
     SELECT 'statement', 0::oid, concat_ws(',', nullif($2::text, ''),
         CASE WHEN $3::bool THEN current_setting('ottla.path') END) COLLATE "C", $1::text COLLATE "C", 0::oid
+    UNION ALL SELECT 'seed', id, path, NULL, 0 FROM jsonb_to_recordset($4::jsonb) seed(id oid, path text)
+    -- The condition lowers the planner's estimate, by which it sizes a hash table for every run.
+    WHERE sign(id::int8) = 1
     UNION SELECT step.kind, step.id, coalesce(own_path, path), prosrc, proowner
     FROM reached r CROSS JOIN LATERAL (
         SELECT named.kind, named.id FROM (
@@ -31,7 +36,8 @@ reached(kind, id, path, body, owner) AS (
                 oid, relnamespace, relname FROM pg_class WHERE relname = ANY (words) OFFSET 0) named(kind, id, schema, name)
         WHERE body IS NOT NULL AND (SELECT nspname = ANY (schemas)
             OR strpos(spaced, format(' %s . %s ', nspname, name)) > 0 FROM pg_namespace WHERE oid = schema)
-        -- Any user may add a cast between this type and one of their own, which is left out.
+        UNION ALL SELECT 'function', r.id WHERE r.kind = 'seed'
+        -- Any user may add a cast to a type of their own. That counts only if both are reached.
         UNION ALL SELECT 'function', castfunc FROM pg_cast c
         WHERE r.kind = 'type' AND c.oid >= 16384 AND r.id IN (castsource, casttarget)
             AND (SELECT count(DISTINCT typowner) = 1 FROM pg_type t WHERE t.oid IN (castsource, casttarget)
@@ -67,4 +73,9 @@ reached(kind, id, path, body, owner) AS (
             AND (prolang > 13 OR prorettype = 'trigger'::regtype) OFFSET 0) definition ON true
     -- A function with its own user and its own path takes neither from the connector.
     WHERE step.id >= 16384 AND (own_path IS NULL OR NOT changes_user))
-SELECT path, body, owner FROM reached WHERE kind = 'function' AND body <> ''
+SELECT path, body, owner::text FROM reached WHERE kind = 'function' AND body <> ''
+UNION ALL SELECT '', jsonb_agg(reached)::text, '' FROM reached WHERE kind <> 'partition'
+HAVING (SELECT bool_or(prolang > 13) FROM pg_proc WHERE oid = ANY (ARRAY(
+    SELECT castfunc FROM pg_cast WHERE oid >= 16384
+    UNION ALL SELECT amproc::oid FROM pg_amproc WHERE oid >= 16384
+    UNION ALL SELECT oprcode::oid FROM pg_operator WHERE oid >= 16384)))

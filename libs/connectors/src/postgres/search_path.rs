@@ -16,6 +16,7 @@ use crate::database::{Cause, DatabaseError, Result};
 
 /// PostgreSQL's errors for a missing function, table, column or type, and an unsupported feature.
 pub(crate) const UNSUPPORTED: [&str; 5] = ["42883", "42P01", "42703", "42704", "0A000"];
+const IMPLIED_FUNCTIONS: &str = include_str!("implied_functions.sql");
 const OPEN_SCHEMAS: &str = include_str!("open_schemas.sql");
 const REACHED_FUNCTIONS: &str = include_str!("reached_functions.sql");
 const SESSION_PATH: &str =
@@ -123,8 +124,7 @@ impl Connection {
         }
         let mut paths = outline.paths;
         let named = Vec::from_iter(paths.iter().map(String::as_str).chain(path)).join(",");
-        let functions =
-            self.catalogue_rows::<3>(REACHED_FUNCTIONS, &[sql, &named, &path.is_none().to_string()])?;
+        let functions = self.reached_functions(sql, &named, path.is_none())?;
         if is_safe_itself && paths.is_empty() && functions.is_empty() {
             return Ok(None);
         }
@@ -154,6 +154,30 @@ impl Connection {
             Vec::from_iter(cures).join(" ")
         );
         Ok(Some(DatabaseError::new(Cause::Other, message)))
+    }
+
+    /// Lists the search path, body and owner of each function that `sql` may run in `path`. A cast
+    /// counts once both of its types are reached, and its function may reach more, so two queries
+    /// take turns until nothing is added. Usually the first finds that the second is not needed.
+    fn reached_functions(
+        &mut self,
+        sql: &str,
+        path: &str,
+        with_session_path: bool,
+    ) -> Result<Vec<[String; 3]>> {
+        let with_session_path = with_session_path.to_string();
+        let mut seeds = "[]".to_owned();
+        loop {
+            let mut functions =
+                self.catalogue_rows::<3>(REACHED_FUNCTIONS, &[sql, path, &with_session_path, &seeds])?;
+            let Some(index) = functions.iter().position(|[_, _, owner]| owner.is_empty()) else {
+                return Ok(functions);
+            };
+            let [_, objects, _] = functions.swap_remove(index);
+            let implied = self.catalogue_rows::<1>(IMPLIED_FUNCTIONS, &[&objects, &seeds])?.pop();
+            let Some([more]) = implied else { return Ok(functions) };
+            seeds = more;
+        }
     }
 
     /// Runs a query with only `pg_catalog` in the search path, even if the connection's other
