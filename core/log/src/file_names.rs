@@ -41,6 +41,8 @@ pub(crate) const COMPACTED_FILE: &str = ".ottla_compacted";
 pub(crate) const ABORT_CHECKSUMS_FILE: &str = ".ottla_abort_checksums";
 /// Holds the checksums of the base offsets in compacted segments.
 pub(crate) const OFFSET_CHECKSUMS_FILE: &str = ".ottla_offset_checksums";
+/// Lists the files of a cleanly stopped replica.
+pub(crate) const FILE_LIST_FILE: &str = ".ottla_files";
 /// Lists the segments of a compacted log.
 pub(crate) const SEGMENT_LIST_FILE: &str = ".ottla_segments";
 /// Ends the name of a partition directory that is being deleted.

@@ -17,6 +17,7 @@ pub mod crc;
 #[doc(hidden)]
 pub mod damage;
 mod error;
+mod file_list;
 pub mod file_names;
 mod flush;
 mod foreign_files;

@@ -79,23 +79,6 @@ pub fn read<S: LogStore>(store: &mut S, dir: &str, checkpointed: i64) -> Result<
     Ok(confirmed.map_or(lower, |saved| saved.offset.max(lower)))
 }
 
-/// Sets aside a saved start that an older copy has left from a deleted topic of this name. Call it
-/// only after a clean stop, when `checkpointed` and the leader epochs both know the true start.
-pub(crate) fn set_outdated_aside<S: LogStore>(
-    store: &mut S,
-    dir: &str,
-    checkpointed: i64,
-) -> Result<(), LogError> {
-    let Some(saved) = SavedStart::read(store, dir)?.filter(|saved| saved.offset > checkpointed) else {
-        return Ok(());
-    };
-    if highest_possible_start(store, dir)?.is_some_and(|highest| highest < saved.offset) {
-        let path = format!("{dir}/{LOG_START_FILE}");
-        store.rename(&path, &format!("{path}{}", file_names::SET_ASIDE_SUFFIX))?;
-    }
-    Ok(())
-}
-
 fn segment_path(dir: &str, base_offset: i64) -> String {
     format!("{dir}/{}", file_names::with_offset(base_offset, LOG_SUFFIX))
 }
@@ -196,24 +179,6 @@ mod tests {
         assert_eq!(read(&mut store, DIR, 500), Ok(0));
         append(&mut log, &mut store, &batch(10, 1, 0), 0);
         assert_eq!([5, 500].map(|line| read(&mut store, DIR, line)), [Ok(0), Ok(0)]);
-    }
-
-    #[test]
-    fn the_saved_start_of_a_deleted_topic_takes_no_records_after_a_clean_stop() {
-        let (mut older, mut deleted) = fresh(small());
-        append(&mut deleted, &mut older, &batch(10, 1, 0), 0);
-        deleted.set_high_watermark(10);
-        deleted.increment_log_start_offset(&mut older, 8).unwrap();
-        deleted.save_start(&mut older).unwrap();
-        set_outdated_aside(&mut older, DIR, 0).unwrap();
-        assert_eq!(read(&mut older, DIR, 0), Ok(8));
-
-        let (mut store, mut log) = fresh(small());
-        append(&mut log, &mut store, &batch(10, 1, 0), 0);
-        let path = log.path(LOG_START_FILE);
-        store.write_replacing(&path, &older.read(&path).unwrap()).unwrap();
-        set_outdated_aside(&mut store, DIR, 0).unwrap();
-        assert_eq!(read(&mut store, DIR, 0), Ok(0));
     }
 
     #[test]

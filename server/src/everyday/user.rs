@@ -102,7 +102,7 @@ struct Resources {
     transactional_id: Vec<String>,
 }
 
-/// What the cluster stores about one user.
+/// One user's credentials and permissions in the cluster.
 #[derive(Default)]
 struct User {
     mechanisms: Vec<Scram>,

@@ -8,7 +8,8 @@ use ottla_base::planted::Mutation;
 
 use super::{OpenLog, Recovery, leftovers};
 use crate::damage::segment_list;
-use crate::file_names::{self, LOG_SUFFIX, LOST_SUFFIX, SET_ASIDE_SUFFIX, SNAPSHOT_SUFFIX};
+use crate::file_list::set_aside;
+use crate::file_names::{self, LOG_SUFFIX, LOST_SUFFIX, SNAPSHOT_SUFFIX};
 use crate::record::BatchHeader;
 use crate::scan::{Scan, ScanError};
 use crate::store::Entry;
@@ -36,37 +37,11 @@ impl<F: Clone> Files<'_, F> {
         if self.options.config.planted.is(Mutation::OlderSegmentKept) {
             return Ok(Vec::new());
         }
-        let mut superseded = self.of_deleted_topic(store)?;
-        if superseded.is_empty() {
-            superseded = self.unlisted(store)?;
-        }
+        let mut superseded = self.unlisted(store)?;
         if superseded.is_empty() {
             superseded = self.covered(store)?;
         }
         superseded.into_iter().map(|base_offset| self.set_aside(store, base_offset)).collect()
-    }
-
-    /// Returns the last segments if they are of an earlier topic of this name: they are older than
-    /// this topic's `partition.metadata`, and a clean stop has left the log's end before them.
-    fn of_deleted_topic<S: LogStore<File = F>>(&self, store: &mut S) -> Result<Vec<i64>, LogError> {
-        let [first, .., last] = self.segments else { return Ok(Vec::new()) };
-        if !self.options.clean_shutdown || last.last_modified_ms() >= first.last_modified_ms() {
-            return Ok(Vec::new());
-        }
-        let Some(created) = store.modified_ms(&self.path(file_names::PARTITION_METADATA)) else {
-            return Ok(Vec::new());
-        };
-        let is_older =
-            |segment: &&Segment<F>| segment.last_modified_ms() < created.min(first.last_modified_ms());
-        let older = Vec::from_iter(
-            self.segments.iter().rev().take_while(is_older).map(|segment| segment.base_offset),
-        );
-        let Some(active) = self.segments.iter().nth_back(older.len()).filter(|_| !older.is_empty()) else {
-            return Ok(Vec::new());
-        };
-        let end =
-            scan_valid_batches(store, active)?.map_or(active.base_offset, |tail| tail.last.next_offset());
-        Ok(if end == self.options.recovery_point { older } else { Vec::new() })
     }
 
     /// Returns the segments that the cleaner has merged away, by a current list of the segments.
@@ -160,20 +135,12 @@ impl<F: Clone> Files<'_, F> {
         }
 
         let [records, offsets, times, aborts] = Segment::<F>::file_names(base_offset);
-        let mut suffix = SET_ASIDE_SUFFIX.to_owned();
-        let mut number = 1_u32;
-        while self.has_file(&format!("{records}{suffix}")) {
-            number = number.saturating_add(1);
-            suffix = format!(".{number}{SET_ASIDE_SUFFIX}");
+        let snapshot = file_names::with_offset(base_offset, SNAPSHOT_SUFFIX);
+        for name in [snapshot, offsets, times, aborts] {
+            ignore_missing(set_aside(store, &self.options.dir, self.entries, &name).map(drop))?;
         }
         // The records go last, so that the next start completes an interrupted one's work.
-        for name in
-            [&file_names::with_offset(base_offset, SNAPSHOT_SUFFIX), &offsets, &times, &aborts, &records]
-        {
-            let path = self.path(name);
-            ignore_missing(store.rename(&path, &format!("{path}{suffix}")))?;
-        }
-        Ok(records + &suffix)
+        Ok(set_aside(store, &self.options.dir, self.entries, &records)?)
     }
 
     fn has_file(&self, name: &str) -> bool {

@@ -589,6 +589,9 @@ impl<S: LogStore> Partition<S> {
         let plan = self.log.close(cx.store, cx.now);
         if let Err(error) = &plan {
             self.fail(error.to_string());
+        } else {
+            // The next start works without the list, so a full disk does not spoil the stop.
+            _ = ottla_log::internal::write_file_list(cx.store, &self.log);
         }
         self.begin_full_sync(cx, plan)
     }

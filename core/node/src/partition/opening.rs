@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::trace::TraceEvent;
-use ottla_log::internal::{foreign_files, set_outdated_start_aside, superseded_segments};
+use ottla_log::internal::{foreign_files, set_unlisted_aside, superseded_segments};
 use ottla_log::{
     LogError, LogStore, OpenLog, Recovery, StoreError, file_names, log_start, partition_metadata,
 };
@@ -50,9 +50,10 @@ impl<S: LogStore> Opening<S> {
         let (syncs_first, is_journaled) =
             (super::syncs_before_ack(broker, &name), super::is_journaled(broker, &name));
         let dir = dir(broker, log_dir, &name).ok_or("there is no log directory")?;
+        let mut outdated = Vec::new();
         if clean_shutdown {
-            set_outdated_start_aside(cx.store, &dir, place.log_start_offset)
-                .map_err(|error| report_open_error(cx, log_dir, &name, &error))?;
+            outdated = set_unlisted_aside(cx.store, &dir, place.recovery_point)
+                .map_err(|error| report_open_error(cx, log_dir, &name, &error.into()))?;
         }
         let log_start_offset = match cx.traces.planted().is(Mutation::CheckpointOfDeletedTopicKept) {
             true => log_start::read(cx.store, &dir, 0).map(|saved| saved.max(place.log_start_offset)),
@@ -77,7 +78,7 @@ impl<S: LogStore> Opening<S> {
         };
         let recovery = Recovery::start_tiered(cx.store, cx.now, options, config.remote_storage_enable);
         let mut recovery = recovery.map_err(|error| report_open_error(cx, log_dir, &name, &error))?;
-        for file in superseded_segments(&recovery) {
+        for file in outdated.iter().chain(superseded_segments(&recovery)) {
             cx.effects.push(Effect::Warn(format!(
                 "{name}: an outdated segment lay among the current ones, as after a copy onto an earlier copy. \
                  It is now {file}, which you may delete"

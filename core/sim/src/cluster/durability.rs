@@ -24,11 +24,11 @@ const AIMED_MAX: u64 = 6;
 /// A node's id, and one of its partitions.
 type ReplicaId = (i32, TopicIdPartition);
 
-/// What the run has last seen of each replica, and the power loss that it has planned.
+/// The last seen state of each replica, and the planned power loss.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Durability {
     states: BTreeMap<ReplicaId, ReplicaState>,
-    /// What the replicas of each killed node have counted as durable, until they open again.
+    /// The records that a killed node's replicas have counted as durable, until they open again.
     claims: BTreeMap<ReplicaId, Claim>,
     planned: Option<PlannedLoss>,
 }

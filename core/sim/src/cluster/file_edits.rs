@@ -102,9 +102,13 @@ impl Scenario {
         let mut added = Vec::new();
         for folder in partition_folders(&mut older, log_dirs) {
             disk.create_dir(&folder).ok()?;
+            // Earlier releases list no files at a stop. Only a deleted topic's files need the list.
+            if self.model.deleted_topics.is_empty() {
+                _ = disk.remove(&format!("{folder}/.ottla_files"));
+            }
             for file in older.list(&folder).ok()? {
                 let path = format!("{folder}/{}", file.name);
-                if disk.open(&path).is_err() {
+                if disk.open(&path).is_err() && file.name != ".ottla_files" {
                     let copy = disk.create(&path).ok()?;
                     disk.append(&copy, &[std::io::IoSlice::new(&older.read(&path).ok()?)]).ok()?;
                     added.push(path);
