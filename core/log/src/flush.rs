@@ -85,9 +85,15 @@ impl<S: LogStore> Log<S> {
         let mut files = Vec::new();
         for segment in self.segments.iter_mut().skip(first) {
             let is_inactive = segment.base_offset != active_base_offset;
+            if !is_inactive && scope == FlushScope::Inactive {
+                continue;
+            }
+            let was_truncated = std::mem::take(&mut segment.has_unsynced_truncation);
             if is_inactive
-                || (scope == FlushScope::All
-                    && (write_out_indexes(segment, store, closing)? || has_news || self.unsettled))
+                || write_out_indexes(segment, store, closing)?
+                || has_news
+                || was_truncated
+                || self.unsettled
             {
                 files.extend(segment.files());
             }

@@ -55,6 +55,8 @@ pub struct Segment<F> {
     pub(super) is_rewritten: bool,
     /// No other replica has records between this segment's last batch and the next segment.
     pub(super) is_gap_accepted: bool,
+    /// The file was truncated since its last flush, so a power loss can bring removed batches back.
+    pub(super) has_unsynced_truncation: bool,
 }
 
 /// A batch's header and its byte position in a segment.
@@ -199,6 +201,7 @@ impl<F: Clone> Segment<F> {
             is_suspect: false,
             is_rewritten: false,
             is_gap_accepted: false,
+            has_unsynced_truncation: false,
         })
     }
 
@@ -557,6 +560,7 @@ impl<F: Clone> Segment<F> {
         if cut < self.size {
             store.truncate(&self.log, cut)?;
             self.size = cut;
+            self.has_unsynced_truncation = true;
             self.blocks.retain(|block| block.positions.end <= cut);
         }
         if self.size == 0 {
