@@ -7,6 +7,7 @@ use super::*;
 use crate::record::{Batch, BatchBuilder, BatchOptions, Compressors};
 
 mod crash;
+mod durability;
 mod follower;
 mod hostile;
 mod model;

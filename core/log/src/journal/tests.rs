@@ -102,6 +102,15 @@ fn a_log_that_another_program_has_continued_is_refused_unchanged() {
 }
 
 #[test]
+fn entries_are_not_restored_past_the_start_of_the_next_segment() {
+    let mut disk = Disk::new().truncated();
+    disk.log.roll(&mut disk.store, now(0), 1).unwrap();
+    let before = disk.segment();
+    assert_eq!(disk.restored_bytes(), Ok(0));
+    assert!(disk.segment() == before);
+}
+
+#[test]
 fn a_reused_half_shows_none_of_its_older_frames() {
     let mut disk = Disk::new();
     for live in [4, 2] {
