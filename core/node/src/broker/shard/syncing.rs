@@ -1,5 +1,8 @@
 //! Syncs a shard's partitions to disk, and shuts the shard down cleanly.
 
+#[cfg(test)]
+mod tests;
+
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::planted::Mutation;
 use ottla_base::trace::TraceEvent;
