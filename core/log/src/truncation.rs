@@ -147,6 +147,7 @@ impl<S: LogStore> Log<S> {
         self.layout = self.layout.wrapping_add(1);
         let active_base_offset = self.active().map_or(offset, |active| active.base_offset);
         self.cleaned_up_to = self.cleaned_up_to.map(|cleaned| cleaned.min(active_base_offset));
+        // This is a second line of defence, since every caller's `delete_segments` has set it too.
         self.directory_changed = true;
     }
 

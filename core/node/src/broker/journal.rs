@@ -141,6 +141,8 @@ impl<S: LogStore> Journal<S> {
             let segment = append.as_ref().map(|append| append.file.clone());
             if let Some(writer) = writer.as_mut().filter(|writer| writer.accepts(size)) {
                 if !writer.has_room(size) {
+                    // The other half must be erased, and the frame empty: with entries from this
+                    // half it could outgrow that one.
                     if self.maintenance != Maintenance::Done || !self.committing.is_empty() {
                         break;
                     }

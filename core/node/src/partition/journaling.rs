@@ -73,6 +73,7 @@ impl<S: LogStore> Partition<S> {
         let due = self.log.flush_due(now);
         let Some(journaling) = &mut self.journaling else { return due };
         if journaling.syncs > 0 {
+            // This only saves syncs: the appends that arrive meanwhile share one entry afterwards.
             journaling.has_deferred_flush = true;
             return None;
         }

@@ -481,6 +481,8 @@ impl<S: LogStore> Partition<S> {
         plan: Result<FlushPlan<S::File>, LogError>,
     ) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         match plan {
+            // The check for entries is a second line of defence, since a log that needs their
+            // release also has records or a truncation to sync.
             Ok(plan) if plan.is_empty() && self.journaled_segment().is_none() => None,
             Ok(mut plan) => {
                 if self.log.config().planted.is(Mutation::DirectoryNotSynced) {
