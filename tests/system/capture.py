@@ -45,7 +45,7 @@ class Capture(Captured):
         )
 
     def test_every_table_arrives_and_no_write_fails(self) -> None:
-        name, target = self.start(source := self.server.database(SHOP))
+        name, target = self.start(source := self.server.database(SHOP), "--guard")
         self.assertEqual(len(self.catalog().list_tables(name)), 7)
         third = next(row for row in self.lake_rows(name, "주문")[1] if row["id"] == 1)
         self.assertEqual((third["n"], third["d"]), (Decimal("0.333333333333333333"), None))
@@ -89,7 +89,7 @@ class Capture(Captured):
 
     def test_another_publications_column_list_keeps_updates_possible(self) -> None:
         source = self.server.database(f"{ROWS} CREATE PUBLICATION other FOR TABLE t (id)")
-        name, target = self.start(source)
+        name, target = self.start(source, "--guard")
         source.sql("UPDATE t SET v = 'z'")
         self.assert_equal(name, source, target)
         self.remove(name)
@@ -114,11 +114,11 @@ class Capture(Captured):
 
     def test_a_copy_has_an_open_transaction_once_and_survives_a_lost_slot(self) -> None:
         name, target = self.start(
-            source := self.server.database("CREATE TYPE e AS ENUM ('a'); CREATE TABLE t (v e)")
+            source := self.server.database("CREATE TYPE e AS ENUM ('a', 'c'); CREATE TABLE t (v e)")
         )
         with psycopg.connect(url(source)) as slow:
             slow.execute("INSERT INTO t VALUES ('a')")
-            source.sql("ALTER TYPE e ADD VALUE 'b'")
+            source.sql("ALTER TYPE e RENAME VALUE 'c' TO 'b'")
             source.sql("INSERT INTO t VALUES ('b')")
             self.assert_equal(name, source, target)
         self.assert_equal(name, source, target)
@@ -131,17 +131,6 @@ class Capture(Captured):
         self.assert_equal(name, source, target)
         self.remove(name)
 
-    def test_the_statements_that_are_printed_are_enough(self) -> None:
-        source = self.server.database(f"{ROWS} CREATE TABLE log (line text); CREATE USER reader")
-        said = self.capture(source.name, url(source, "reader"), code=1)
-        has(said, 'ALTER ROLE "reader" REPLICATION;', 'ALTER TABLE "public"."log" REPLICA IDENTITY FULL;')
-        self.assertEqual(source.sql("TABLE pg_publication"), [])
-        source.sql("\n".join(line for line in said.splitlines() if line.endswith(";")))
-        has(self.capture(source.name, url(source, "reader")), f"{source.name}.t: 2 rows")
-        source.sql("CREATE TABLE later (n int); GRANT SELECT ON later TO reader")
-        has(self.capture(source.name, "--verify", code=1), "public.later is left out", "ADD TABLE")
-        has(self.capture(source.name, "--remove", code=1), "DROP PUBLICATION")
-
     def test_the_replica_identity_can_stay(self) -> None:
         source = self.server.database(f"{ROWS} ALTER TABLE t ADD doc text, ALTER doc SET STORAGE EXTERNAL")
         source.sql("UPDATE t SET doc = repeat(v, 9000); CREATE TABLE log (line text)")
@@ -153,16 +142,16 @@ class Capture(Captured):
         self.assertEqual(source.sql("SELECT relreplident FROM pg_class WHERE relname = 't'"), [("d",)])
         self.remove(name)
 
-    def test_a_kept_identity_needs_the_triggers_too(self) -> None:
+    def test_the_guard_needs_a_user_who_may_create_event_triggers(self) -> None:
         source = self.server.database(f"{ROWS} CREATE USER keeper REPLICATION; ALTER TABLE t OWNER TO keeper")
         source.sql(f"GRANT CREATE ON DATABASE {source.name} TO keeper")
-        said = self.capture(source.name, url(source, "keeper"), "--keep-replica-identity", code=1)
+        said = self.capture(source.name, url(source, "keeper"), "--guard", code=1)
         has(said, "CREATE EVENT TRIGGER")
         self.assertEqual(source.sql("TABLE pg_publication"), [])
 
     def test_a_table_that_loses_its_key_stays_updatable(self) -> None:
         source = self.server.database(f"{ROWS} CREATE USER migrator; ALTER TABLE t OWNER TO migrator")
-        name, target = self.start(source, "--keep-replica-identity")
+        name, target = self.start(source, "--guard", "--keep-replica-identity")
         source.sql("SET ROLE migrator; ALTER TABLE t DROP CONSTRAINT t_pkey; UPDATE t SET v = 'z'")
         has(self.capture(name, "--verify", code=1), "public.t is left out")
         source.sql("ALTER TABLE t ADD PRIMARY KEY (id)")
@@ -175,7 +164,7 @@ class Capture(Captured):
     def test_a_replica_identity_is_not_dropped_concurrently(self) -> None:
         source = self.server.database(f"""{ROWS} CREATE UNIQUE INDEX own ON t (id);
             CREATE INDEX other ON t (v); ALTER TABLE t REPLICA IDENTITY USING INDEX own""")
-        name, target = self.start(source, "--keep-replica-identity")
+        name, target = self.start(source, "--guard", "--keep-replica-identity")
         for index in ("OWN", 'IF EXISTS /* " */ public."own"'):
             with self.assertRaisesRegex(psycopg.errors.ObjectInUse, "updates of public.t would fail"):
                 source.sql(f"DROP INDEX CONCURRENTLY {index}")
@@ -234,12 +223,12 @@ class Capture(Captured):
         self.remove(name)
 
     def test_a_commit_that_awaits_a_standby_across_a_restart_is_in_the_next_copy(self) -> None:
-        source = self.server.database("CREATE TYPE e AS ENUM ('a'); CREATE TABLE t (v e)")
+        source = self.server.database("CREATE TYPE e AS ENUM ('a', 'c'); CREATE TABLE t (v e)")
         name, target = self.start(source)
         with source.awaiting_standby("INSERT INTO t VALUES ('a')"):
             source.await_confirmation()
             self.worker.stop()
-            source.sql("ALTER TYPE e ADD VALUE 'b'")
+            source.sql("ALTER TYPE e RENAME VALUE 'c' TO 'b'")
             source.sql("INSERT INTO t VALUES ('b')")
             self.worker.start()
             self.await_attempt(name, "b")
@@ -258,7 +247,7 @@ class Capture(Captured):
     def test_large_values_end_exact_though_their_rows_have_changed_again(self) -> None:
         source = self.server.database(f"{ROWS} ALTER TABLE t ADD n int, ALTER v SET STORAGE EXTERNAL")
         source.sql("INSERT INTO t VALUES (3, 'c'), (4, 'd'); UPDATE t SET v = repeat(v, 9000)")
-        name, target = self.start(source, "--keep-replica-identity")
+        name, target = self.start(source)
         source.sql("""UPDATE t SET n = 1; UPDATE t SET id = 9 WHERE id = 1; UPDATE t SET id = 1 WHERE id = 2;
             UPDATE t SET id = 2 WHERE id = 9; UPDATE t SET v = repeat('z', 9000) WHERE id = 3;
             DELETE FROM t WHERE id = 4; UPDATE t SET id = 4 WHERE id = 3""")
@@ -283,7 +272,7 @@ class Capture(Captured):
         name, target = self.start(source := self.server.database(f"{ROWS} CREATE TABLE other (n int)"))
         # JSON has six bytes for this character.
         enlarge = "UPDATE t SET v = repeat(chr(1), 8400000) WHERE id = 2; INSERT INTO other VALUES (1)"
-        for statements in (enlarge, f"ALTER TABLE t ADD n int; {enlarge}"):
+        for statements in (enlarge, f"ALTER TABLE t ADD n int DEFAULT 1; {enlarge}"):
             before = (self.lake_rows(name, "t"), target.rows("t"))
             source.sql(statements)
             for command in [(name, url(source)), (f"{name}-to", url(source), "--to", url(target))]:
@@ -304,7 +293,7 @@ class Capture(Captured):
             CREATE TABLE p (LIKE t INCLUDING ALL) PARTITION BY RANGE (id);
             CREATE TABLE p1 PARTITION OF p DEFAULT; INSERT INTO p TABLE t;
             CREATE TABLE last (LIKE t INCLUDING ALL); CREATE TABLE unguarded (LIKE t INCLUDING ALL)""")
-        name, target = self.start(source)
+        name, target = self.start(source, "--guard")
         updates = "UPDATE t SET v = v || 'z'; UPDATE u SET v = 'z'; UPDATE p SET v = v || 'z'"
         source.sql(f"""GRANT CREATE ON DATABASE {name} TO app; SET ROLE app;
             CREATE PUBLICATION other FOR TABLE t (id), u (id, n) WHERE (n > 0), p (id)
@@ -389,7 +378,7 @@ class Capture(Captured):
         self.worker.start()
         source.sql("INSERT INTO t VALUES (3, 'undone')")
         self.assert_equal(name, source, target)
-        self.assertEqual("".join(texts(self.node, f"capture.{name}.public.t")).count('"mark":"begin"'), 1)
+        self.assertEqual(self.copies_of(name), 1)
 
         self.worker.stop()
         self.server.stop()
@@ -418,7 +407,7 @@ class Capture(Captured):
             self.skipTest("the server has no virtual columns")
         source.sql("""CREATE TABLE u (id int UNIQUE); INSERT INTO u VALUES (NULL), (NULL);
             ALTER TABLE u ADD NOT NULL id NOT VALID; CREATE PUBLICATION other FOR TABLE s""")
-        name, target = self.start(source)
+        name, target = self.start(source, "--guard")
         source.sql("""ALTER TABLE t ADD g int GENERATED ALWAYS AS (id * 2); UPDATE t SET v = 'z';
             ALTER TABLE s ADD g int GENERATED ALWAYS AS (id * 2) STORED; UPDATE s SET v = 'z'""")
         self.assert_equal(name, source, target)

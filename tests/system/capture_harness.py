@@ -9,7 +9,7 @@ from typing import Any
 import pyarrow.parquet
 import requests
 from harness import OTTLA, PATIENCE_S, Folder, Node, address, folder, until
-from pipelines import NAMES, Database, Postgres, broker
+from pipelines import NAMES, Database, Postgres, broker, program, texts
 from psycopg.sql import Identifier, Literal
 from pyiceberg.catalog import load_catalog
 from readers import ENGINES, Lake, Row
@@ -32,8 +32,8 @@ def columns(database: Database, table: str) -> dict[str, str]:
     )
 
 
-def url(database: Database, user: str = "postgres") -> str:
-    return f"postgres://{user}@127.0.0.1:{database.port}/{database.name}"
+def url(database: Database, user: str | None = None) -> str:
+    return f"postgres://{user or database.user}@127.0.0.1:{database.port}/{database.name}"
 
 
 def as_input(value: object) -> object:
@@ -47,13 +47,13 @@ def as_input(value: object) -> object:
 
 class DistributedWorker:
     def __init__(self, node: Node, listener: str) -> None:
-        self.place, self.url = node.place, listener
+        self.place, self.url, self.binary = node.place, listener, OTTLA
         lines = [f"bootstrap.servers={node.broker}", f"listeners={listener}", "offset.flush.interval.ms=200"]
         lines += ["session.timeout.ms=2000", "heartbeat.interval.ms=300", "consumer.session.timeout.ms=2000"]
         self.options = [f"--override={line}" for line in [*lines, "scheduled.rebalance.max.delay.ms=0"]]
 
     def start(self) -> "DistributedWorker":
-        self.process = self.place.start(OTTLA, "connect-distributed", *self.options)
+        self.process = self.place.start(self.binary, "connect-distributed", *self.options)
         until("the worker is ready", lambda: self.call("GET", "/connectors").ok)
         return self
 
@@ -76,6 +76,8 @@ class Captured(unittest.TestCase):
     server: Postgres
     worker_options: tuple[str, ...] = ()
     broker_settings: tuple[str, ...] = ()
+    # The binary of the worker, the lake and the command.
+    binary = OTTLA
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -92,14 +94,15 @@ class Captured(unittest.TestCase):
         cls.addClassCleanup(cls.server.stop)
         cls.worker = DistributedWorker(cls.node, connect)
         cls.worker.options += cls.worker_options
+        cls.worker.binary = cls.binary
         cls.worker.start()
         cls.lake = Lake(cls.node, f"listeners={lake}")
-        cls.lake.url = lake
+        cls.lake.url, cls.lake.binary = lake, cls.binary
         cls.lake.start()
 
     def capture(self, name: str, *options: str, code: int = 0) -> str:
         return self.place.run(
-            OTTLA, "capture", "--url", f"http://{self.node.http}", "--name", name, *options, code=code
+            self.binary, "capture", "--url", f"http://{self.node.http}", "--name", name, *options, code=code
         )
 
     def start(self, source: Database, *options: str) -> tuple[str, Database]:
@@ -112,6 +115,23 @@ class Captured(unittest.TestCase):
     def remove(self, name: str) -> None:
         for each in (name, f"{name}-to"):
             self.capture(each, "--remove")
+
+    def owned_database(self, statements: str) -> Database:
+        """A database as its owner, who is no superuser."""
+        made = self.server.database()
+        made.sql(f"CREATE USER {made.name} REPLICATION; ALTER DATABASE {made.name} OWNER TO {made.name}")
+        owned = Database(made.port, made.name, user=made.name)
+        owned.sql(statements)
+        return owned
+
+    def dump(self, database: Database) -> list[str]:
+        """The schema, without the random key that `pg_dump` puts around it."""
+        lines = self.place.run(program("pg_dump"), "--schema-only", url(database, "postgres")).splitlines()
+        return [line for line in lines if "restrict " not in line]
+
+    def copies_of(self, name: str, table: str = "t") -> int:
+        """Counts the copies of a table that have begun."""
+        return "".join(texts(self.node, f"capture.{name}.public.{table}")).count('"mark":"begin"')
 
     def catalog(self) -> Any:  # noqa: ANN401
         return load_catalog("lake", uri=f"{self.lake.url}/iceberg")

@@ -249,16 +249,16 @@ class Postgres:
 
 
 class Database:
-    def __init__(self, port: str, name: str) -> None:
-        self.port, self.name = port, name
+    def __init__(self, port: str, name: str, user: str = "postgres") -> None:
+        self.port, self.name, self.user = port, name, user
 
     def sql(self, statements: str) -> list[Any]:
         with psycopg.connect(
-            f"host=127.0.0.1 port={self.port} user=postgres dbname={self.name} options=--timezone=UTC",
+            f"host=127.0.0.1 port={self.port} user={self.user} dbname={self.name} options=--timezone=UTC",
             autocommit=True,
         ) as session:
             cursor = session.execute(statements)
-            return list(cursor) if cursor.description else []
+            return [] if cursor.description is None else list(cursor)
 
     @contextlib.contextmanager
     def awaiting_standby(self, statements: str) -> Iterator[None]:

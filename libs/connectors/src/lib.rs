@@ -37,6 +37,17 @@ pub mod exact_copies {
     pub use crate::capture::exact::inspection::{Findings, Source, SourceTable, Target};
 }
 
+/// Items that only Ottla's own crates use. They are no API, and may change in any release.
+#[cfg(feature = "native")]
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::capture::exact::removal::{Removal, drop_slot, undo_changes};
+    pub use crate::capture::exact::setup::{
+        LeftOut, has_administrators_publication, prepare_publication, refused_guard_statement,
+        tables_of_others,
+    };
+}
+
 /// Returns all connectors of this crate, for a worker's catalogue.
 #[doc(hidden)]
 pub fn connectors() -> Vec<Arc<dyn Connector>> {

@@ -3,6 +3,7 @@
 //! A value that does not fit its column gets a further one. One that can have none goes to `_rest`:
 //! JSON in the shape of the record, with only those values. So a row loses nothing of its record.
 
+mod alteration;
 mod column;
 mod fields;
 mod json;
@@ -22,6 +23,7 @@ use ottla_kafka::ConsumerRecord;
 use ottla_schema::Value;
 use ottla_schema::json::Json;
 
+pub(crate) use self::alteration::{Alteration, NewNames};
 use self::column::{Column, Data};
 pub(crate) use self::fields::is_column_of;
 use self::fields::{Fields, SchemaEvolution};

@@ -15,7 +15,7 @@ use ottla_schema::registry::{self, Registry};
 use ottla_schema::topic::{self, Decoded, Names, Origin, Reader, without_meanings};
 use ottla_schema::{Schema, Value};
 
-pub(crate) use self::captured::{CaptureEvent, Kind};
+pub(crate) use self::captured::{CaptureEvent, Kind, SourceColumns};
 use self::changes::Change;
 pub(crate) use self::key_shape::KeyShape;
 use self::keys::{Key, KeyDecoder};

@@ -16,6 +16,8 @@ use crate::rest::RestClient;
 const EXACT: &str = "ottla.exact.copies";
 const ID: &str = "ottla.exact.copies.id";
 const IDENTITIES: &str = "replica.identity.autoset.values";
+const KEYLESS: &str = "ottla.exact.copies.full.without.key";
+const PUBLICATION: &str = "publication.name";
 const FILTERS: [&str; 2] = ["table.include.list", "table.exclude.list"];
 /// A row may have 48 MiB, and its key repeats a part of it.
 const RECORD_BYTES_MAX: &str = "100000000";
@@ -36,6 +38,8 @@ pub(super) type Keys = BTreeMap<String, String>;
 pub(super) struct Pipeline {
     pub(super) name: String,
     pub(super) node: RestClient,
+    /// Why the node could not be asked, if the command can do without it.
+    pub(super) node_failure: Option<String>,
     /// The worker has the source's connector.
     pub(super) exists: bool,
     pub(super) source: Option<Keys>,
@@ -59,13 +63,21 @@ pub(super) struct CopyStatus {
 }
 
 impl Pipeline {
-    /// Loads the change data capture pipeline `name` from the node's Connect worker. The pipeline's
-    /// source and sink connectors need not exist yet. Fails if either name is taken by a connector
-    /// that `ottla capture` did not create.
-    pub(super) fn find(name: String, node: RestClient) -> Result<Self, String> {
-        let all = node.call("GET", "connect/connectors?expand=info", &Value::Null)?;
-        let mut pipeline = Self { name, node, exists: false, source: None, target: None };
-        let [source, target] = pipeline.connectors().map(|connector| {
+    pub(super) fn new(name: String, node: RestClient) -> Self {
+        Self { name, node, node_failure: None, exists: false, source: None, target: None }
+    }
+
+    /// Loads the configurations of the capture's connectors, which need not exist yet. Fails if
+    /// either name is taken by a connector that `ottla capture` did not create.
+    pub(super) fn load(&mut self, needs_node: bool) -> Result<(), String> {
+        let all = match self.node.call("GET", "connect/connectors?expand=info", &Value::Null) {
+            Err(why) if !needs_node => {
+                self.node_failure = Some(why);
+                return Ok(());
+            }
+            all => all?,
+        };
+        let [source, target] = self.connectors().map(|connector| {
             match serde_json::from_value::<Keys>(all[&connector]["info"]["config"].clone()) {
                 Ok(keys) if !keys.contains_key(EXACT) => {
                     Err(format!("the connector {connector} is not of `ottla capture`"))
@@ -73,9 +85,10 @@ impl Pipeline {
                 keys => Ok(keys.ok()),
             }
         });
-        (pipeline.source, pipeline.target) = (source?, target?);
-        pipeline.exists = pipeline.source.is_some();
-        Ok(pipeline)
+        self.source = source?;
+        self.target = target?;
+        self.exists = self.source.is_some();
+        Ok(())
     }
 
     /// Returns the names of the capture's source and sink connectors: `capture-NAME` and
@@ -141,14 +154,8 @@ impl Pipeline {
     }
 
     /// Sets which tables the source connector includes and excludes; if neither list is given, the
-    /// existing ones stay. With `keeps_identity`, the connector no longer changes the tables'
-    /// PostgreSQL `REPLICA IDENTITY`.
-    pub(super) fn choose_tables(
-        &mut self,
-        included: Option<String>,
-        excluded: Option<String>,
-        keeps_identity: bool,
-    ) {
+    /// existing ones stay.
+    pub(super) fn choose_tables(&mut self, included: Option<String>, excluded: Option<String>) {
         let Some(keys) = &mut self.source else { return };
         if included.is_some() || excluded.is_some() {
             keys.retain(|key, _| !FILTERS.contains(&key.as_str()));
@@ -159,7 +166,56 @@ impl Pipeline {
                     .filter_map(|(key, list)| Some((key.into(), list?))),
             );
         }
-        keys.retain(|key, _| key != IDENTITIES || !keeps_identity);
+    }
+
+    /// Excludes the tables that these regular expressions match too.
+    pub(super) fn exclude(&mut self, mut patterns: Vec<String>) {
+        let Some(keys) = &mut self.source else { return };
+        let [_, excluded] = FILTERS;
+        patterns.extend(keys.remove(excluded));
+        keys.insert(excluded.to_owned(), patterns.join(","));
+    }
+
+    /// Counts the selected tables. Fails if `--tables` or `--exclude` has left none.
+    pub(super) fn check_selection(&self, source: &mut Source) -> Result<usize, String> {
+        let count = source.tables()?.len();
+        let filters = FILTERS.map(|key| self.source.as_ref()?.get(key));
+        match filters {
+            [Some(patterns), _] if count == 0 => Err(format!(
+                "--tables {patterns} matches no table: a pattern has to match all of SCHEMA.TABLE, as \
+                 public.orders does"
+            )),
+            [_, Some(patterns)] if count == 0 => Err(format!("--exclude {patterns} leaves no table")),
+            _ => Ok(count),
+        }
+    }
+
+    /// Sets which tables get `REPLICA IDENTITY FULL`: all, or none. Otherwise the stored choice
+    /// stays, which for a new capture is the tables without a key.
+    pub(super) fn choose_identities(&mut self, is_guarded: bool, keeps_identity: bool) {
+        let Some(keys) = &mut self.source else { return };
+        if keeps_identity {
+            keys.remove(IDENTITIES);
+            keys.remove(KEYLESS);
+        } else if is_guarded {
+            keys.insert(IDENTITIES.to_owned(), "(?s).*:FULL".to_owned());
+        }
+    }
+
+    /// Tells whether all tables get `FULL`, as with `--guard` and in release 0.1.1.
+    pub(super) fn is_all_full(&self) -> bool {
+        self.source.as_ref().is_some_and(|keys| keys.contains_key(IDENTITIES))
+    }
+
+    /// Makes the connector use the publication `name` without creating or altering it.
+    pub(super) fn use_administrators_publication(&mut self, name: &str) -> Result<(), String> {
+        let Some(keys) = &mut self.source else { return Ok(()) };
+        let before = keys.insert(PUBLICATION.to_owned(), name.to_owned()).unwrap_or_default();
+        if self.exists && before != name {
+            return Err(format!("the capture {} has the publication {before}: --remove it first", self.name));
+        }
+        keys.insert("publication.autocreate.mode".to_owned(), "disabled".to_owned());
+        Ok(())
     }
 
     /// Builds the initial configuration of the PostgreSQL source connector for a new change capture
@@ -171,8 +227,8 @@ impl Pipeline {
             (ID, &format!("{:016x}", rng().next_u64())),
             ("topic.prefix", &prefix),
             ("slot.name", &slot),
-            ("publication.name", &slot),
-            (IDENTITIES, "(?s).*:FULL"),
+            (PUBLICATION, &slot),
+            (KEYLESS, "true"),
             // The source may itself be the second database of a capture.
             ("schema.exclude.list", "_ottla"),
             ("topic.creation.default.partitions", "1"),
@@ -195,16 +251,16 @@ impl Pipeline {
         ])
     }
 
+    pub(super) fn open_source(&self) -> Result<Source, String> {
+        Source::open(self.source.as_ref().ok_or_else(|| self.not_found_message())?)
+            .map_err(with_password_advice)
+    }
+
     /// Connects to the source database, and to the target database if there is one.
     pub(super) fn open(&self) -> Result<(Source, Option<Target>), String> {
-        let advise = |why: String| match why.contains("password") {
-            true => format!("{why}; the password is that in the URL, or else PGPASSWORD"),
-            false => why,
-        };
-        let source =
-            Source::open(self.source.as_ref().ok_or_else(|| self.not_found_message())?).map_err(advise)?;
+        let source = self.open_source()?;
         let target = self.target.as_ref().map(Target::open).transpose();
-        Ok((source, target.map_err(|why| format!("the second database: {}", advise(why)))?))
+        Ok((source, target.map_err(|why| format!("the second database: {}", with_password_advice(why)))?))
     }
 
     /// Fails if a new capture would overwrite the lake tables left by a removed capture of the same
@@ -418,6 +474,15 @@ impl Pipeline {
             Some((text(&table["topic"])?, status))
         };
         Ok(listed["tables"].as_array().into_iter().flatten().filter_map(copy).into_map())
+    }
+}
+
+/// Says where the password comes from, if the database's error is about one.
+fn with_password_advice(why: String) -> String {
+    if why.contains("password") {
+        format!("{why}; the password is that in the URL, or else PGPASSWORD")
+    } else {
+        why
     }
 }
 

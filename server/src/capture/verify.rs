@@ -28,6 +28,7 @@ pub(super) fn run(pipeline: &Pipeline, repairs: bool) -> Result<(), String> {
         return Err(pipeline.not_found_message());
     }
     let (mut source, mut target) = pipeline.open()?;
+    pipeline.check_selection(&mut source)?;
     let mut faults = compare(pipeline, &mut source, target.as_mut(), None)?;
     if repairs && !faults.differing.is_empty() {
         print_line(&format!("Copying {} again.", format_count(faults.differing.len() as u64, "table")));

@@ -24,15 +24,17 @@ pub fn copies(given: &Given) -> Outcome {
 }
 
 pub fn capture(given: &Given) -> Outcome {
-    run(unittest("env", "capture capture_generated current_rows")?, given.limit)
+    run(unittest("env", "capture capture_source capture_migrations capture_generated current_rows")?, given.limit)
 }
 
-/// Ten minutes of migrations, after which DuckDB reads the lake.
+/// Ten minutes of migrations, after which DuckDB reads the lake, and an upgrade from the last
+/// release.
 pub fn capture_deep(given: &Given) -> Outcome {
     tools::python_packages("lake-readers", &Vec::from_iter(READERS.split(' ')))?;
     let launcher = format!("env OTTLA_TEST_SEED={} OTTLA_TEST_SECONDS=600", given.seed);
-    let mut test = unittest(&launcher, "capture_generated current_rows")?;
+    let mut test = unittest(&launcher, "capture_generated current_rows capture_upgrade")?;
     test.env("OTTLA_ENGINES", tools::folder());
+    test.env("OTTLA_RELEASED", released::binary(released::LATEST_RELEASE, tools::INSTALL_MAX)?);
     run(test, given.limit)
 }
 

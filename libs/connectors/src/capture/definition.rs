@@ -233,8 +233,8 @@ fn filter_keys() -> [ConfigKey; 10] {
 }
 
 /// Defines the settings for reading a table's existing rows. They include `ottla.exact.copies`,
-/// which has a table read again after each schema change.
-fn snapshot_keys() -> [ConfigKey; 6] {
+/// which has a table read again after a migration that may have changed its values.
+fn snapshot_keys() -> [ConfigKey; 7] {
     [
         ConfigKey::string(super::exact::ID_KEY)
             .default("")
@@ -243,9 +243,14 @@ fn snapshot_keys() -> [ConfigKey; 6] {
         flag(
             super::exact::KEY,
             false,
-            "Whether a table is copied again after each migration, and events lose no value. \
-             ottla capture sets it.",
+            "Whether copies follow every migration, and events lose no value. ottla capture sets it.",
         ),
+        flag(
+            super::exact::KEYLESS_KEY,
+            false,
+            "Whether exact copies set REPLICA IDENTITY FULL on the tables that have no key.",
+        )
+        .low(),
         choice(
             "snapshot.mode",
             &["initial", "always", "initial_only", "no_data", "never", "when_needed", "exported"],

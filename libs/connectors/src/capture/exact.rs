@@ -2,7 +2,8 @@
 //!
 //! A topic has one partition. It gets the mark `begin`, the table's rows, the mark `end`, and then
 //! the changes that those rows lack. Readers replace their table at `end`. A table is copied so
-//! again whenever its structure changes.
+//! again after a migration, unless the catalogue proves its values unchanged: then it gets the mark
+//! `altered`.
 //!
 //! 1. A table that needs a copy is *due*, and its changes are dropped. The copy begins only after
 //!    an offset that says so is saved, so a kill never leaves half a copy behind.
@@ -19,8 +20,13 @@ pub(crate) mod event;
 mod guard;
 #[expect(missing_debug_implementations, reason = "they hold passwords")]
 pub(crate) mod inspection;
+mod migration;
+mod notes;
 mod publishing;
 mod references;
+pub(crate) mod removal;
+pub(crate) mod setup;
+mod shape;
 mod table;
 mod writers;
 
@@ -30,24 +36,27 @@ use std::time::{Duration, Instant};
 
 use ottla_base::backoff::Backoff;
 use ottla_base::tree::IntoTree as _;
-use ottla_connect_api::{Record, Result};
+use ottla_connect_api::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use self::copy::{Copy, Visibility};
 use self::event::{EventDetails, MarkerKind};
-pub(super) use self::publishing::create_publication;
-use self::table::{Change, ColumnIndexes, ExactTable};
+use self::migration::EarlierShape;
+use self::shape::Shape;
+use self::table::{Change, ColumnIndexes, ExactTable, RecordKey};
 use self::writers::EarlierWriters;
 use super::events::{Events, SourceInfo, now_nanos};
 use super::history::History;
 use super::pgoutput::{Datum, Relation};
 use super::settings::Settings;
+use super::slot;
 use super::structure::{self, Rewrites, Schedule, Structure, digest};
 use crate::database::{Cause, DatabaseError};
 use crate::postgres::Connection;
 
 pub(crate) const KEY: &str = "ottla.exact.copies";
 pub(crate) const ID_KEY: &str = "ottla.exact.copies.id";
+pub(crate) const KEYLESS_KEY: &str = "ottla.exact.copies.full.without.key";
 /// The field of the offset that has the [`Stored`] state as JSON.
 pub(super) const OFFSET_FIELD: &str = "ottla_copies_v1";
 const RETRY: Backoff = Backoff::from_ms(500, 300_000);
@@ -77,6 +86,8 @@ pub(super) struct ExactCopies {
     relations: HashMap<u32, (Relation, Option<ColumnIndexes>)>,
     /// The topics of copied tables that are left out now, and whether their readers were told.
     stale: BTreeMap<String, bool>,
+    /// The topics whose readers have yet to be told of a migration.
+    altered: BTreeSet<String>,
     copy: Option<Copy>,
     writers: EarlierWriters,
     /// The attempts at copying each due table, by topic.
@@ -95,6 +106,9 @@ struct Stored {
     signal_lsn: u64,
     #[serde(default)]
     history: History,
+    /// The id of the capture that has last streamed. The offsets outlast a capture's removal.
+    #[serde(default)]
+    capture_id: Option<String>,
     /// By topic.
     tables: BTreeMap<String, Entry>,
 }
@@ -103,9 +117,16 @@ struct Stored {
 /// and whether a new snapshot is due.
 #[derive(Default, Serialize, Deserialize)]
 struct Entry {
-    /// The digest of the structure that was last copied.
+    /// The digest of the structure that the topic's readers have.
     digest: String,
     rewrites: Rewrites,
+    /// That structure's columns. Release 0.1.1 has stored neither these nor the next two fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shape: Option<Shape>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    earlier: Option<EarlierShape>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    record_key: Option<RecordKey>,
     /// The digest of the objects that its `reg` columns could name at the last copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     references: Option<String>,
@@ -125,6 +146,8 @@ struct Entry {
 #[derive(Default)]
 struct Retry {
     failures: u32,
+    /// The times that the copy has given way to another session.
+    interruptions: u32,
     not_before: Option<Instant>,
     /// Without a dry run, every failing attempt would add a part of the table to its topic.
     needs_dry_run: bool,
@@ -175,11 +198,35 @@ impl ExactCopies {
             by_leaf: HashMap::new(),
             relations: HashMap::new(),
             stale: BTreeMap::new(),
+            altered: BTreeSet::new(),
             copy: None,
             writers: EarlierWriters::default(),
             retries: HashMap::new(),
             transaction: Transaction::default(),
         })
+    }
+
+    /// Creates the publication if it is missing. That has to precede the slot, because the server
+    /// decodes each change against the publication as it was when the change was made.
+    pub(super) fn prepare_publication(&mut self, sql: &mut Connection, settings: &Settings) -> Result<()> {
+        let capture_id = Some(settings.config.string(ID_KEY).to_owned());
+        if notes::own_publication(sql, settings)?.is_none() {
+            let name = publishing::quoted_publication_name(settings);
+            if settings.has_administrators_publication() {
+                return Err(Error::setting(
+                    "publication.name",
+                    format!("The publication {name} does not exist."),
+                ));
+            }
+            if self.stored.capture_id == capture_id && slot::find(sql, settings)?.is_none() {
+                let text = "The slot and the publication are gone, as after `ottla capture --remove`. Run that \
+                            again to delete this connector, or `ottla capture` to copy all tables again.";
+                return Err(Error::setting("publication.name", text));
+            }
+            publishing::create_publication(false, sql, settings)?;
+        }
+        self.stored.capture_id = capture_id;
+        Ok(())
     }
 
     /// Abandons the table copy in progress. The table remains scheduled for a copy.
@@ -270,8 +317,9 @@ impl ExactCopies {
     /// Numbers the change events that a poll returns, consecutively within each topic. Numbering
     /// them earlier would leave gaps, since events that are reread after a restart may still be
     /// dropped.
-    pub(super) fn assign_sequence_numbers(&mut self, records: &mut [Record]) {
-        for record in records {
+    pub(super) fn assign_sequence_numbers(&mut self, events: &mut Events) {
+        self.announce_migrations(events, events.records.len());
+        for record in &mut events.records {
             if let Some(entry) = self.stored.tables.get_mut(&*record.topic) {
                 entry.last_number += 1;
                 EventDetails::set_sequence_number(&mut record.value.value, entry.last_number);
@@ -286,6 +334,9 @@ impl ExactCopies {
     pub(super) fn prepare_offset(&mut self, lsn: u64) {
         for entry in self.stored.tables.values_mut() {
             if entry.snapshot.take_if(|snapshot| snapshot.end_lsn <= lsn).is_some() {
+                self.text = None;
+            }
+            if entry.earlier.take_if(|earlier| earlier.end_lsn <= lsn).is_some() {
                 self.text = None;
             }
         }
@@ -332,7 +383,7 @@ impl ExactCopies {
         settings.context.warn("tables", (!left_out.is_empty()).then_some(text));
         settings.context.warn("writers", self.describe_wait());
         if self.streamed.len() == self.structures.values().flatten().count() {
-            settings.context.warn(super::slot::LOSS_WARNING, None);
+            settings.context.warn(slot::LOSS_WARNING, None);
         }
         self.schedule = Schedule::after(started);
         Ok(())
@@ -348,45 +399,14 @@ impl ExactCopies {
         })
     }
 
-    /// Tries to switch to a captured table's current definition without taking a new snapshot.
-    /// Returns `false` if the change invalidates the rows already sent to `topic`. `empty_leaves`
-    /// holds the OIDs of new table partitions that are empty, and so need no snapshot.
-    fn try_adopt_structure(
-        &mut self,
-        topic: &str,
-        table: &Structure,
-        empty_leaves: &BTreeSet<u32>,
-        sql: &mut Connection,
-        settings: &Settings,
-    ) -> Result<bool> {
-        let Some(entry) = self.stored.tables.get_mut(topic) else { return Ok(false) };
-        let (current, rewrites) = (structure_digest(table, &BTreeSet::new()), table.rewrite_digests());
-        let has_grown = current != entry.digest;
-        if has_grown && (entry.due.is_some() || structure_digest(table, empty_leaves) != entry.digest)
-            || rewrites.has_converted_since(&entry.rewrites)
-        {
-            return Ok(false);
-        }
-        if has_grown || rewrites != entry.rewrites {
-            (entry.digest, entry.rewrites, self.text) = (current, rewrites, None);
-        }
-        if entry.due.is_none() && (has_grown || !self.streamed.contains_key(topic)) {
-            let resumed = ExactTable::new(table, sql, settings)?;
-            if resumed.references.digest() != entry.references {
-                return Ok(false);
-            }
-            resumed.references.assume_all_referenced();
-            self.start_streaming(Rc::new(resumed));
-        }
-        let Some(streamed) = self.streamed.get(topic) else { return Ok(true) };
-        Ok(!streamed.references.have_changed(sql)?)
-    }
-
     /// Advances the full copies of source tables by one step: begins a due copy, or reads the
     /// running copy's next row. Returns the bytes read, or `None` if there is no such work. Only
     /// after `None` may the caller read PostgreSQL's replication stream. Call this between the
     /// stream's transactions; `recent` holds the latest transaction ids.
     pub(super) fn step(&mut self, recent: &VecDeque<u32>, parts: &mut CopyContext<'_>) -> Option<usize> {
+        if self.copy.as_mut().is_some_and(|copy| copy.blocks_a_session(parts.sql).unwrap_or(false)) {
+            self.give_way(parts.settings);
+        }
         let (topic, outcome) = match &mut self.copy {
             Some(copy) => match copy.next(parts.events) {
                 Ok(Some(size)) => return Some(size),
@@ -411,6 +431,22 @@ impl ExactCopies {
             self.handle_copy_failure(&topic, &error, parts);
         }
         Some(0)
+    }
+
+    /// Ends the running copy to release its lock, and lets it begin again after a pause.
+    fn give_way(&mut self, settings: &Settings) {
+        let Some(Copy { table, is_dry_run, .. }) = self.copy.take() else { return };
+        let retry = self.retries.entry(table.topic.to_string()).or_default();
+        retry.not_before = Some(Instant::now() + RETRY.count_failure(&mut retry.interruptions));
+        retry.needs_dry_run = is_dry_run;
+        if retry.interruptions >= LASTING_FAILURES {
+            let text = format!(
+                "The copy into {} has given way {} times to sessions that needed the table's lock. It ends \
+                 once no ALTER TABLE, TRUNCATE or LOCK interrupts it.",
+                table.topic, retry.interruptions
+            );
+            settings.context.warn(&table.topic, text);
+        }
     }
 
     /// Warns that copying a table's rows to `topic` has failed, and schedules a retry. For bad
@@ -477,6 +513,9 @@ impl ExactCopies {
         (entry.digest, entry.rewrites) =
             (structure_digest(&structure, &BTreeSet::new()), structure.rewrite_digests());
         entry.references = copy.table.references.digest();
+        entry.shape = Some(Shape::new(&structure));
+        entry.earlier = None;
+        entry.record_key = Some(copy.table.record_key.clone());
         // Counting from the clock keeps a copy from reusing the numbers of an interrupted one.
         entry.last_number = parts.events.source.time;
         parts.events.source.lsn = copy.snapshot.end_lsn;
@@ -529,26 +568,24 @@ impl ExactCopies {
     }
 
     /// Emits the change events for a row of the PostgreSQL table or partition whose OID is `leaf`.
-    /// An insert has no `old` row, and a delete no `new` row. If the row no longer fits the columns
-    /// of the table's last snapshot, schedules a new snapshot instead.
+    /// An insert has no `old` row, and a delete no `new` row. If the row fits the table neither as
+    /// it is known nor as the catalogue has it now, schedules a new copy instead.
     pub(super) fn emit_row_change(
         &mut self,
         leaf: u32,
         operation: &'static str,
-        [old, new]: [Option<&[Datum<'_>]>; 2],
+        rows: [Option<&[Datum<'_>]>; 2],
         parts: &mut CopyContext<'_>,
     ) -> Result<()> {
         self.transaction.changes += 1;
         let Some(table) = self.table_for_change(leaf) else { return Ok(()) };
-        let places = self.relations.get_mut(&leaf).and_then(|(relation, places)| {
-            if places.is_none() {
-                *places = table.column_indexes(leaf, relation);
-            }
-            places.as_ref()
-        });
-        let change =
-            places.map(|places| Change { operation, old, new, places, transaction: self.transaction });
-        match change.map_or(Ok(false), |change| table.emit_change(&change, parts)) {
+        let mut emitted = self.try_emit(&table, leaf, operation, rows, parts);
+        if matches!(emitted, Ok(false))
+            && let Some(migrated) = self.follow_migration(&table, parts)?
+        {
+            emitted = self.try_emit(&migrated, leaf, operation, rows, parts);
+        }
+        match emitted {
             Ok(true) => {}
             Ok(false) => self.schedule_copy(&table.topic),
             Err(error) if error.cause == Cause::Data => {
@@ -558,6 +595,25 @@ impl ExactCopies {
             Err(error) => return Err(error.into()),
         }
         Ok(())
+    }
+
+    /// Emits a row's change, or returns `false` if it does not fit `table`.
+    fn try_emit(
+        &mut self,
+        table: &ExactTable,
+        leaf: u32,
+        operation: &'static str,
+        [old, new]: [Option<&[Datum<'_>]>; 2],
+        parts: &mut CopyContext<'_>,
+    ) -> crate::database::Result<bool> {
+        let Some((relation, places)) = self.relations.get_mut(&leaf) else { return Ok(false) };
+        if places.is_none()
+            && let Some(entry) = self.stored.tables.get(&*table.topic)
+        {
+            *places = entry.column_indexes(table, leaf, relation, self.transaction.commit_lsn);
+        }
+        let Some(places) = places else { return Ok(false) };
+        table.emit_change(&Change { operation, old, new, places, transaction: self.transaction }, parts)
     }
 
     /// Handles a `TRUNCATE` of the PostgreSQL tables or table partitions whose OIDs are in
@@ -617,9 +673,12 @@ fn is_captured(table: &Structure, settings: &Settings) -> bool {
 /// change events. The partitions with OIDs in `without` are left out.
 fn structure_digest(table: &Structure, without: &BTreeSet<u32>) -> String {
     let columns = table.columns.iter().map(|column| (column.declaration(), &column.generated));
-    let leaves = table.leaves().iter().filter(|leaf| !without.contains(&leaf.oid));
-    let leaves =
-        leaves.map(|leaf| (leaf.oid, leaf.membership.as_ref().map(|membership| &membership.version)));
     let key = table.keys.first().map(|key| key.oid);
-    digest(&(table.oid, Vec::from_iter(columns), &table.type_parts, Vec::from_iter(leaves), key))
+    digest(&(table.oid, Vec::from_iter(columns), &table.type_parts, leaf_versions(table, without), key))
+}
+
+/// Returns the OID of each table that holds rows, with the version of its entry in the publication.
+fn leaf_versions<'a>(table: &'a Structure, without: &BTreeSet<u32>) -> Vec<(u32, Option<&'a String>)> {
+    let leaves = table.leaves().iter().filter(|leaf| !without.contains(&leaf.oid));
+    leaves.map(|leaf| (leaf.oid, leaf.membership.as_ref().map(|membership| &membership.version))).collect()
 }

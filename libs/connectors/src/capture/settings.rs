@@ -132,10 +132,15 @@ impl Settings {
     }
 
     /// Tells whether downstream copies must match the captured tables exactly
-    /// (`ottla.exact.copies`). If so, a table's rows are all sent again after each schema
-    /// migration, and change events carry column values without loss.
+    /// (`ottla.exact.copies`). If so, a table's rows are all sent again after a migration
+    /// that may have changed them, and change events carry column values without loss.
     pub(super) fn is_exact(&self) -> bool {
         self.config.boolean(exact::KEY)
+    }
+
+    /// Tells whether exact copies use a publication that they must neither create nor alter.
+    pub(super) fn has_administrators_publication(&self) -> bool {
+        self.is_exact() && self.config.string("publication.autocreate.mode") == "disabled"
     }
 
     /// Returns whether the connector streams changes, rather than only taking a snapshot.

@@ -287,7 +287,13 @@ impl Stream {
                 return self.handle(lsn, message, reading);
             }
         };
-        written.and_then(|()| self.finish_event(kind, length, reading))
+        written?;
+        self.finish_event(kind, length, reading)?;
+        // A mark comes before the event's rows, and stays even if those are dropped as repeated.
+        if let Some(copies) = &mut reading.copies {
+            copies.announce_migrations(reading.events, length);
+        }
+        Ok(())
     }
 
     /// Ends the current transaction at the LSN of its commit.

@@ -19,28 +19,34 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Checks take at most 1/N of a task's time.
 const CHECK_SHARE: u32 = 20;
 const GENERATED_COLUMNS_VERSION: u32 = 120_000;
+const PUBLISHED_SCHEMAS_VERSION: u32 = 150_000;
 
 /// `$1` is the publication. `$2` are the tables, which are read with their partitions, or none for
 /// all.
 const TABLES: &str = "SELECT jsonb_build_object('oid', c.oid::int8, 'schema', nspname, 'name', relname,
     'parent', (SELECT min(inhparent::int8) FROM pg_inherits WHERE inhrelid = c.oid AND relispartition),
     'kind', relkind, 'is_logged', relpersistence = 'p', 'identity', relreplident, 'file', relfilenode::int8,
+    'last_column', relnatts,
     'is_owned', pg_has_role(relowner, 'USAGE'), 'has_policies', row_security_active(c.oid) IS TRUE,
     'is_readable', (has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE')) IS TRUE,
     'has_column_list', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = prpubid
         WHERE prrelid = c.oid AND (pubupdate OR pubdelete) AND to_jsonb(r) ->> 'prattrs' IS NOT NULL),
     'may_hide_generated', (SELECT bool_or(to_jsonb(p) ->> 'pubgencols' = 'n') FROM pg_publication p) IS TRUE,
-    'membership', (SELECT jsonb_build_object('version', concat(p.xmin, ' ', r.oid),
-        'is_named', r.oid IS NOT NULL,
+    'membership', (SELECT jsonb_build_object('version', concat(p.xmin, ' ', r.oid, indirect),
+        'is_named', r.oid IS NOT NULL, 'has_generated', (to_jsonb(p) ->> 'pubgencols' = 's') IS TRUE,
         'is_whole', pubinsert AND pubupdate AND pubdelete AND pubtruncate
-            AND to_jsonb(p) ->> 'pubviaroot' IS DISTINCT FROM 'true'
+            AND (NOT relispartition OR to_jsonb(p) ->> 'pubviaroot' IS DISTINCT FROM 'true')
             AND coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NULL)
-        FROM pg_publication p LEFT JOIN pg_publication_rel r ON (prpubid, prrelid) = (p.oid, c.oid)
-        WHERE pubname = $1 AND (puballtables OR r.oid IS NOT NULL)),
+        FROM pg_publication p LEFT JOIN pg_publication_rel r ON (prpubid, prrelid) = (p.oid, c.oid),
+        LATERAL (SELECT string_agg(entry, ' ' ORDER BY entry) FROM (INDIRECT) found(entry)) wider(indirect)
+        WHERE pubname = $1 AND (puballtables OR r.oid IS NOT NULL OR indirect IS NOT NULL)),
     'columns', ARRAY(SELECT jsonb_build_object('number', attnum, 'name', attname, 'type_oid', atttypid::int8,
         'modifier', atttypmod, 'version', a.xmin::text, 'is_filled', atthasmissing, 'generated', GENERATED)
         FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
     'keys', ARRAY(SELECT jsonb_build_object('oid', indexrelid::int8, 'is_primary', indisprimary,
+        'name', (SELECT relname FROM pg_class WHERE oid = indexrelid),
+        'constraint', (SELECT min(oid::int8) FROM pg_constraint WHERE (conrelid, conindid) = (c.oid, indexrelid)
+            AND contype IN ('p', 'u')),
         'is_identity', indisreplident, 'columns', array_agg(attname ORDER BY place))
         FROM pg_index, unnest(indkey::int2[]) WITH ORDINALITY k(number, place), pg_attribute
         WHERE indrelid = c.oid AND indisunique AND indimmediate AND indisvalid AND indexprs IS NULL
@@ -54,6 +60,16 @@ const TABLES: &str = "SELECT jsonb_build_object('oid', c.oid::int8, 'schema', ns
     AND ($2::oid[] = '{}' OR c.oid IN (WITH RECURSIVE down(id) AS (SELECT unnest($2::oid[])
         UNION SELECT inhrelid FROM down JOIN pg_inherits ON inhparent = id) TABLE down))
     ORDER BY c.oid";
+
+/// The entries by which the publication `p` has the table `c` as a partition of another table.
+const BY_ANCESTORS: &str = "SELECT concat(above.oid, '.', i.xmin) FROM pg_inherits i,
+    pg_partition_ancestors(c.oid) up JOIN pg_publication_rel above ON above.prrelid = up.relid
+    WHERE i.inhrelid = c.oid AND above.prpubid = p.oid";
+/// The entries by which it has the table as part of a schema.
+const BY_SCHEMAS: &str = "SELECT concat(s.oid, '.', d.xmin)
+    FROM (SELECT c.oid UNION SELECT pg_partition_ancestors(c.oid)) up(id)
+    JOIN pg_depend d ON (classid, objid, refclassid) = ('pg_class'::regclass, up.id, 'pg_namespace'::regclass)
+    JOIN pg_publication_namespace s ON (pnpubid, pnnspid) = (p.oid, refobjid)";
 
 /// For each type of a column that is not built in, the labels of the enums and the attributes of
 /// the composite types that it is made of. An attribute has 0 in place of a label's identifier.
@@ -98,6 +114,8 @@ pub(super) struct Structure {
     pub(super) identity: char,
     /// The table's file number, which changes when all rows are rewritten.
     file: u32,
+    /// The highest number that a column has ever had.
+    pub(super) last_column: i16,
     /// Whether the connector's user owns the table. The next two fields concern that user too.
     pub(super) is_owned: bool,
     pub(super) is_readable: bool,
@@ -127,6 +145,8 @@ pub(super) struct Membership {
     pub(super) version: String,
     /// The publication is not one of all tables.
     pub(super) is_named: bool,
+    /// Stored generated columns are published, as PostgreSQL 18 can.
+    pub(super) has_generated: bool,
     /// All operations, rows and columns are published, under the table's own name.
     pub(super) is_whole: bool,
 }
@@ -153,7 +173,10 @@ pub(super) struct Attribute {
 #[derive(Clone, Deserialize)]
 pub(super) struct Key {
     pub(super) oid: u32,
-    is_primary: bool,
+    pub(super) name: String,
+    /// The OID of its constraint, which outlasts `REINDEX CONCURRENTLY`.
+    pub(super) constraint: Option<u32>,
+    pub(super) is_primary: bool,
     is_identity: bool,
     pub(super) columns: Vec<String>,
 }
@@ -185,10 +208,19 @@ pub(super) struct Schedule {
 /// Reads from PostgreSQL's catalogue the structure of the tables with these OIDs and of their
 /// partitions, or of all tables if `oids` is empty.
 pub(super) fn read(connection: &mut Connection, settings: &Settings, oids: &[u32]) -> Result<Vec<Structure>> {
-    let generated = if connection.version()? < GENERATED_COLUMNS_VERSION { "''" } else { "attgenerated" };
+    let version = connection.version()?;
+    let generated = if version < GENERATED_COLUMNS_VERSION { "''" } else { "attgenerated" };
+    let indirect = if !settings.has_administrators_publication() {
+        "SELECT '' WHERE false".to_owned()
+    } else if version < PUBLISHED_SCHEMAS_VERSION {
+        BY_ANCESTORS.to_owned()
+    } else {
+        format!("{BY_ANCESTORS} UNION ALL {BY_SCHEMAS}")
+    };
     let oids = format!("{{{}}}", Vec::from_iter(oids.iter().map(u32::to_string)).join(","));
     let parameters = [settings.config.string("publication.name"), &oids];
-    let rows = connection.rows(&TABLES.replace("GENERATED", generated), &parameters)?;
+    let sql = TABLES.replace("GENERATED", generated).replace("INDIRECT", &indirect);
+    let rows = connection.rows(&sql, &parameters)?;
     let parse = |[json]: [String; 1]| serde_json::from_str(&json).map_err(|_| unexpected_response());
     let mut tables: Vec<Structure> = rows.into_iter().map(parse).collect::<Result<_>>()?;
 
@@ -282,7 +314,12 @@ impl Rewrites {
     /// Tells whether an `ALTER TABLE` may have converted a column's values since `before`. That is
     /// assumed if both the table's data files and its column definitions have changed.
     pub(super) fn has_converted_since(&self, before: &Self) -> bool {
-        self.0 != before.0 && self.1 != before.1
+        self.0 != before.0 && self.has_altered_since(before)
+    }
+
+    /// Tells whether any column was altered since `before`, even if it was changed back.
+    pub(super) fn has_altered_since(&self, before: &Self) -> bool {
+        self.1 != before.1
     }
 }
 

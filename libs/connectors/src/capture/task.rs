@@ -130,8 +130,8 @@ impl CaptureTask {
             return Ok(Session { sql, snapshot, stream: None });
         }
         slot::check_server(&mut sql, &self.settings)?;
-        match self.copies {
-            Some(_) => exact::create_publication(&mut sql, &self.settings)?,
+        match &mut self.copies {
+            Some(copies) => copies.prepare_publication(&mut sql, &self.settings)?,
             None => publication::prepare(&mut sql, &self.settings)?,
         }
         if self.copies.as_mut().is_some_and(|copies| mem::take(&mut copies.needs_new_slot)) {
@@ -395,7 +395,7 @@ impl SourceTask for CaptureTask {
             if self.reconnects > RECONNECTS_MAX { database::escalate_to_restart(error) } else { error }
         })?);
         if let Some(copies) = &mut self.copies {
-            copies.assign_sequence_numbers(&mut self.events.records);
+            copies.assign_sequence_numbers(&mut self.events);
         }
         let mut records: Vec<_> = mem::take(&mut self.events.records)
             .into_iter()

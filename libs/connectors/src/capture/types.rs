@@ -52,12 +52,13 @@ pub(super) fn field(column: &ColumnType, config: &Config) -> Option<(Schema, Con
     ))
 }
 
+/// Iceberg's widest decimal.
+pub(super) const DECIMAL_DIGITS_MAX: i32 = 38;
+
 /// Chooses a column's Connect schema and value conversion for lossless capture
 /// (`ottla.exact.copies`). The events may end up in an Iceberg table, so a type that Iceberg lacks
 /// is kept as PostgreSQL's text.
 pub(super) fn exact_field(column: &ColumnType) -> (Schema, Conversion) {
-    /// Iceberg's widest decimal.
-    const DIGITS_MAX: i32 = 38;
     let scalar = match (column.name.as_str(), numeric_size(column.modifier)) {
         ("bool", _) => (Schema::boolean(), Conversion::Boolean),
         ("int2", _) => (Schema::int16(), Conversion::Int16),
@@ -67,7 +68,7 @@ pub(super) fn exact_field(column: &ColumnType) -> (Schema, Conversion) {
         ("float8", _) => (Schema::float64(), Conversion::Float64),
         ("bytea", _) => (Schema::bytes(), Conversion::Bytea(BinaryEncoding::Bytes)),
         ("numeric", None) => (variable_decimal(), Conversion::Numeric(DecimalFormat::AsWritten, None)),
-        ("numeric", Some((digits @ ..=DIGITS_MAX, scale @ 0..=DIGITS_MAX))) => {
+        ("numeric", Some((digits @ ..=DECIMAL_DIGITS_MAX, scale @ 0..=DECIMAL_DIGITS_MAX))) => {
             let schema = Schema::decimal(scale).with_parameter(Schema::PRECISION, digits.to_string());
             (schema, Conversion::Numeric(DecimalFormat::Precise, Some(scale)))
         }

@@ -1,5 +1,8 @@
 //! The events of `ottla capture`: Debezium's, with a field that tells of whole copies of the table.
 
+use std::collections::BTreeMap;
+
+use ottla_base::tree::IntoTree as _;
 use ottla_schema::json::Json;
 use ottla_schema::topic::Decoded;
 use ottla_schema::{Schema, Value};
@@ -7,6 +10,9 @@ use ottla_schema::{Schema, Value};
 const FIELD: &str = "ottla_v1";
 /// Ends the name of the key's schema where a table has no key, and equal rows have equal keys.
 pub(super) const ROW_DIGEST: &str = ".RowDigest";
+
+/// The names of a source table's columns, by the numbers that they keep through a rename.
+pub(crate) type SourceColumns = BTreeMap<i64, String>;
 
 /// A database change event, decoded from a topic written by `ottla capture`, the change data
 /// capture tool.
@@ -21,6 +27,8 @@ pub(crate) struct CaptureEvent {
     pub(crate) row: Value,
     /// An object with the texts of the values that the row cannot hold.
     pub(crate) rest: Option<Json>,
+    /// Empty except with [`Kind::Begin`] and [`Kind::Altered`].
+    pub(crate) source_columns: SourceColumns,
 }
 
 /// The type of an `ottla capture` event: a row change, a step of a full copy of the table, or a
@@ -35,6 +43,8 @@ pub(crate) enum Kind {
     Delete,
     Truncate,
     Dropped,
+    /// The table has other columns, and those that remain have kept their values.
+    Altered,
     /// The connector cannot copy the table, and sends no changes until the next copy.
     Failed,
     /// The end of a copy, or the response to a signal.
@@ -49,10 +59,11 @@ impl CaptureEvent {
             return None;
         };
         let Value::Struct(details) = &values[schema.field(FIELD)?.index()] else { return None };
-        let [mark, sequence, lsn, texts, ..] = &details[..] else { return None };
+        let [mark, sequence, lsn, texts, later @ ..] = &details[..] else { return None };
         let kind = match (mark.as_str(), values[schema.field("op")?.index()].as_str()?) {
             (Some("begin"), _) => Kind::Begin,
             (Some("dropped"), _) => Kind::Dropped,
+            (Some("altered"), _) => Kind::Altered,
             (Some("failed"), _) => Kind::Failed,
             (Some(_), _) => Kind::Position,
             (None, "r") => Kind::Copied,
@@ -72,8 +83,19 @@ impl CaptureEvent {
             } else {
                 None
             },
+            source_columns: later.first().and_then(source_columns).unwrap_or_default(),
             schema: after.schema().clone(),
             row: std::mem::take(&mut values[after.index()]),
         })
     }
+}
+
+/// Reads the columns of an event's `definition`, in which a column's `id` is its table's OID and
+/// its number.
+fn source_columns(definition: &Value) -> Option<SourceColumns> {
+    let definition: serde_json::Value = serde_json::from_str(definition.as_str()?).ok()?;
+    let columns = definition["columns"].as_array()?.iter();
+    let numbered =
+        columns.filter_map(|column| Some((column["id"][1].as_i64()?, column["name"].as_str()?.to_owned())));
+    Some(numbered.into_map())
 }

@@ -4,6 +4,7 @@ mod deleted_keys;
 mod deletes;
 mod index;
 mod repeated;
+mod rest;
 mod rows;
 mod unchanged;
 

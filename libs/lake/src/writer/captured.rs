@@ -1,15 +1,25 @@
 //! The table of a topic of `ottla capture`, which has the source's columns and rows.
 //!
 //! A new copy deletes all rows and replaces the columns. Nothing is committed until its end, so
-//! readers go from the old table to the new one in one snapshot.
+//! readers go from the old table to the new one in one snapshot. A migration that has changed no
+//! value only alters the columns.
 
 use ottla_kafka::ConsumerRecord;
+use ottla_schema::Schema;
 
 use super::TopicTables;
 use super::retention::DivergenceRisk;
 use super::tables::PendingTable;
-use crate::decoder::{CaptureEvent, Kind, RowError};
+use crate::columns::NewNames;
+use crate::decoder::{CaptureEvent, Kind, RowError, SourceColumns};
+use crate::error::Result;
 use crate::table::Update;
+
+/// The columns of a captured table after a migration.
+pub(super) struct Migration {
+    schema: Schema,
+    source_columns: SourceColumns,
+}
 
 impl TopicTables {
     /// Applies a database change event from `ottla capture` to the lake table's unwritten rows.
@@ -20,7 +30,7 @@ impl TopicTables {
         record: &ConsumerRecord,
     ) -> Result<bool, RowError> {
         let PendingTable { columns, latest: Some(latest), .. } = &mut self.records else { return Ok(false) };
-        let CaptureEvent { kind, sequence, lsn, schema, row, rest } = event;
+        let CaptureEvent { kind, sequence, lsn, schema, row, rest, source_columns } = event;
         let has_key = matches!(kind, Kind::Copied | Kind::Upsert | Kind::Delete);
         let (id, may_repeat) = if has_key { self.decoder.captured_key(record)? } else { Default::default() };
         if has_key && kind != Kind::Delete && row.is_null() {
@@ -38,6 +48,11 @@ impl TopicTables {
             }
             progress.sequence = sequence;
         }
+        // After a rollback of the table, rows are read again that a later migration has overtaken.
+        let names = schema.fields().iter().map(|field| field.name());
+        if has_key && !self.source_columns.is_empty() && !names.eq(self.source_columns.values()) {
+            progress.doubt.get_or_insert(DivergenceRisk::Records);
+        }
         (progress.is_captured, progress.lsn) = (true, lsn.unwrap_or(progress.lsn));
         self.is_replacing = kind == Kind::Begin && latest.rows > 0
             || matches!(kind, Kind::Copied | Kind::Failed) && self.is_replacing;
@@ -49,8 +64,10 @@ impl TopicTables {
                 latest.truncate();
                 progress.doubt = None;
             }
+            Kind::Altered => self.migration = Some(Migration { schema, source_columns }),
             Kind::Begin => {
                 latest.truncate();
+                self.source_columns = source_columns;
                 columns.replace(&schema).map_err(RowError::Failed)?;
                 (progress.sequence, progress.doubt, progress.rest_rows) = ("0".into(), None, 0);
             }
@@ -72,5 +89,29 @@ impl TopicTables {
             }
         }
         Ok(false)
+    }
+
+    /// Adds, drops, renames and widens columns as the source has. Applying a migration again
+    /// changes nothing, since columns are matched by their numbers.
+    pub(super) async fn migrate(&mut self, Migration { schema, source_columns }: Migration) -> Result {
+        self.records.flush().await?;
+        let mut new_names = NewNames::new();
+        for (number, name) in &self.source_columns {
+            let new_name = source_columns.get(number);
+            if new_name != Some(name) {
+                new_names.insert(name.clone(), new_name.cloned());
+            }
+        }
+        self.source_columns = source_columns;
+
+        let PendingTable { table, columns, files, latest: Some(latest) } = &mut self.records else {
+            return Ok(());
+        };
+        let alteration = columns.alter(&schema, new_names)?;
+        let has_rest = self.progress.rest_rows > 0 || !alteration.unplaced.is_empty();
+        if has_rest && !alteration.new_names.is_empty() {
+            self.progress.rest_rows = latest.rewrite_rest(table, files, &alteration).await?;
+        }
+        Ok(())
     }
 }

@@ -8,11 +8,12 @@ use ottla_link::process::now_ms;
 use ottla_schema::registry::Registry;
 use ottla_schema::topic::Names;
 
+use super::captured::Migration;
 use super::progress::{Progress, RejectedOffsets};
 use super::retention::{DivergenceRisk, Retention};
 use crate::catalog::TableName;
 use crate::columns::{Columns, REST, TIMESTAMP, VALUE, first_schema, type_text};
-use crate::decoder::{Decoder, Effect, KeyShape, RowError};
+use crate::decoder::{Decoder, Effect, KeyShape, RowError, SourceColumns};
 use crate::error::{Error, Result};
 use crate::settings::{Mode, TableSettings};
 use crate::state::{ColumnText, LastError, Status, shortened};
@@ -24,6 +25,8 @@ const REASON: &str = "error";
 const NAMES: &str = "ottla-names-v1";
 /// The property with the fields and types of the keys so far.
 const KEY_SHAPE: &str = "ottla-key-shape-v1";
+/// The property with the [`SourceColumns`] of a captured table.
+const SOURCE_COLUMNS: &str = "ottla-source-columns-v1";
 /// The property with the last time at which a table of current rows had all records of its topic.
 const CAUGHT_UP: &str = "ottla.caught.up.ms";
 /// A writer notes every few seconds that it has caught up.
@@ -48,6 +51,10 @@ pub(crate) struct TopicTables {
     last_bad_record: Option<LastError>,
     /// A new copy of a captured table is arriving.
     pub(super) is_replacing: bool,
+    /// Empty unless the table is captured.
+    pub(super) source_columns: SourceColumns,
+    /// A migration that has to be applied before the next record.
+    pub(super) migration: Option<Migration>,
     retention: Retention,
     /// All records that were written before this time have been read.
     caught_up_ms: i64,
@@ -60,9 +67,9 @@ pub(crate) struct TopicTables {
 
 /// A lake table, with the rows that are buffered for its next commit.
 pub(super) struct PendingTable {
-    table: Table,
+    pub(super) table: Table,
     pub(super) columns: Columns,
-    files: DataFiles,
+    pub(super) files: DataFiles,
     pub(super) latest: Option<LatestRows>,
 }
 
@@ -110,8 +117,11 @@ impl TopicTables {
             .get(KEY_SHAPE)
             .and_then(|json| serde_json::from_str(json).ok())
             .unwrap_or_default();
+        let source_columns = table.properties().get(SOURCE_COLUMNS).map(|json| serde_json::from_str(json));
         Ok(Self {
             is_replacing: false,
+            source_columns: source_columns.transpose()?.unwrap_or_default(),
+            migration: None,
             seen_caught_up_ms: 0,
             retention: Retention::default(),
             caught_up_ms: caught_up_ms.unwrap_or_else(now_ms),
@@ -213,6 +223,9 @@ impl TopicTables {
                 Ok(count) => records = &records[count..],
                 Err(error) => return Ok(Err(error)),
             }
+            if let Some(migration) = self.migration.take() {
+                Box::pin(self.migrate(migration)).await?;
+            }
             for pending in [&mut self.records, &mut self.errors] {
                 if pending.is_full() {
                     self.progress.incomplete_rows += pending.flush().await?;
@@ -223,7 +236,8 @@ impl TopicTables {
     }
 
     /// Decodes records into rows for the topic's table, diverting bad records to its error table.
-    /// Stops once either table's pending batch is full. Returns how many records were consumed.
+    /// Stops at a migration, or once either table's pending batch is full. Returns how many records
+    /// were consumed.
     fn decode_records(&mut self, records: &[ConsumerRecord]) -> Result<usize> {
         self.decoder.detect_format(records)?;
         for (index, record) in records.iter().enumerate() {
@@ -239,7 +253,7 @@ impl TopicTables {
                 self.progress.doubt.get_or_insert(DivergenceRisk::RejectedEvent);
             }
             self.progress.offsets[record.partition as usize] = record.offset + 1;
-            if self.records.is_full() || self.errors.is_full() {
+            if self.records.is_full() || self.errors.is_full() || self.migration.is_some() {
                 return Ok(index + 1);
             }
         }
@@ -369,6 +383,9 @@ impl TopicTables {
             self.decoder.names().map(|names| (NAMES.to_owned(), serde_json::json!(names).to_string())),
         );
         properties.extend(latest.is_some().then(|| (CAUGHT_UP.to_owned(), self.caught_up_ms.to_string())));
+        if self.progress.is_captured {
+            properties.insert(SOURCE_COLUMNS.to_owned(), serde_json::to_string(&self.source_columns)?);
+        }
         if let Some(latest) = latest.as_mut() {
             // A record that is still unread may have been written while the topic had the deletion.
             let expired_ms = self.retention.oldest_deletion_ms(self.seen_caught_up_ms);
@@ -474,7 +491,7 @@ impl PendingTable {
 
     /// Writes the buffered rows to data files, without committing. Returns the number of partial
     /// updates whose omitted values could not be filled in from the table's existing rows.
-    async fn flush(&mut self) -> Result<u64> {
+    pub(super) async fn flush(&mut self) -> Result<u64> {
         let batch = self.columns.take_batch()?;
         match &mut self.latest {
             Some(latest) => latest.write(&self.table, &mut self.files, batch).await,

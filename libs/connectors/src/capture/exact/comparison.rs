@@ -163,7 +163,7 @@ impl Comparison {
             let digest = structure_digest(&structure, &BTreeSet::new());
             if self.structure.as_ref().is_none_or(|first| *first == digest) {
                 return Ok(Some((
-                    ExactTable::new(&structure, connection, settings).map_err(error_message)?,
+                    ExactTable::new(&structure, None, connection, settings).map_err(error_message)?,
                     digest,
                 )));
             }

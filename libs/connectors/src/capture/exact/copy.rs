@@ -1,6 +1,7 @@
 //! Reads all rows of one table, and knows which transactions they include.
 
 use std::collections::VecDeque;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,8 @@ use crate::postgres::{Connection, unexpected_response};
 
 /// PostgreSQL's errors for a table and for a schema that do not exist.
 const UNDEFINED: [&str; 2] = ["42P01", "3F000"];
+/// How often a copy looks for sessions that wait for its lock.
+const WAITERS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A running read of all of one table's rows from a snapshot.
 pub(super) struct Copy {
@@ -27,6 +30,9 @@ pub(super) struct Copy {
     /// The rows are only checked, and no event is written.
     pub(super) is_dry_run: bool,
     connection: Connection,
+    /// The process id of that connection's backend.
+    pid: String,
+    waiters_checked: Instant,
 }
 
 /// The set of transactions visible in the PostgreSQL snapshot from which a table is copied. Its
@@ -54,8 +60,8 @@ impl Copy {
         let mut connection =
             slot::connect(settings).map_err(|error| DatabaseError::new(Cause::Transient, error))?;
         let Some(structure) = lock_table(checked, &mut connection, settings)? else { return Ok(None) };
-        let sql = "SELECT txid_current_snapshot(), pg_current_wal_insert_lsn() - '0/0'";
-        let [snapshot, end_lsn] = connection.rows(sql, &[])?.pop().ok_or_else(unexpected_response)?;
+        let sql = "SELECT txid_current_snapshot(), pg_current_wal_insert_lsn() - '0/0', pg_backend_pid()";
+        let [snapshot, end_lsn, pid] = connection.rows(sql, &[])?.pop().ok_or_else(unexpected_response)?;
         let snapshot =
             Visibility::parse(&snapshot, parse_number(&end_lsn)?).ok_or_else(unexpected_response)?;
         let is_ready = publishing::is_published(&structure)
@@ -64,9 +70,25 @@ impl Copy {
         {
             return Ok(None);
         }
-        let table = ExactTable::new(&structure, &mut connection, settings)?;
+        let table = ExactTable::new(&structure, None, &mut connection, settings)?;
         connection.start_with_texts(&format!("SELECT {} FROM {}", table.column_list(), table.from), &[])?;
-        Ok(Some((Self { table, snapshot, is_outdated: false, is_dry_run: false, connection }, structure)))
+        let waiters_checked = Instant::now();
+        let copy =
+            Self { table, snapshot, is_outdated: false, is_dry_run: false, connection, pid, waiters_checked };
+        Ok(Some((copy, structure)))
+    }
+
+    /// Tells whether a session waits for the copy's lock. The application's queries would queue up
+    /// behind that session. It asks through `sql`, at most every [`WAITERS_INTERVAL`].
+    pub(super) fn blocks_a_session(&mut self, sql: &mut Connection) -> Result<bool> {
+        if self.waiters_checked.elapsed() < WAITERS_INTERVAL {
+            return Ok(false);
+        }
+        let query = "SELECT FROM pg_locks WHERE CASE WHEN NOT granted AND locktype = 'relation' \
+                     THEN $1 = ANY (pg_blocking_pids(pid)) END";
+        let waiters = sql.rows::<0>(query, &[&self.pid])?;
+        self.waiters_checked = Instant::now();
+        Ok(!waiters.is_empty())
     }
 
     /// Reads the table's next row and emits its event, unless this is a dry run. Returns the row's

@@ -21,6 +21,9 @@ pub(crate) enum MarkerKind {
     End,
     /// The table no longer exists. To other readers it is a TRUNCATE.
     Dropped,
+    /// The table has other columns, and those that remain have kept their values. It may be
+    /// repeated, so readers match the columns by their ids.
+    Altered,
     /// The response to a signal.
     Position,
     /// The table cannot be copied. Readers keep their rows until the next [`MarkerKind::Begin`].
@@ -41,7 +44,7 @@ pub(crate) struct EventDetails {
     /// By column, PostgreSQL's texts of the values that are null in the row because their fields
     /// cannot hold them.
     pub(crate) texts: Vec<(String, String)>,
-    /// Set only with [`MarkerKind::Begin`].
+    /// Set only with [`MarkerKind::Begin`] and [`MarkerKind::Altered`].
     pub(crate) definition: Option<Definition>,
     /// Tells the capture from an earlier one that wrote to the same topic.
     pub(crate) capture_id: String,
@@ -75,10 +78,11 @@ pub(crate) struct DefinedColumn {
 }
 
 impl MarkerKind {
-    const ALL: [(Self, &str); 5] = [
+    const ALL: [(Self, &str); 6] = [
         (Self::Begin, "begin"),
         (Self::End, "end"),
         (Self::Dropped, "dropped"),
+        (Self::Altered, "altered"),
         (Self::Position, "position"),
         (Self::Failed, "failed"),
     ];

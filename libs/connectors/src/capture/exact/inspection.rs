@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::{Context, Environment, Properties, properties};
 
-use super::{ID_KEY, Signal, event, guard, is_captured, publishing, signal_prefix};
+use super::notes::{self, EarlierIdentity, Notes};
+use super::{ID_KEY, Signal, event, guard, is_captured, publishing, removal, signal_prefix};
 use crate::capture::settings::Settings;
 use crate::capture::stream::MESSAGES_VERSION;
 use crate::capture::structure::{self, Structure};
@@ -16,6 +17,8 @@ use crate::postgres::Connection;
 
 /// No two databases share these, even if one is a clone of the other.
 const IDENTITY: &str = "SELECT concat(pg_postmaster_start_time(), ' ', current_database())";
+
+pub(super) const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 pub(super) type Result<T> = std::result::Result<T, String>;
 
@@ -114,9 +117,9 @@ impl Source {
     /// Lists the captured tables in the order of their names.
     pub fn tables(&mut self) -> Result<Vec<SourceTable>> {
         let all = structure::read(&mut self.connection, &self.settings, &[]).map_err(error_message)?;
-        let may_publish = self.owns_publication()? != Some(false);
+        let may_alter = self.may_alter_publication()? != Some(false);
         let of_others = |table: &Structure| {
-            let leaves = table.leaves().iter().filter(|leaf| !(may_publish && leaf.is_owned));
+            let leaves = table.leaves().iter().filter(|leaf| !publishing::may_publish(leaf, may_alter));
             let statements =
                 leaves.flat_map(|leaf| publishing::publication_statements(leaf, table, &self.settings));
             (!publishing::is_published(table))
@@ -127,7 +130,7 @@ impl Source {
             name: structure.full_name(),
             topic: event::topic(&self.settings, &structure),
             obstacle: publishing::uncapturable_reason(&structure, &self.settings)
-                .or_else(|| Some(format!("Its owner has to run {}", of_others(&structure)?))),
+                .or_else(|| Some(format!("An administrator has to run {}", of_others(&structure)?))),
             structure,
         };
         let mut tables =
@@ -142,11 +145,10 @@ impl Source {
         event::excluded_table(&self.settings, topic)
     }
 
-    /// Tells whether the user owns the publication; `None` if that does not exist.
-    fn owns_publication(&mut self) -> Result<Option<bool>> {
-        let sql = "SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = $1";
-        let found = self.connection.rows(sql, &[self.settings.config.string("publication.name")]);
-        Ok(found.map_err(error_message)?.pop().map(|[is_owner]| is_owner == "t"))
+    /// Tells whether the connector may alter the publication; `None` if that does not exist.
+    pub(super) fn may_alter_publication(&mut self) -> Result<Option<bool>> {
+        let found = notes::own_publication(&mut self.connection, &self.settings).map_err(error_message)?;
+        Ok(found.map(|publication| publication.is_owned && !self.settings.has_administrators_publication()))
     }
 
     /// Returns whether the connector's replication slot exists and has a confirmed flush LSN.
@@ -161,63 +163,53 @@ impl Source {
     /// nothing.
     pub fn check(&mut self) -> Result<Findings> {
         let mut findings = self.check_server()?;
-        let (tables, owns_publication, settings) = (self.tables()?, self.owns_publication()?, &self.settings);
-        let may_create: String = self
-            .connection
-            .query_value("SELECT has_database_privilege(current_database(), 'CREATE')", &[])
-            .map_err(error_message)?;
+        let tables = self.tables()?;
+        let may_alter = self.may_alter_publication()?;
+        let Self { connection, settings } = self;
+        let name = settings.config.string("publication.name");
+        if may_alter.is_none() && settings.has_administrators_publication() {
+            return Err(format!("the source has no publication {name}"));
+        }
+        let sql = "SELECT has_database_privilege(current_database(), 'CREATE')";
+        let may_create = connection.query_value::<String>(sql, &[]).map_err(error_message)? == "t";
 
-        let (mut statements, mut may_publish) = (Vec::new(), true);
+        let mut statements = Vec::new();
+        let mut may_run = may_alter.is_some() || may_create;
+        if may_alter.is_none() {
+            statements.push(publishing::create_publication_sql(connection, settings).map_err(error_message)?);
+        }
         for SourceTable { structure: table, .. } in &tables {
             findings.missing.extend(publishing::missing_grants(table, settings));
             for leaf in table.leaves() {
                 let of_leaf = publishing::publication_statements(leaf, table, settings);
-                may_publish &= leaf.is_owned || of_leaf.is_empty();
+                may_run &= of_leaf.is_empty() || publishing::may_publish(leaf, may_alter != Some(false));
                 statements.extend(of_leaf);
             }
         }
-        if owns_publication.is_none() {
-            statements.insert(
-                0,
-                publishing::create_publication_sql(&mut self.connection, settings).map_err(error_message)?,
-            );
+        if !may_run && may_alter.is_none() {
+            let mut notes = Notes::new(false);
+            for leaf in publishing::becoming_full(tables.iter().map(|table| &table.structure), settings) {
+                notes.add(leaf, &EarlierIdentity::of(leaf), None);
+            }
+            statements.push(notes.comment_sql(name));
         }
-        may_publish &= owns_publication.unwrap_or(may_create == "t");
-        if may_publish { &mut findings.planned } else { &mut findings.missing }.extend(statements);
-        if let Some(statement) = self.missing_triggers_sql()?
-            && !self.is_superuser()?
-        {
-            let purpose =
-                "-- As a superuser: these event triggers keep the capture from making updates fail.";
-            findings.missing.extend([purpose.to_owned(), statement]);
-        }
+        if may_run { &mut findings.planned } else { &mut findings.missing }.extend(statements);
         let mut seen = BTreeSet::new();
         findings.missing.retain(|statement| seen.insert(statement.clone()));
         Ok(findings)
     }
 
-    /// Returns the SQL that creates the connector's PostgreSQL event triggers, or `None` if they
-    /// exist. They keep a schema change from making `UPDATE` fail on a published table.
-    fn missing_triggers_sql(&mut self) -> Result<Option<String>> {
-        guard::create_triggers_sql(&mut self.connection).map_err(error_message)
-    }
-
-    /// Asks the source PostgreSQL database whether the connector's user is a superuser.
-    fn is_superuser(&mut self) -> Result<bool> {
-        Ok(self.connection.command("SHOW is_superuser").map_err(error_message)? == [["on"]])
-    }
-
     /// Creates PostgreSQL event triggers that keep DDL from leaving a published table without a
     /// usable replica identity, which would make its updates fail. Returns the name of the
-    /// triggers' schema. Creates nothing and returns `None` if they exist already or the user is
-    /// not a superuser.
+    /// triggers' schema. Creates nothing and returns `None` if they exist already or the user may
+    /// not create them.
     pub fn create_guard(&mut self) -> Result<Option<&'static str>> {
-        if !self.is_superuser()? {
+        let Some(statement) = guard::create_triggers_sql(&mut self.connection).map_err(error_message)? else {
             return Ok(None);
-        }
-        let Some(statement) = self.missing_triggers_sql()? else { return Ok(None) };
+        };
         match self.connection.command(&statement) {
             Ok(_) => Ok(Some(guard::NAME)),
+            Err(error) if error.code == INSUFFICIENT_PRIVILEGE => Ok(None),
             // Another capture may have created it meanwhile.
             Err(_) if self.guard()?.is_some() => Ok(None),
             Err(error) => Err(format!("cannot create the event trigger {}: {error}", guard::NAME)),
@@ -241,18 +233,24 @@ impl Source {
         let sql = "SELECT pg_is_in_recovery(), current_setting('wal_level'), \
                    current_setting('max_slot_wal_keep_size'), current_setting('max_replication_slots'), \
                    (SELECT count(*) FROM pg_replication_slots WHERE slot_name <> $1), \
-                   (SELECT rolsuper OR rolreplication FROM pg_roles WHERE rolname = session_user)";
+                   (SELECT rolsuper OR rolreplication FROM pg_roles WHERE rolname = session_user), \
+                   (SELECT min(rolname) FROM pg_roles \
+                   WHERE rolname IN ('rds_replication', 'cloudsqlsuperuser', 'neon_superuser'))";
         let found = connection.rows(sql, &[settings.config.string("slot.name")]).map_err(error_message)?;
-        let [is_standby, wal_level, kept_max, slots_max, slots, may_stream] =
+        let [is_standby, wal_level, kept_max, slots_max, slots, may_stream, hosts_role] =
             found.into_iter().next().unwrap_or_default();
         if is_standby == "t" {
             return Err("the source is a standby: name its primary".to_owned());
         }
         let mut findings = Findings::default();
         if wal_level != "logical" {
-            findings
-                .missing
-                .push("ALTER SYSTEM SET wal_level = logical; -- then restart the server".to_owned());
+            let statement = match hosts_role.as_str() {
+                "rds_replication" => "-- Set rds.logical_replication = 1 in the parameter group, and reboot.",
+                "cloudsqlsuperuser" => "-- Set the instance's flag cloudsql.logical_decoding to on.",
+                "neon_superuser" => "-- Enable logical replication in the project's settings.",
+                _ => "ALTER SYSTEM SET wal_level = logical; -- then restart the server",
+            };
+            findings.missing.push(statement.to_owned());
         }
         let slots: u32 = slots.parse().unwrap_or(0);
         if slots_max.parse().is_ok_and(|max: u32| slots >= max) {
@@ -265,7 +263,10 @@ impl Source {
         match slot::connect_for_replication(settings) {
             Err(_) if may_stream != "t" => {
                 let user = postgres_protocol::escape::escape_identifier(&settings.server.user);
-                findings.missing.push(format!("ALTER ROLE {user} REPLICATION;"));
+                findings.missing.push(match hosts_role.as_str() {
+                    "rds_replication" => format!("GRANT rds_replication TO {user};"),
+                    _ => format!("ALTER ROLE {user} REPLICATION;"),
+                });
             }
             Err(error) if findings.missing.is_empty() => return Err(error.message),
             _ => {}
@@ -293,22 +294,10 @@ impl Source {
         catalogue::log_end(&mut self.connection).map_err(error_message)
     }
 
-    /// Drops the capture's replication slot and publication from the source PostgreSQL database.
+    /// Drops the capture's replication slot, and undoes its changes to the source database.
     pub fn remove(&mut self) -> Result<()> {
-        let sql = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND database = current_database()";
-        let name = self.settings.config.string("slot.name");
-        if !self.connection.rows::<0>(sql, &[name]).map_err(error_message)?.is_empty() {
-            self.connection.command("SET statement_timeout = '30s'").map_err(error_message)?;
-            // The server may not have noticed yet that the connector has gone.
-            let release =
-                "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = $1";
-            let _ = self.connection.rows::<1>(release, &[name]);
-            slot::remove(&self.settings).map_err(|error| error.message)?;
-        }
-        let statement =
-            format!("DROP PUBLICATION IF EXISTS {};", publishing::quoted_publication_name(&self.settings));
-        let dropped = self.connection.command(&statement).map(drop);
-        dropped.map_err(|error| format!("the slot is dropped, and the owner has to run {statement} {error}"))
+        removal::drop_slot(self)?;
+        removal::undo_changes(self).map(drop)
     }
 
     /// Asks PostgreSQL whether any client is streaming from the connector's replication slot.

@@ -15,7 +15,7 @@ BEGIN
     FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid
     JOIN pg_index ON indrelid = prrelid AND indisreplident
     JOIN pg_class c ON c.oid = indexrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE obj_description(p.oid, 'pg_publication') = 'ottla capture'
+    WHERE starts_with(obj_description(p.oid, 'pg_publication'), 'ottla capture')
         -- A name with Unicode escapes may be that of any index.
         AND (current_query() ~* 'u&"' OR EXISTS (
             SELECT FROM unnest(array_positions(words, relname)) place

@@ -2,14 +2,15 @@
 //!
 //! PostgreSQL refuses to update a published table that has no replica identity. So the publication
 //! names only tables that hold rows: a new table or partition is in it only once it has an
-//! identity.
+//! identity. An administrator's publication is used as it is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::tree::IntoTree as _;
 use postgres_protocol::escape::escape_identifier;
 
-use super::{event, guard, is_captured};
+use super::notes::{self, EarlierIdentity, Notes};
+use super::{KEYLESS_KEY, event, guard, is_captured};
 use crate::capture::settings::Settings;
 use crate::capture::structure::Structure;
 use crate::database::{Cause, Result};
@@ -42,27 +43,23 @@ impl PublishOutcome {
     }
 }
 
-/// Creates the PostgreSQL publication for change data capture. It must be created before the
-/// replication slot, because the server decodes each change against the publication as it was when
-/// the change was made.
-pub(in crate::capture) fn create_publication(connection: &mut Connection, settings: &Settings) -> Result<()> {
-    let name = settings.config.string("publication.name");
-    if connection.rows::<0>("SELECT FROM pg_publication WHERE pubname = $1", &[name])?.is_empty() {
-        let statement = create_publication_sql(connection, settings)?;
-        connection.command(&statement).map_err(|error| error.within("Cannot create the publication"))?;
-    }
-    Ok(())
+/// Creates the empty publication. `is_guarded` says that the capture uses the event triggers.
+pub(super) fn create_publication(
+    is_guarded: bool,
+    connection: &mut Connection,
+    settings: &Settings,
+) -> Result<()> {
+    let creation = create_publication_sql(connection, settings)?;
+    let comment = Notes::new(is_guarded).comment_sql(settings.config.string("publication.name"));
+    let created = connection.command(&format!("{creation} {comment}"));
+    created.map(drop).map_err(|error| error.within("Cannot create the publication"))
 }
 
-/// Returns the SQL that creates the empty publication.
+/// Returns the SQL that creates the empty publication, without its comment.
 pub(super) fn create_publication_sql(connection: &mut Connection, settings: &Settings) -> Result<String> {
     let has_generated = connection.version()? >= GENERATED_VERSION;
     let options = if has_generated { " WITH (publish_generated_columns = stored)" } else { "" };
-    Ok(format!(
-        "CREATE PUBLICATION {0}{options}; COMMENT ON PUBLICATION {0} IS '{1}';",
-        quoted_publication_name(settings),
-        guard::PUBLICATION_COMMENT
-    ))
+    Ok(format!("CREATE PUBLICATION {}{options};", quoted_publication_name(settings)))
 }
 
 /// Returns whether the table, or each of its leaf partitions, is in the publication with a usable
@@ -132,7 +129,9 @@ pub(super) fn publication_statements(
     let becomes_full = needs_full_identity(leaf, table, settings);
     let is_possible = leaf.is_logged && leaf.kind != 'f' && (becomes_full || identifies_rows(leaf, table));
     match &leaf.membership {
-        Some(membership) if !is_possible && membership.is_named => {
+        Some(membership)
+            if !is_possible && membership.is_named && !settings.has_administrators_publication() =>
+        {
             vec![alter_publication_sql("DROP", leaf, settings)]
         }
         _ if !is_possible => Vec::new(),
@@ -141,6 +140,12 @@ pub(super) fn publication_statements(
             becomes_full.then(|| full_identity_sql(leaf)).into_iter().chain(addition).collect()
         }
     }
+}
+
+/// Tells whether the connector can run the [`publication_statements`] of `leaf` itself.
+/// `may_alter` says that it may alter the publication.
+pub(super) fn may_publish(leaf: &Structure, may_alter: bool) -> bool {
+    leaf.is_owned && (may_alter || leaf.membership.is_some())
 }
 
 /// Alters the PostgreSQL publication to hold just the tables that the connector captures. A table
@@ -152,15 +157,19 @@ pub(super) fn update_publication(
 ) -> Result<PublishOutcome> {
     let captured = all.iter().filter(|table| is_captured(table, settings));
     let may_fail = |leaf: &Structure| leaf.identity == 'f' && !allows_full_identity(leaf);
-    if !settings.identities.is_empty()
+    let may_alter = !settings.has_administrators_publication();
+    if (!settings.identities.is_empty() || settings.config.boolean(KEYLESS_KEY))
         && captured.clone().flat_map(Structure::leaves).any(may_fail)
         && let Err(error) = guard::adjust_replica_identities(connection)
     {
         tracing::warn!("a replica identity could not be set back to a key: {error}");
     }
+    if may_alter {
+        note_identities(all, connection, settings)?;
+    }
     let mut work: BTreeMap<u32, (&Structure, Vec<String>)> = all
         .iter()
-        .filter(|table| table.membership.as_ref().is_some_and(|membership| membership.is_named))
+        .filter(|table| may_alter && table.membership.as_ref().is_some_and(|membership| membership.is_named))
         .map(|unwanted| (unwanted.oid, (unwanted, vec![alter_publication_sql("DROP", unwanted, settings)])))
         .into_map();
     for table in captured {
@@ -174,8 +183,8 @@ pub(super) fn update_publication(
     let (mut published, mut locked) = (PublishOutcome::default(), 0);
     for (leaf, statements) in work.into_values().filter(|(_, statements)| !statements.is_empty()) {
         let statements = statements.join(" ");
-        if !leaf.is_owned {
-            published.failures.insert(leaf.oid, format!("Its owner has to run {statements}"));
+        if !may_publish(leaf, may_alter) {
+            published.failures.insert(leaf.oid, format!("An administrator has to run {statements}"));
             continue;
         }
         if locked == LOCKED_MAX {
@@ -214,6 +223,34 @@ pub(super) fn update_publication(
     Ok(published)
 }
 
+/// Notes the identities of the tables that are about to become `FULL`, for the capture's removal.
+fn note_identities(all: &[Structure], connection: &mut Connection, settings: &Settings) -> Result<()> {
+    let mut leaves = becoming_full(all, settings);
+    leaves.retain(|leaf| leaf.is_owned);
+    if !leaves.is_empty() {
+        notes::update(settings.config.string("publication.name"), connection, &|notes, oid| {
+            notes.retain(all, oid);
+            for leaf in &leaves {
+                notes.add(leaf, &EarlierIdentity::of(leaf), Some(oid));
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns the captured tables and partitions that have yet to get the identity `FULL`.
+pub(super) fn becoming_full<'a>(
+    tables: impl IntoIterator<Item = &'a Structure>,
+    settings: &Settings,
+) -> Vec<&'a Structure> {
+    let mut leaves = Vec::new();
+    for table in tables.into_iter().filter(|table| is_captured(table, settings)) {
+        let logged = table.leaves().iter().filter(|leaf| leaf.is_logged && leaf.kind != 'f');
+        leaves.extend(logged.filter(|leaf| needs_full_identity(leaf, table, settings)));
+    }
+    leaves
+}
+
 /// Returns SQL that raises an error if the PostgreSQL table `leaf` has no replica identity. A
 /// migration may have dropped the table's key since `leaf` was read from the catalogue.
 fn replica_identity_check(leaf: &Structure) -> String {
@@ -239,9 +276,9 @@ fn identifies_rows(leaf: &Structure, table: &Structure) -> bool {
 /// if it already has that identity or cannot have it.
 fn needs_full_identity(leaf: &Structure, table: &Structure, settings: &Settings) -> bool {
     let setting = settings.identities.iter().find(|(tables, _)| tables.matches(&table.full_name()));
-    leaf.identity != 'f'
-        && setting.is_some_and(|(_, identity)| identity.eq_ignore_ascii_case("FULL"))
-        && allows_full_identity(leaf)
+    let is_wanted = setting.is_some_and(|(_, identity)| identity.eq_ignore_ascii_case("FULL"))
+        || settings.config.boolean(KEYLESS_KEY) && !identifies_rows(leaf, table);
+    is_wanted && leaf.identity != 'f' && allows_full_identity(leaf)
 }
 
 /// Tells whether the table can safely be given `REPLICA IDENTITY FULL`. It cannot if a publication
@@ -252,7 +289,7 @@ fn allows_full_identity(leaf: &Structure) -> bool {
 }
 
 /// Returns whether the table has a virtual generated column, which no publication can include.
-fn has_virtual_column(leaf: &Structure) -> bool {
+pub(super) fn has_virtual_column(leaf: &Structure) -> bool {
     leaf.columns.iter().any(|column| column.generated == "v")
 }
 
@@ -263,7 +300,7 @@ fn full_identity_sql(leaf: &Structure) -> String {
 
 /// Builds the `ALTER PUBLICATION` statement that adds or drops the table `leaf`. `verb` is `ADD` or
 /// `DROP`.
-fn alter_publication_sql(verb: &str, leaf: &Structure, settings: &Settings) -> String {
+pub(super) fn alter_publication_sql(verb: &str, leaf: &Structure, settings: &Settings) -> String {
     format!("ALTER PUBLICATION {} {verb} TABLE ONLY {};", quoted_publication_name(settings), leaf.quoted())
 }
 

@@ -152,7 +152,7 @@ fn object_versions(query: &str, connection: &mut Connection) -> Result<BTreeMap<
 
 /// Splits a PostgreSQL array literal, such as `{{a,b},{c,d}}`, into a flat list of its non-empty
 /// elements.
-fn elements(array: &str) -> Vec<String> {
+pub(super) fn elements(array: &str) -> Vec<String> {
     let mut letters = array.chars().skip_while(|letter| *letter != '{');
     let (mut elements, mut element, mut is_quoted) = (Vec::new(), String::new(), false);
     while let Some(letter) = letters.next() {

@@ -1,17 +1,20 @@
-//! A table as it was last copied: its schemas, and its rows as events that lose nothing.
+//! A table as it is streamed: its schemas, and its rows as events that lose nothing.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_base::tree::IntoTree as _;
 use ottla_connect_api::Record;
 use ottla_schema::{Schema, SchemaAndValue, Value};
-use postgres_protocol::escape::escape_identifier;
+use postgres_protocol::escape::{escape_identifier, escape_literal};
 use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
 
 use super::event::{self, DefinedColumn, Definition, EventDetails, MarkerKind};
-use super::references::References;
+use super::references::{self, References};
+use super::shape::Places;
 use super::{CopyContext, ID_KEY, Transaction};
 use crate::capture::events::{self, Events};
 use crate::capture::pgoutput::{Datum, Relation, RelationColumn};
@@ -20,7 +23,7 @@ use crate::capture::structure::{Attribute, Structure};
 use crate::capture::values::Conversion;
 use crate::capture::{catalogue, types};
 use crate::database::{Cause, DatabaseError, Result};
-use crate::postgres::{Connection, KeyOperators, text};
+use crate::postgres::{Connection, KeyOperators, text, unexpected_response};
 
 /// The texts of a row, in JSON. With bytes in base64 it stays below the lake's limit of 64 MiB.
 const ROW_BYTES_MAX: usize = 48 << 20;
@@ -38,24 +41,44 @@ const EXPRESSION: &str = "SELECT expression FROM pg_attrdef d, pg_get_expr(adbin
         AND strpos(expression, replace(attname, '\"', '\"\"')) > 0
         AND (atttypid >= 16384 AND typtype <> 'e' OR attcollation <> typcollation))";
 
-/// A captured table's structure as of its last snapshot, used to turn its rows into lossless change
-/// events.
+/// A captured table's structure, used to turn its rows into lossless change events.
 pub(super) struct ExactTable {
     pub(super) topic: Arc<str>,
-    /// The tables that hold its rows, each with its own order of columns.
-    pub(super) leaves: BTreeMap<u32, Vec<Attribute>>,
+    pub(super) oid: u32,
+    /// The tables that hold its rows, by OID.
+    pub(super) leaves: BTreeMap<u32, Leaf>,
     /// The table as a `FROM` clause names it.
     pub(super) from: String,
     pub(super) columns: Vec<Column>,
     /// Places in `columns`. Empty if rows may repeat.
     pub(super) key: Vec<usize>,
     pub(super) references: References,
+    pub(super) record_key: RecordKey,
     /// Schema and table.
     names: [String; 2],
     key_operators: KeyOperators,
     key_schema: Schema,
     envelope: Schema,
     capture_id: String,
+    /// The last transaction that queries are known to see.
+    visible_xid: Cell<Option<u32>>,
+}
+
+/// A table or partition that holds rows.
+pub(super) struct Leaf {
+    /// A partition may have its own order of columns.
+    columns: Vec<Attribute>,
+    is_full: bool,
+}
+
+/// The form of the records' keys. Readers know a row by its key, so the form outlasts migrations.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum RecordKey {
+    /// The names that the key's columns had at the last copy.
+    Fields(Vec<String>),
+    /// A digest of the row, which had so many columns at the last copy.
+    Digest(usize),
 }
 
 /// A column of a copied table: its PostgreSQL definition, its Connect schema and the conversion of
@@ -68,10 +91,12 @@ pub(super) struct Column {
     /// The column's type as a cast names it.
     cast: String,
     expression: Option<String>,
+    /// Set for an enum, and for an array of one.
+    labels: Option<Vec<String>>,
 }
 
 /// The index of each of a table's columns in the tuples of the replication stream. The stream may
-/// lack a generated column.
+/// lack a generated column, and a column that is newer than the row.
 pub(super) struct ColumnIndexes {
     places: Vec<Option<usize>>,
     /// Old tuples have the table's key, or all columns if it has none.
@@ -99,8 +124,14 @@ pub(super) fn from_clause_name(table: &Structure) -> String {
 impl ExactTable {
     /// Looks up the column types and key needed to keep identical copies of a PostgreSQL table
     /// (`ottla.exact.copies`). Without a usable key, generated columns whose values must be queried
-    /// by key are left out with a warning.
-    pub(super) fn new(table: &Structure, connection: &mut Connection, settings: &Settings) -> Result<Self> {
+    /// by key are left out with a warning. `record_key` is that of the last copy, if this is no new
+    /// one.
+    pub(super) fn new(
+        table: &Structure,
+        record_key: Option<RecordKey>,
+        connection: &mut Connection,
+        settings: &Settings,
+    ) -> Result<Self> {
         let mut columns = Vec::new();
         for attribute in &table.columns {
             columns.push(Column::new(table.oid, attribute, connection)?);
@@ -121,34 +152,57 @@ impl ExactTable {
         let references = References::read(columns.iter().map(|column| &column.defined), connection)?;
         let place = |name: &String| columns.iter().position(|column| column.attribute.name == *name);
         let key = key.unwrap_or_default().iter().filter_map(place).collect();
+        let leaf = |leaf: &Structure| {
+            (leaf.oid, Leaf { columns: leaf.columns.clone(), is_full: leaf.identity == 'f' })
+        };
         Ok(Self {
-            leaves: table.leaves().iter().map(|leaf| (leaf.oid, leaf.columns.clone())).into_map(),
+            oid: table.oid,
+            leaves: table.leaves().iter().map(leaf).into_map(),
             from: from_clause_name(table),
             references,
             key_operators: KeyOperators(connection.rows(KeyOperators::QUERY, &[&table.oid.to_string()])?),
             names: [table.schema.clone(), table.name.clone()],
-            ..Self::with_columns(&event::topic(settings, table), columns, key, settings)
+            ..Self::with_columns(&event::topic(settings, table), columns, key, record_key, settings)
         })
     }
 
     /// Creates a placeholder for a captured table that was dropped or cannot be copied. It serves
     /// only to send `topic` the row-less events that announce this.
     pub(super) fn without_columns(topic: &str, settings: &Settings) -> Self {
-        Self::with_columns(topic, Vec::new(), Vec::new(), settings)
+        Self::with_columns(topic, Vec::new(), Vec::new(), None, settings)
     }
 
     /// Describes a captured table with these `columns`, and derives the key and value schemas of
     /// its change events. `key` lists the key columns by index. A table without any uses a hash of
     /// the row as its record key.
-    fn with_columns(topic: &str, columns: Vec<Column>, key: Vec<usize>, settings: &Settings) -> Self {
+    fn with_columns(
+        topic: &str,
+        columns: Vec<Column>,
+        key: Vec<usize>,
+        record_key: Option<RecordKey>,
+        settings: &Settings,
+    ) -> Self {
         let name = |suffix| settings.schema_name(&format!("{topic}.{suffix}"));
         let row =
             Schema::structure(columns.iter().map(|column| (&*column.attribute.name, column.schema.clone())));
-        let key_fields = key.iter().map(|place| &columns[*place]).map(|column| {
-            let schema = if column.is_integer() { column.schema.clone() } else { Schema::string() };
-            (&*column.attribute.name, schema.with_optional(false))
+        let record_key = record_key.unwrap_or_else(|| match key.is_empty() {
+            true => RecordKey::Digest(columns.len()),
+            false => {
+                RecordKey::Fields(key.iter().map(|place| columns[*place].attribute.name.clone()).collect())
+            }
         });
-        let key_fields = key_fields.chain(key.is_empty().then(|| ("digest", Schema::string())));
+        let key_schema = match &record_key {
+            RecordKey::Digest(_) => {
+                Schema::structure([("digest", Schema::string())]).with_name(name(event::ROW_DIGEST))
+            }
+            RecordKey::Fields(names) => {
+                let schemas = key.iter().map(|place| &columns[*place]).map(|column| {
+                    let schema = if column.is_integer() { column.schema.clone() } else { Schema::string() };
+                    schema.with_optional(false)
+                });
+                Schema::structure(names.iter().map(String::as_str).zip(schemas)).with_name(name("Key"))
+            }
+        };
         Self {
             topic: topic.into(),
             capture_id: settings.config.string(ID_KEY).to_owned(),
@@ -157,11 +211,10 @@ impl ExactTable {
             references: References::default(),
             key_operators: KeyOperators::default(),
             names: Default::default(),
-            key_schema: Schema::structure(key_fields).with_name(name(if key.is_empty() {
-                event::ROW_DIGEST
-            } else {
-                "Key"
-            })),
+            oid: 0,
+            visible_xid: Cell::new(None),
+            record_key,
+            key_schema,
             envelope: events::envelope_schema(row.with_name(name("Value")).optional())
                 .with_field(event::FIELD, EventDetails::schema())
                 .with_name(name("Envelope")),
@@ -175,12 +228,24 @@ impl ExactTable {
         Vec::from_iter(self.columns.iter().map(|column| escape_identifier(&column.attribute.name))).join(", ")
     }
 
-    /// Maps the table's columns to their positions in `relation`, the replication stream's
-    /// description of a row. `leaf` is the OID of the table or partition described. Returns `None`
-    /// if the columns differ in name, type or order.
-    pub(super) fn column_indexes(&self, leaf: u32, relation: &Relation) -> Option<ColumnIndexes> {
+    /// Tells whether the column with this number has an enum's labels, which each change is checked
+    /// against.
+    pub(super) fn has_labels(&self, number: i16) -> bool {
+        self.columns.iter().any(|column| column.attribute.number == number && column.labels.is_some())
+    }
+
+    /// Finds the table's columns by their names in `relation`, the stream's description of the rows
+    /// of the table or partition `leaf`. Returns `None` if they differ in name, type or order.
+    pub(super) fn indexes_by_name(&self, leaf: u32, relation: &Relation) -> Option<ColumnIndexes> {
         // Columns may have swapped their names for a moment, which only their order shows.
-        if !self.leaves.get(&leaf)?.iter().filter_map(|column| relation.place(&column.name)).is_sorted() {
+        if !self
+            .leaves
+            .get(&leaf)?
+            .columns
+            .iter()
+            .filter_map(|column| relation.place(&column.name))
+            .is_sorted()
+        {
             return None;
         }
         let place = |Column { attribute: own, .. }: &Column| match relation.place(&own.name) {
@@ -191,20 +256,40 @@ impl ExactTable {
             None => (!own.generated.is_empty()).then_some(None),
         };
         let places: Vec<_> = self.columns.iter().map(place).collect::<Option<_>>()?;
+        if places.iter().flatten().count() != relation.columns.len() {
+            return None;
+        }
+        self.indexes(leaf, relation, places)
+    }
+
+    /// Returns the indexes for rows from before a migration, whose columns are at these `places`.
+    pub(super) fn indexes_by_number(
+        &self,
+        leaf: u32,
+        relation: &Relation,
+        places: &Places,
+    ) -> Option<ColumnIndexes> {
+        let places = self.columns.iter().map(|column| places.get(&column.attribute.number).copied());
+        self.indexes(leaf, relation, places.collect())
+    }
+
+    fn indexes(&self, leaf: u32, relation: &Relation, places: Vec<Option<usize>>) -> Option<ColumnIndexes> {
         let is_logged =
             |column: &usize| places[*column].is_some_and(|index| relation.columns[index].identifies);
-        let identifies_rows =
-            relation.identity == b'f' || !self.key.is_empty() && self.key.iter().all(is_logged);
-        (places.iter().flatten().count() == relation.columns.len())
-            .then_some(ColumnIndexes { places, identifies_rows })
+        let identifies_rows = match relation.identity {
+            // A table that was `FULL` only for a moment may have had two rows with one key.
+            b'f' => self.leaves.get(&leaf)?.is_full,
+            _ => !self.key.is_empty() && self.key.iter().all(is_logged),
+        };
+        Some(ColumnIndexes { places, identifies_rows })
     }
 
     /// Appends a control event to `events`, which tells sinks, for example, that a full copy of
-    /// this table begins or ends. The event has no row. A `Begin` marker carries the table's
-    /// definition.
+    /// this table begins or ends. The event has no row. `Begin` and `Altered` carry the
+    /// table's definition.
     pub(super) fn mark(&self, mark: MarkerKind, lsn: Option<u64>, events: &mut Events) {
         let [schema, name] = self.names.clone();
-        let definition = (mark == MarkerKind::Begin).then(|| Definition {
+        let definition = matches!(mark, MarkerKind::Begin | MarkerKind::Altered).then(|| Definition {
             schema,
             name,
             columns: self.columns.iter().map(|column| column.defined.clone()).collect(),
@@ -228,7 +313,7 @@ impl ExactTable {
 
     /// Emits the change events for an inserted, updated or deleted row. Returns `false` if the
     /// change cannot be reproduced faithfully: either the write-ahead log lacks data for the row or
-    /// its key, or a `regclass`-like column names an object unknown when the table was last copied.
+    /// its key, or the row has an unknown label, or a `regclass`-like name of an unknown object.
     /// An oversized row fails with [`Cause::Data`].
     pub(super) fn emit_change(&self, change: &Change<'_>, parts: &mut CopyContext<'_>) -> Result<bool> {
         if change.operation != "c" && !change.places.identifies_rows {
@@ -244,7 +329,13 @@ impl ExactTable {
             }
         }
         rows.iter().flatten().try_for_each(|row| check_size(row))?;
-        if !rows.iter().flatten().all(|row| self.references.note(row)) {
+        let has_known_labels = |row: &Row<'_>| {
+            self.columns
+                .iter()
+                .zip(row)
+                .all(|(column, text)| text.as_ref().is_none_or(|text| column.knows(text)))
+        };
+        if !rows.iter().flatten().all(|row| has_known_labels(row) && self.references.note(row)) {
             return Ok(false);
         }
         let has_same_key = |old: &Row<'_>, new: &Row<'_>| {
@@ -283,6 +374,8 @@ impl ExactTable {
                 other => other,
             };
             match datum {
+                // The row is older than the column.
+                None if place.is_none() && column.attribute.generated.is_empty() => {}
                 None if is_needed && place.is_none() && column.expression.is_some() => computed.push(index),
                 None if is_needed => stored.push(index),
                 _ => {}
@@ -294,9 +387,11 @@ impl ExactTable {
         // A key may be generated, and a generated value may depend on an unchanged one.
         self.compute_generated_columns(&mut row, &computed, connection)?;
         if !stored.is_empty() {
-            if !catalogue::await_visible(connection, change.transaction.xid)? {
+            let xid = change.transaction.xid;
+            if self.visible_xid.get() != Some(xid) && !catalogue::await_visible(connection, xid)? {
                 return Err(DatabaseError::new(Cause::Other, "a query would find the row's earlier values"));
             }
+            self.visible_xid.set(Some(xid));
             self.fetch_current_values(&mut row, &[stored, computed].concat(), connection)?;
         }
         Ok(row)
@@ -335,11 +430,14 @@ impl ExactTable {
             format!("${number}::text::{} AS {}", column.cast, escape_identifier(&column.attribute.name))
         });
         let sql = format!("SELECT {outputs} FROM (SELECT {}) t", Vec::from_iter(list).join(", "));
-        fill_from_query(row, &sql, &inputs, wanted, connection)
+        let values = query_row(&sql, row, &inputs, connection)?;
+        fill(row, wanted, values);
+        Ok(())
     }
 
     /// Fills in the columns at the indexes `wanted` by querying the table's current row by its key.
     /// The values may be newer than this change, in which case a later event reports them too.
+    /// Fails if the table or a column has been renamed.
     fn fetch_current_values(
         &self,
         row: &mut Row<'_>,
@@ -350,13 +448,31 @@ impl ExactTable {
         let conditions = self.key.iter().zip(1..).map(|(place, number)| {
             self.key_operators.condition(&self.columns[*place].attribute.name, &format!("${number}"))
         });
+        // After a migration the names may stand for other columns, or for another table.
+        let named = wanted.iter().chain(&self.key).map(|place| {
+            let Attribute { number, name, .. } = &self.columns[*place].attribute;
+            format!("({number}, {})", escape_literal(name))
+        });
+        let named = Vec::from_iter(named.into_set());
+        let table = self.names.each_ref().map(|name| escape_identifier(name)).join(".");
         let sql = format!(
-            "SELECT {} FROM {} t WHERE {}",
+            "SELECT found.*, matched = {} FROM (SELECT count(*) FROM pg_attribute WHERE attrelid = {} \
+             AND attrelid = {}::regclass AND (attnum, attname) IN ({})) names(matched) \
+             LEFT JOIN (SELECT {} FROM {} t WHERE {}) found ON true",
+            named.len(),
+            self.oid,
+            escape_literal(&table),
+            named.join(", "),
             Vec::from_iter(wanted.iter().map(name)).join(", "),
             self.from,
             Vec::from_iter(conditions).join(" AND ")
         );
-        fill_from_query(row, &sql, &self.key, wanted, connection)
+        let mut values = query_row(&sql, row, &self.key, connection)?;
+        if values.pop().flatten().as_deref() != Some("t") {
+            return Err(DatabaseError::new(Cause::Other, "the table has been migrated"));
+        }
+        fill(row, wanted, values);
+        Ok(())
     }
 
     /// Appends a change event for `row` to `events`, with `operation` as its Debezium `op` code.
@@ -379,8 +495,11 @@ impl ExactTable {
     /// Builds a row's record key from its key columns, or from a digest of the row if the table has
     /// no key.
     fn key(&self, row: &Row<'_>) -> Value {
-        if self.key.is_empty() {
-            let texts = serde_json::to_vec(row).unwrap_or_default();
+        if let RecordKey::Digest(copied_columns) = self.record_key {
+            // A row keeps its digest for as long as the columns that were added later are null.
+            let last_value = row.iter().rposition(Option::is_some).map_or(0, |place| place + 1);
+            let counted = row.get(..last_value.max(copied_columns)).unwrap_or(row);
+            let texts = serde_json::to_vec(counted).unwrap_or_default();
             return Value::Struct(vec![hex::encode(&digest(&SHA256, &texts).as_ref()[..16]).into()]);
         }
         let field = |place: &usize| {
@@ -418,22 +537,26 @@ pub(super) fn check_size(row: &[Option<impl AsRef<str>>]) -> Result<()> {
     Ok(())
 }
 
-/// Runs `sql` with the row's values at the indexes `inputs` as parameters, and stores the result's
-/// columns in the row at the indexes `outputs`.
-fn fill_from_query(
-    row: &mut Row<'_>,
+/// Runs a query for one row, with the values of `row` at the indexes `inputs` as parameters.
+fn query_row(
     sql: &str,
+    row: &Row<'_>,
     inputs: &[usize],
-    outputs: &[usize],
     connection: &mut Connection,
-) -> Result<()> {
+) -> Result<Vec<Option<String>>> {
     connection.start_restricted(sql, inputs.iter().map(|place| row[*place].as_deref()))?;
+    let mut values = None;
     while let Some(found) = connection.next_row()? {
-        for (place, text) in outputs.iter().zip(found.texts()?) {
-            row[*place] = text.map(|text| text.to_owned().into());
-        }
+        values = Some(found.texts()?.into_iter().map(|text| text.map(str::to_owned)).collect());
     }
-    Ok(())
+    values.ok_or_else(unexpected_response)
+}
+
+/// Stores `values` in the row at the indexes `places`.
+fn fill(row: &mut Row<'_>, places: &[usize], values: Vec<Option<String>>) {
+    for (place, value) in places.iter().zip(values) {
+        row[*place] = value.map(Cow::Owned);
+    }
 }
 
 /// Returns the length of `text` once escaped for JSON, without the enclosing quotes.
@@ -474,7 +597,18 @@ impl Column {
             attribute: attribute.clone(),
             form,
             expression: expression.map(|[expression]| expression),
+            labels: kind.labels,
         })
+    }
+
+    /// Tells whether each enum label in the value is known. An unknown one is new, or was renamed.
+    fn knows(&self, text: &str) -> bool {
+        let Some(labels) = &self.labels else { return true };
+        if self.defined.is_array {
+            references::elements(text).iter().all(|label| label == "NULL" || labels.contains(label))
+        } else {
+            labels.iter().any(|label| label == text)
+        }
     }
 
     pub(super) fn is_integer(&self) -> bool {

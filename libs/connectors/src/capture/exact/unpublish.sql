@@ -7,7 +7,7 @@ BEGIN
     FOR fix IN
         SELECT format('ALTER PUBLICATION %I DROP TABLE ONLY %s', pubname, prrelid::regclass)
         FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
-        WHERE obj_description(p.oid, 'pg_publication') = 'ottla capture' AND relkind = 'r'
+        WHERE starts_with(obj_description(p.oid, 'pg_publication'), 'ottla capture') AND relkind = 'r'
             AND CASE relreplident
                 WHEN 'f' THEN EXISTS (
                     SELECT FROM pg_attribute WHERE attrelid = c.oid AND NOT attisdropped AND attgenerated = 'v')

@@ -279,6 +279,16 @@ impl CopyState {
                 self.copied_columns.clone_from(&table.columns);
                 (self.is_copying, self.is_owned) = (false, true);
             }
+            (Some(MarkerKind::Altered), Some(definition), Some(table))
+                if !self.is_copying && self.problem.is_none() =>
+            {
+                if !table.find_writable(driver)?.belongs_to(self) {
+                    return Err(table.table_error("was replaced by another of its name"));
+                }
+                let altered = table.alter(definition, driver)?;
+                self.copied_columns.clone_from(&altered.columns);
+                self.table = Some(altered);
+            }
             (Some(MarkerKind::Failed), ..) => {
                 self.problem =
                     Some("The capture cannot copy the table; its connector's status says why.".into());

@@ -63,14 +63,9 @@ pub(super) fn create_schema(name: &str, driver: &mut dyn Driver) -> Result<()> {
 }
 
 impl Table {
-    /// Starts a full copy of the source table `definition` by creating an empty staging table,
-    /// whose name is in `gathered`. Returns the target table's definition. Column types that the
-    /// target database lacks become `text`.
-    pub(super) fn begin_copy(
-        definition: &Definition,
-        gathered: &str,
-        driver: &mut dyn Driver,
-    ) -> Result<Self> {
+    /// Describes the copy of a source table. Column types that the target database lacks become
+    /// `text`.
+    fn new(definition: &Definition, driver: &mut dyn Driver) -> Result<Self> {
         let mut columns = Vec::new();
         for DefinedColumn { name, id, type_name, modifier, is_array } in &definition.columns {
             let parameters = [Cell::Text(type_name.into()), Cell::Integer((*modifier).into())];
@@ -81,14 +76,34 @@ impl Table {
                 kind: kind + if *is_array { "[]" } else { "" },
             });
         }
-        driver.run(&format!("DROP TABLE IF EXISTS {gathered}"))?;
-        driver.run(&format!("CREATE TABLE {gathered} ({})", join_columns(&columns, Column::declaration)))?;
         let key = definition
             .key
             .iter()
             .filter_map(|name| columns.iter().position(|column| column.name == *name))
             .collect();
         Ok(Self { schema: definition.schema.clone(), name: definition.name.clone(), columns, key })
+    }
+
+    /// Starts a full copy of a source table by creating the empty staging table `gathered`.
+    pub(super) fn begin_copy(
+        definition: &Definition,
+        gathered: &str,
+        driver: &mut dyn Driver,
+    ) -> Result<Self> {
+        let table = Self::new(definition, driver)?;
+        let columns = join_columns(&table.columns, Column::declaration);
+        driver.run(&format!("DROP TABLE IF EXISTS {gathered}"))?;
+        driver.run(&format!("CREATE TABLE {gathered} ({columns})"))?;
+        Ok(table)
+    }
+
+    /// Follows a migration that has changed no value, and returns the table after it.
+    pub(super) fn alter(&self, definition: &Definition, driver: &mut dyn Driver) -> Result<Self> {
+        let altered = Self::new(definition, driver)?;
+        for clause in migration_clauses(&self.columns, &altered.columns) {
+            driver.run(&format!("ALTER TABLE {} {clause}", self.quoted()))?;
+        }
+        Ok(altered)
     }
 
     /// Creates the target table and its database schema if they are missing, and then locks the
@@ -310,6 +325,39 @@ fn alter_clauses(existing: Vec<Column>, wanted: &[Column]) -> Vec<String> {
         }
     }
     clauses.extend(left.iter().map(|old| format!("DROP COLUMN {}", old.quoted())));
+    clauses
+}
+
+/// Returns the `ALTER TABLE` clauses that change the `old` columns into the `new` ones, and keep
+/// the values of those with the same ids.
+fn migration_clauses(old: &[Column], new: &[Column]) -> Vec<String> {
+    let mut clauses = Vec::new();
+    let mut last_clauses = Vec::new();
+    for (place, before) in old.iter().enumerate() {
+        let mut name = before.quoted();
+        let Some(after) = new.iter().find(|column| column.id == before.id) else {
+            clauses.push(format!("DROP COLUMN {name}"));
+            continue;
+        };
+        if after.kind != before.kind {
+            clauses.push(format!("ALTER COLUMN {name} TYPE {}", after.kind));
+        }
+        if after.name == before.name {
+            continue;
+        }
+        // Two columns may have swapped their names.
+        if old.iter().any(|column| column.name == after.name) {
+            clauses.push(format!("RENAME COLUMN {name} TO _ottla_renamed_{place}"));
+            name = format!("_ottla_renamed_{place}");
+            last_clauses.push(format!("RENAME COLUMN {name} TO {}", after.quoted()));
+        } else {
+            clauses.push(format!("RENAME COLUMN {name} TO {}", after.quoted()));
+        }
+    }
+    clauses.append(&mut last_clauses);
+
+    let added = new.iter().filter(|after| old.iter().all(|before| before.id != after.id));
+    clauses.extend(added.map(|column| format!("ADD COLUMN {}", column.declaration())));
     clauses
 }
 

@@ -1,0 +1,66 @@
+//! `--remove`.
+
+use ottla_connectors::exact_copies::Source;
+use ottla_connectors::internal::{drop_slot, undo_changes};
+
+use super::pipeline::{Keys, Pipeline};
+use super::print_line;
+
+/// Ends a capture, and undoes its changes to the source. The connectors go first, since a running
+/// one would make those changes again.
+pub(super) fn run(pipeline: &Pipeline) -> Result<(), String> {
+    let name = &pipeline.name;
+    let slot = pipeline.slot();
+    let Some(keys) = &pipeline.source else { return Err(pipeline.not_found_message()) };
+    let again = format!("`ottla capture {} --name {name} --remove`", source_url(keys));
+    if pipeline.node_failure.is_none() {
+        pipeline.delete()?;
+    }
+
+    let dropped = Source::open(keys).and_then(|mut source| {
+        if !pipeline.exists && source.is_streamed()? {
+            return Err("a node is reading it, which --url has to name".to_owned());
+        }
+        let had_slot = source.has_slot()?;
+        drop_slot(&mut source)?;
+        Ok((source, had_slot))
+    });
+    let (mut source, had_slot) = dropped.map_err(|why| {
+        format!(
+            "the slot {slot} still keeps the source's log: {why}. To drop it, run {again}, or \
+             SELECT pg_drop_replication_slot('{slot}') in the source"
+        )
+    })?;
+    let removal = undo_changes(&mut source)
+        .map_err(|why| format!("the slot {slot} is dropped, but {why}. To finish, run {again}"))?;
+
+    if had_slot {
+        print_line(&format!(
+            "The capture {name} has ended, and its slot is dropped. Its copies stay as they are."
+        ));
+    } else {
+        print_line(&format!("The capture {name} has ended. The source had no slot {slot}."));
+    }
+    if !removal.done.is_empty() {
+        print_line("This was run in the source:");
+        removal.done.iter().for_each(|statement| print_line(&format!("  {statement}")));
+    }
+    removal.kept.iter().for_each(|sentence| print_line(sentence));
+    if !removal.left.is_empty() {
+        print_line("-- To undo the rest, an administrator can run this in the source:");
+        removal.left.iter().for_each(|statement| print_line(statement));
+    }
+    if let Some(why) = &pipeline.node_failure {
+        print_line(&format!("The node was not told ({why})."));
+        print_line("If it runs again, repeat this command to delete the capture's connectors.");
+    }
+    Ok(())
+}
+
+/// Builds the source database's `postgres://` URL, without the password, from the connector's
+/// `database.*` settings.
+fn source_url(keys: &Keys) -> String {
+    let [user, host, port, database] = ["user", "hostname", "port", "dbname"]
+        .map(|name| keys.get(&format!("database.{name}")).map_or("", String::as_str));
+    format!("postgres://{user}@{host}:{port}/{database}")
+}
