@@ -31,7 +31,7 @@ pub(crate) use self::produce::PRODUCE;
 #[cfg(feature = "registry")]
 pub(crate) use self::schema::SCHEMA;
 #[cfg(all(feature = "import", feature = "registry"))]
-pub(crate) use self::schemas::find_for_import;
+pub(crate) use self::schemas::import::find_for_import;
 pub(crate) use self::tail::TAIL;
 pub(crate) use self::topic::TOPIC;
 pub(crate) use self::user::USER;

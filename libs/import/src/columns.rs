@@ -62,6 +62,10 @@ impl Interpretation {
         result.contains(if matches!(self, Self::Time(_)) { 'T' } else { '.' })
     }
 
+    fn is_number(self) -> bool {
+        matches!(self, Self::Number(_))
+    }
+
     /// Returns the type's name for use in messages.
     fn type_name(self) -> &'static str {
         match self {
@@ -99,6 +103,8 @@ struct CandidateTally {
     misfits: u64,
     first_misfit: Option<Cell>,
     has_long_result: bool,
+    /// The most digits that a value has after its decimal mark.
+    decimals: usize,
 }
 
 /// The statistics gathered from a CSV column's values to infer its type.
@@ -111,11 +117,22 @@ struct ColumnStatistics {
     first_with_comma: Option<Cell>,
     empty: u64,
     null_markers: u64,
+    dashes: u64,
     padded: u64,
     has_value_without_unit: bool,
     has_value_unlike_code: bool,
+    has_comma_unlike_list: bool,
+    has_value_below_thousand: bool,
     /// The first number that JSON spells differently, as `3.1` for `3.10`.
     first_respelled: Option<Cell>,
+}
+
+/// The notations that a file as a whole suggests for its ambiguous columns.
+struct Evidence {
+    /// The notations of the unambiguous columns.
+    proven: Vec<Interpretation>,
+    /// The file is Korean, Japanese or Chinese, whose decimal mark is the point.
+    is_east_asian: bool,
 }
 
 /// A CSV column with its name, position and inferred type.
@@ -126,6 +143,8 @@ pub(crate) struct Column {
     /// `None` for text.
     reading: Option<Interpretation>,
     is_long: bool,
+    /// The most digits that a number has after its decimal mark.
+    pub(crate) decimals: usize,
     /// The column is named by `--text`.
     is_verbatim: bool,
     pub(crate) empty: u64,
@@ -152,6 +171,14 @@ impl Column {
         matches!(self.reading, None | Some(Interpretation::Time(_)))
     }
 
+    /// Makes a column of numbers or booleans text, as it is written.
+    pub(crate) fn keep_as_text(&mut self) {
+        if !self.is_string() {
+            self.reading = None;
+            self.notes.clear();
+        }
+    }
+
     /// Converts one cell of the imported file to the standard text of the column's type; `None` for
     /// a null. The type was inferred in an earlier pass, so a cell that does not fit fails with
     /// "the file has changed".
@@ -162,7 +189,8 @@ impl Column {
                 if self.is_verbatim || is_nfc(text) { text.into() } else { text.nfc().collect() };
             return Ok((!is_null(text, options)).then_some(normalized));
         };
-        if is_null(text, options) || is_null_marker(text) {
+        let is_no_number = reading.is_number() && number::is_dash(text);
+        if is_null(text, options) || is_null_marker(text) || is_no_number {
             return Ok(None);
         }
         let mut result = reading.read(text).ok_or("the file has changed since it was checked.")?;
@@ -187,6 +215,7 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
             misfits: 0,
             first_misfit: None,
             has_long_result: false,
+            decimals: 0,
         };
         ColumnStatistics { trials: readings.map(trial).collect(), ..ColumnStatistics::default() }
     };
@@ -208,9 +237,12 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
         refuse_missing_header(input, &all, &table.header, line)?;
         reject_ambiguous_header(input, &all, table, line)?;
     }
-    let evidence = Vec::from_iter(
-        all.iter().filter_map(|observations| observations.unambiguous_interpretation(table, options)),
-    );
+    let evidence = Evidence {
+        proven: Vec::from_iter(
+            all.iter().filter_map(|observations| observations.unambiguous_interpretation(table, options)),
+        ),
+        is_east_asian: input.is_east_asian() || table.header.iter().any(|name| name.contains(is_east_asian)),
+    };
     let keys = Vec::from_iter(options.keys.iter().filter_map(|key| position(&names, key, "--key").ok()));
     let mut columns = Vec::new();
     for (index, (name, observations)) in names.into_iter().zip(all).enumerate() {
@@ -223,7 +255,8 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
             refuse_respelled_key(input, &name, &observations, trial.reading)?;
         }
         let is_verbatim = verbatim.contains(&index);
-        let mut notes = if is_verbatim { Vec::new() } else { observations.notes(&name, chosen) };
+        let mut notes =
+            if is_verbatim { Vec::new() } else { observations.notes(&name, chosen, table, options) };
         if name != table.header[index] {
             notes.push(format!(
                 "Column {} has no name of its own, and is called {}.",
@@ -236,8 +269,9 @@ pub(crate) fn infer(input: &Input, table: &Table, options: &Options) -> Result<V
             index,
             reading: chosen.map(|trial| trial.reading),
             is_long: chosen.is_some_and(|trial| trial.has_long_result),
+            decimals: chosen.map_or(0, |trial| trial.decimals),
             is_verbatim,
-            empty: observations.empty + if chosen.is_some() { observations.null_markers } else { 0 },
+            empty: observations.empty + chosen.map_or(0, |_| observations.null_markers + observations.dashes),
             first: observations.first.as_ref().map(|cell| cell.text.clone()),
             notes,
         });
@@ -274,9 +308,20 @@ impl ColumnStatistics {
             self.null_markers += 1;
             return;
         }
+        if number::is_dash(text) {
+            self.dashes += 1;
+            for trial in self.trials.iter_mut().filter(|trial| !trial.reading.is_number()) {
+                trial.misfits += 1;
+                trial.first_misfit.get_or_insert_with(cell);
+            }
+            return;
+        }
+
         if text.contains(',') {
             self.first_with_comma.get_or_insert_with(cell);
+            self.has_comma_unlike_list |= !number::may_be_list(text);
         }
+        self.has_value_below_thousand |= number::is_below_thousand(text);
         self.has_value_without_unit = self.has_value_without_unit || !number::has_unit(text);
         self.has_value_unlike_code |= !number::may_be_non_numeric(text);
         let mut results: Vec<(Interpretation, String)> = Vec::new();
@@ -288,6 +333,9 @@ impl ColumnStatistics {
             };
             trial.fits += 1;
             trial.has_long_result |= trial.reading.is_long(&result);
+            if let Interpretation::Number(mark) = trial.reading {
+                trial.decimals = trial.decimals.max(number::written_decimals(text, mark));
+            }
             for (other, _) in results.iter().filter(|(_, other)| *other != result) {
                 let pair = [*other, trial.reading];
                 if self.differences.iter().all(|(known, _)| *known != pair) {
@@ -311,7 +359,19 @@ impl ColumnStatistics {
     /// `1.234,5`, even if its values parse that way. In a comma-separated file `1,2` may be a list.
     /// A value with only dots, such as `192.168.100.200`, may be an IP address.
     fn is_comma_ambiguous(&self, table: &Table, options: &Options) -> bool {
-        options.decimal.is_none() && (table.separator == b',' || self.first_with_comma.is_none())
+        let may_be_lists = table.separator == b',' && !self.has_comma_unlike_list;
+        options.decimal.is_none() && (may_be_lists || self.first_with_comma.is_none())
+    }
+
+    /// Tells whether the file shows that the decimal mark is the point, although each value of this
+    /// column could also have a decimal comma.
+    fn suggests_point(&self, evidence: &Evidence, table: &Table) -> bool {
+        // A spreadsheet that writes a decimal comma separates the fields by something else.
+        let is_by_commas = table.separator == b',';
+        // Beside 987, a comma that always has three digits after it stands between thousands.
+        let is_plain = self.first_with_comma.is_none() || self.has_value_below_thousand;
+        let is_east_asian = evidence.is_east_asian && table.separator != b';';
+        is_by_commas && is_plain || is_east_asian && !evidence.proven.contains(&COMMA)
     }
 
     /// Returns the notation of this column's values, such as their decimal mark or date order, if
@@ -330,12 +390,12 @@ impl ColumnStatistics {
     }
 
     /// Infers an imported column's type and notation, such as numbers with a decimal comma; `None`
-    /// means text. If several fit, prefers a notation in `evidence`, which lists those of the
-    /// file's unambiguous columns. If still ambiguous, fails with a line number and a message.
+    /// means text. If several fit, `evidence` decides. If still ambiguous, fails with a line
+    /// number and a message.
     fn choose(
         &self,
         name: &str,
-        evidence: &[Interpretation],
+        evidence: &Evidence,
         table: &Table,
         options: &Options,
     ) -> std::result::Result<Option<&CandidateTally>, (u64, String)> {
@@ -343,7 +403,7 @@ impl ColumnStatistics {
         let fits = |reading: &Interpretation| fitting.iter().any(|trial| trial.reading == *reading);
         let difference =
             self.differences.iter().find(|(pair, _)| pair.iter().all(fits)).map(|(_, cell)| cell);
-        let proven = Vec::from_iter(fitting.iter().filter(|trial| evidence.contains(&trial.reading)));
+        let proven = Vec::from_iter(fitting.iter().filter(|trial| evidence.proven.contains(&trial.reading)));
         let cell = match (&fitting[..], difference, &proven[..]) {
             ([], ..) => return Ok(None),
             _ if !self.has_value_unlike_code
@@ -360,10 +420,7 @@ impl ColumnStatistics {
                 }
             }
             (_, None, _) => return Ok(Some(fitting[0])),
-            // A spreadsheet that writes a decimal comma separates the fields by something else.
-            ([point, _], ..)
-                if point.reading == POINT && table.separator == b',' && self.first_with_comma.is_none() =>
-            {
+            ([point, _], ..) if point.reading == POINT && self.suggests_point(evidence, table) => {
                 return Ok(Some(point));
             }
             (_, Some(cell), _) => cell,
@@ -380,7 +437,13 @@ impl ColumnStatistics {
     }
 
     /// Builds the remarks for the user on anything surprising in the column's type or conversion.
-    fn notes(&self, name: &str, chosen: Option<&CandidateTally>) -> Vec<String> {
+    fn notes(
+        &self,
+        name: &str,
+        chosen: Option<&CandidateTally>,
+        table: &Table,
+        options: &Options,
+    ) -> Vec<String> {
         let (column, mut notes) = (quoted(name), Vec::new());
         let nearest = self.trials.iter().rev().max_by_key(|trial| trial.fits);
         let nearest = nearest.filter(|trial| trial.fits > trial.misfits && trial.misfits < MISFITS_MAX);
@@ -391,7 +454,7 @@ impl ColumnStatistics {
                 reading.type_name()
             )),
             (None, Some(trial), _) => notes.push(format!("{column} is text. For numbers, pass {}.", trial.reading.option())),
-            (None, _, Some(first)) if !self.has_value_without_unit && !is_null_marker(&first.text) => {
+            (None, _, Some(first)) if !self.has_value_without_unit && number::has_unit(&first.text) => {
                 notes.push(format!("{column} is text, since its values have a unit, as in {}.", quoted(&first.text)));
             }
             (Some(trial), _, Some(first)) if may_be_serial_date(name, trial.reading, &first.text) => notes.push(format!(
@@ -405,6 +468,23 @@ impl ColumnStatistics {
                 "{column} has {} such as NA or NULL, taken for null.",
                 pluralize(self.null_markers, "value")
             ));
+        }
+        if chosen.is_some() && self.dashes > 0 {
+            notes.push(format!("{column} has {} \"-\", taken for null.", pluralize(self.dashes, "value")));
+        }
+        if let (Some(trial), Some(Cell { text, .. }), None) =
+            (chosen, &self.first_with_comma, options.decimal)
+        {
+            let has_two_readings = self.matching_candidates().len() > 1;
+            if trial.reading.is_number()
+                && (has_two_readings || trial.reading == COMMA && table.separator == b',')
+            {
+                let number = trial.reading.read(text).unwrap_or_default();
+                notes.push(format!(
+                    "{column} has {}, taken for {number}; --decimal or --text changes that.",
+                    quoted(text)
+                ));
+            }
         }
         if chosen.is_none() && self.padded > 0 {
             notes.push(format!(
@@ -429,6 +509,11 @@ fn is_null_marker(text: &str) -> bool {
     NULL_MARKERS.iter().any(|marker| marker.eq_ignore_ascii_case(text))
 }
 
+/// Tells whether a letter is kana, a Chinese character or a Hangul syllable.
+fn is_east_asian(letter: char) -> bool {
+    matches!(letter, '\u{3040}'..='\u{30ff}' | '\u{4e00}'..='\u{9fff}' | '가'..='힣')
+}
+
 /// Tells whether `text` may be a spreadsheet's serial date, which is a count of days since 1900.
 /// The column's `name` must contain a word such as "date", and the day must fall between 1954
 /// and 2064.
@@ -449,8 +534,11 @@ fn refuse_second_header(input: &Input, all: &[ColumnStatistics], line: u64) -> R
             .iter()
             .any(|trial| trial.fits > 0 && trial.misfits == 1 && is_on_line(&trial.first_misfit))
     };
-    let is_typed =
-        |column: &ColumnStatistics| is_on_line(&column.first) && !column.matching_candidates().is_empty();
+    let is_typed = |column: &ColumnStatistics| {
+        // A row of units has a dash where a column has none.
+        let begins_with_dash = column.first.as_ref().is_some_and(|cell| number::is_dash(&cell.text));
+        is_on_line(&column.first) && !begins_with_dash && !column.matching_candidates().is_empty()
+    };
     if !all.iter().any(is_odd) || all.iter().any(is_typed) {
         return Ok(());
     }
@@ -468,7 +556,8 @@ fn refuse_second_header(input: &Input, all: &[ColumnStatistics], line: u64) -> R
 fn refuse_totals(input: &Input, last: &Row, first_line: u64) -> Result<()> {
     let mut values = last.fields.iter().map(str::trim).filter(|text| !text.is_empty());
     let is_label = |text: &str| TOTALS.contains(&&*text.trim_end_matches(':').to_lowercase());
-    let is_number = |text: &str| POINT.read(text).or_else(|| COMMA.read(text)).is_some();
+    let is_number =
+        |text: &str| number::is_dash(text) || POINT.read(text).or_else(|| COMMA.read(text)).is_some();
     if last.line == first_line
         || !values.clone().any(is_label)
         || !values.all(|value| is_label(value) || is_number(value))

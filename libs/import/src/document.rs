@@ -2,14 +2,15 @@
 
 use crate::columns::{self, Column};
 use crate::input::Input;
+use crate::json::Framing;
 use crate::options::{Format, Options};
 use crate::summary::{Field, Summary};
 use crate::table::{Row, Table};
-use crate::{Result, json_lines, quoted};
+use crate::{Result, json, quoted};
 
 /// A Kafka record made from the input file, with the number of the line on which it begins.
 pub(crate) struct Record {
-    /// The line on which it begins.
+    /// The line on which it begins, or its number in a JSON array.
     pub(crate) line: u64,
     pub(crate) key: Option<String>,
     /// A JSON object.
@@ -41,22 +42,18 @@ enum Layout {
         /// The places of the key's columns in `columns`.
         key_columns: Vec<usize>,
     },
-    JsonLines(Vec<Field>),
+    Json(Framing, Vec<Field>),
 }
 
 impl<'a> Document<'a> {
-    /// Reads the whole file to be imported, to detect whether it is CSV or JSON Lines and to infer
-    /// its fields' types.
+    /// Reads the whole file to be imported, to detect whether it is CSV or JSON and to infer its
+    /// fields' types.
     pub(crate) fn read(input: Input, options: &'a Options) -> Result<Self> {
-        let is_json = options
-            .format
-            .map_or_else(|| json_lines::is_json(&input), |format| Ok(format == Format::Json))?;
-        if is_json {
-            return Ok(Self {
-                layout: Layout::JsonLines(json_lines::fields(&input, options)?),
-                input,
-                options,
-            });
+        if !options.formats.contains(&Format::Csv)
+            && let Some(framing) = Framing::detect(&input, options.formats.contains(&Format::Json))?
+        {
+            let fields = json::fields(&input, framing, options)?;
+            return Ok(Self { input, options, layout: Layout::Json(framing, fields) });
         }
         let table = Table::detect(&input, options)?;
         let columns = columns::infer(&input, &table, options)?;
@@ -64,6 +61,29 @@ impl<'a> Document<'a> {
         let key_columns = options.keys.iter().map(|key| columns::position(&names, key, "--key"));
         let key_columns = key_columns.collect::<Result<_>>()?;
         Ok(Self { input, options, layout: Layout::Csv { table, columns, key_columns } })
+    }
+
+    /// Returns the columns of a CSV file, and none for JSON.
+    pub(crate) fn columns(&self) -> &[Column] {
+        match &self.layout {
+            Layout::Csv { columns, .. } => columns,
+            Layout::Json(..) => &[],
+        }
+    }
+
+    /// Reads the CSV columns of these names as text, even if they have only numbers.
+    pub(crate) fn keep_as_text(&mut self, is_text: impl Fn(&str) -> bool) {
+        if let Layout::Csv { columns, .. } = &mut self.layout {
+            columns.iter_mut().filter(|column| is_text(&column.name)).for_each(Column::keep_as_text);
+        }
+    }
+
+    /// Formats an error message about the record that has this [`Record::line`].
+    pub(crate) fn record_error(&self, line: u64, sentence: impl std::fmt::Display) -> String {
+        match self.layout {
+            Layout::Csv { .. } => self.input.line_error(line, sentence),
+            Layout::Json(framing, _) => framing.error(&self.input, line, sentence),
+        }
     }
 
     /// Does a dry run of the import, converting every record without sending it. Returns the number
@@ -85,9 +105,19 @@ impl<'a> Document<'a> {
     /// Yields the records to send, skipping the lines before `--resume`, which count only for type
     /// inference. `activity` labels the progress bar.
     pub(crate) fn records(&self, activity: &'static str) -> Result<impl Iterator<Item = Result<Record>>> {
+        let is_sent =
+            |record: &Result<Record>| record.as_ref().is_ok_and(|record| record.line < self.options.resume);
+        Ok(self.all_records(activity)?.skip_while(is_sent))
+    }
+
+    /// Yields the records of the whole file, including those before `--resume`.
+    pub(crate) fn all_records(
+        &self,
+        activity: &'static str,
+    ) -> Result<Box<dyn Iterator<Item = Result<Record>> + '_>> {
         let Self { input, options, .. } = self;
-        let all: Box<dyn Iterator<Item = Result<Record>>> = match &self.layout {
-            Layout::JsonLines(_) => Box::new(json_lines::records(input, options, activity)?),
+        Ok(match &self.layout {
+            Layout::Json(framing, _) => Box::new(json::records(input, *framing, options, activity)?),
             Layout::Csv { table, columns, key_columns } => {
                 Box::new(table.rows(input, options, activity)?.map(|row| {
                     let row = row?;
@@ -95,8 +125,7 @@ impl<'a> Document<'a> {
                         .map_err(|why| self.input.line_error(row.line, why))
                 }))
             }
-        };
-        Ok(all.skip_while(|record| record.as_ref().is_ok_and(|record| record.line < options.resume)))
+        })
     }
 
     /// Converts a CSV row to a record whose value is a JSON object and whose key comes from
@@ -126,8 +155,9 @@ impl<'a> Document<'a> {
         let (name, encoding) = (&self.input.name, self.input.encoding());
         let (table, columns) = match &self.layout {
             Layout::Csv { table, columns, .. } => (table, columns),
-            Layout::JsonLines(fields) => {
-                let layout = format!("Read {name} as JSON lines in {encoding}.");
+            Layout::Json(framing, fields) => {
+                let format = if *framing == Framing::Array { "a JSON array" } else { "JSON lines" };
+                let layout = format!("Read {name} as {format} in {encoding}.");
                 return Summary { layout, fields: fields.clone(), notes: Vec::new() };
             }
         };
@@ -171,12 +201,12 @@ pub(crate) fn key(fields: &[(&str, &str)]) -> Result<Option<String>> {
 }
 
 /// Builds a JSON object from names and values that are already JSON text.
-fn object(fields: &[(&str, &str)]) -> String {
+pub(crate) fn object(fields: &[(&str, &str)]) -> String {
     let members = Vec::from_iter(fields.iter().map(|(name, value)| format!("{}:{value}", json_string(name))));
     format!("{{{}}}", members.join(","))
 }
 
 /// Quotes and escapes `text` as a JSON string.
-fn json_string(text: &str) -> String {
+pub(crate) fn json_string(text: &str) -> String {
     serde_json::to_string(text).expect("any text is a string of JSON")
 }

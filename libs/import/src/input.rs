@@ -3,7 +3,10 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek as _};
 
-use encoding_rs::{Decoder, DecoderResult, EUC_KR, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{
+    BIG5, Decoder, DecoderResult, EUC_JP, EUC_KR, Encoding, GB18030, GBK, SHIFT_JIS, UTF_8, UTF_16BE,
+    UTF_16LE,
+};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 use crate::Result;
@@ -114,6 +117,11 @@ impl Input {
             }
         }
         Ok(common > 4 * rare)
+    }
+
+    /// Tells whether the file's encoding is one for Korean, Japanese or Chinese.
+    pub(crate) fn is_east_asian(&self) -> bool {
+        [EUC_KR, EUC_JP, SHIFT_JIS, GBK, GB18030, BIG5].contains(&self.encoding)
     }
 
     /// Returns the common name of the file's character encoding.

@@ -1,4 +1,4 @@
-//! `ottla import`: sends a file of CSV or JSON lines to a topic as JSON records.
+//! `ottla import`: sends a file of CSV or JSON to a topic, as JSON records or in a schema.
 //!
 //! The file is read several times: for its encoding, for the types of its columns, to check each
 //! record, and to send them. So every fault of the file is found before the first record leaves.
@@ -6,14 +6,17 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod avro;
 mod columns;
 mod document;
+mod encoding;
 #[doc(hidden)]
 pub mod fuzz;
 mod input;
 #[doc(hidden)]
 pub mod internal;
-mod json_lines;
+mod json;
+mod json_array;
 mod number;
 mod options;
 mod quotes;
@@ -33,6 +36,7 @@ use ottla_part::terminal::pluralize;
 use tokio::runtime::Builder;
 
 use self::document::Document;
+use self::encoding::Encoder;
 use self::input::Input;
 use self::options::Options;
 
@@ -47,28 +51,27 @@ type Result<T> = std::result::Result<T, String>;
 /// or without a topic, it prints them instead.
 fn run(arguments: &[String]) -> Result<()> {
     let options: Options = ottla_part::options::parse("import", arguments)?;
-    let keys = send::client_properties(&options)?;
-    let document = Document::read(Input::open(&options)?, &options)?;
-    let mut contents = document.check()?;
-    let summary = document.summary();
-    match options.topic.as_deref().filter(|_| !options.dry_run) {
-        Some(topic) => {
-            // A closed pipe must not end the import halfway.
-            _ = write!(io::stdout(), "{summary}");
-            let find = internal::FIND_SCHEMAS.get().filter(|_| !options.raw);
-            let schemas = find.map(|find| find(&keys, topic, contents.has_keys)).transpose()?;
-            let schemas = schemas.as_deref().filter(|schemas| schemas.exist());
-            if let Some(schemas) = schemas {
-                contents.largest = send::check_encoding(&document, schemas)?;
-            }
-            let sending = send::send(&document, &contents, topic, Config::from_keys(&keys), schemas);
-            process::run(&mut Builder::new_current_thread(), sending)
-        }
-        None => {
-            eprint!("{summary}");
-            print(&document)
-        }
+    if options.raw && options.wants_avro() {
+        return Err("--raw sends JSON, so it cannot be used with --format avro.".to_owned());
     }
+    let keys = send::client_properties(&options)?;
+    let mut document = Document::read(Input::open(&options)?, &options)?;
+    let mut contents = document.check()?;
+    let Some(topic) = options.topic.as_deref().filter(|_| !options.dry_run) else {
+        let schema = options.wants_avro().then(|| avro::Schema::infer(&document, &options)).transpose()?;
+        eprint!("{}", document.summary().with_schema(schema.as_ref()));
+        return print(&document);
+    };
+
+    let encoder = Encoder::find(&mut document, topic, &keys, &options)?;
+    let schema = encoder.as_ref().and_then(|encoder| encoder.new_schema.as_ref());
+    // A closed pipe must not end the import halfway.
+    _ = write!(io::stdout(), "{}", document.summary().with_schema(schema));
+    if let Some(encoder) = &encoder {
+        contents.largest = encoder.check(&document)?;
+    }
+    let sending = send::send(&document, &contents, topic, Config::from_keys(&keys), encoder);
+    process::run(&mut Builder::new_current_thread(), sending)
 }
 
 /// Prints each record to standard output, with its key and a tab first if it has a key.

@@ -21,7 +21,8 @@ impl DecimalMark {
     }
 }
 
-/// Returns the number in JSON, with a point unless it is a whole number of 64 bits.
+/// Returns the number in JSON. It has a point if the text has a decimal mark, or is no whole number
+/// of 64 bits.
 ///
 /// Codes that only look like numbers are refused: `007`, `+8210`, `12E3`, and more than 64 bits.
 pub(crate) fn parse(text: &str, mark: DecimalMark) -> Option<String> {
@@ -59,9 +60,33 @@ pub(crate) fn parse(text: &str, mark: DecimalMark) -> Option<String> {
     let whole = format!("{sign}{whole}");
     match fraction.is_empty() {
         false => Some(format!("{whole}.{fraction}")),
+        true if mantissa.contains(decimal_mark) => Some(whole + ".0"),
         true if whole.parse::<i64>().is_ok() => Some(whole),
         true => exponent.map(|_| whole + ".0"),
     }
+}
+
+/// Counts the digits that are written after the decimal mark, including zeros at the end.
+pub(crate) fn written_decimals(text: &str, mark: DecimalMark) -> usize {
+    let Some((_, fraction)) = text.split_once(mark.separators().0) else { return 0 };
+    fraction.bytes().take_while(u8::is_ascii_digit).count()
+}
+
+/// Tells whether the text is a lone dash, which statistics and accounts write for no number.
+pub(crate) fn is_dash(text: &str) -> bool {
+    matches!(text, "-" | "−" | "–" | "—" | "－")
+}
+
+/// Tells whether the text may list two small numbers, as `1,2` does.
+pub(crate) fn may_be_list(text: &str) -> bool {
+    matches!(text.as_bytes(), [first @ b'1'..=b'9', b',', second @ b'1'..=b'9'] if first < second)
+}
+
+/// Tells whether the text is an integer of two or three digits, which is too small for a mark
+/// between thousands.
+pub(crate) fn is_below_thousand(text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    matches!(digits.len(), 2 | 3) && is_digits(digits)
 }
 
 /// Tells whether a text is a number with a unit or a currency, such as `12 kg` or `$12`.
@@ -132,6 +157,8 @@ mod tests {
             ("1.234,50", None, Some("1234.5")),
             ("1,234", Some("1234"), Some("1.234")),
             ("0.123", Some("0.123"), None),
+            ("10.00", Some("10.0"), None),
+            ("-0,00", None, Some("0.0")),
             ("(3)", Some("-3"), Some("-3")),
             ("−１２", Some("-12"), Some("-12")),
             ("1.2345E+03", Some("1234.5"), None),

@@ -10,16 +10,19 @@ use crate::time::DateOrder;
 pub(crate) const HELP: &str = "\
 ottla import FILE --topic TOPIC [--key COLUMN]... [OPTION]...
 
-Sends each row of a CSV file, or each line of JSON, to a topic as a JSON record.
+Sends each row of a CSV file, or each object of a JSON file, to a topic.
 It finds the encoding, the separator, the header and the types, and checks the
 whole file before it sends anything. The FILE - is the standard input.
 
   --key COLUMN           The record's key. Several columns give a JSON object.
   --dry-run              Prints the records and sends nothing.
+  --format avro          Registers the types, so that dates and decimals keep
+                         them. Otherwise the records are JSON.
   --raw                  Sends JSON even if the topic has a registered schema.
   --resume LINE          Continues an interrupted import at this line.
   --bootstrap-server HOST:PORT, --command-config FILE
                          The cluster; localhost:9092 by default.
+  --schema-registry URL  The default is OTTLA_CONFIG's, or localhost's.
 
 These options decide what the file leaves open:
 
@@ -44,8 +47,10 @@ pub(crate) struct Options {
     pub(crate) keys: Vec<String>,
     #[arg(long)]
     pub(crate) dry_run: bool,
-    #[arg(long)]
+    #[arg(long, conflicts_with = "schema_registry")]
     pub(crate) raw: bool,
+    #[arg(long, value_name = "URL")]
+    pub(crate) schema_registry: Option<String>,
     #[arg(long, value_name = "LINE", default_value_t)]
     pub(crate) resume: u64,
     #[arg(short, long, value_name = "HOST:PORT")]
@@ -74,8 +79,9 @@ pub(crate) struct Options {
     pub(crate) encoding: Option<&'static Encoding>,
     #[arg(long, value_name = "LETTER", value_parser = separator)]
     pub(crate) separator: Option<u8>,
-    #[arg(long)]
-    pub(crate) format: Option<Format>,
+    /// The file's format, the records' format, or both.
+    #[arg(long = "format", value_name = "FORMAT")]
+    pub(crate) formats: Vec<Format>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -83,9 +89,14 @@ pub(crate) enum Format {
     Csv,
     #[value(alias = "jsonl")]
     Json,
+    Avro,
 }
 
 impl Options {
+    pub(crate) fn wants_avro(&self) -> bool {
+        self.formats.contains(&Format::Avro)
+    }
+
     /// Returns whether the line is in the range of `--lines`, or no range is given.
     pub(crate) fn selects_line(&self, line: u64) -> bool {
         self.lines.as_ref().is_none_or(|lines| lines.contains(&line))

@@ -1,17 +1,16 @@
 //! Sends the records of a checked file.
 
-use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
 use ottla_auth::Keys;
-use ottla_kafka::admin::{ConfigResource, NewTopic};
-use ottla_kafka::{Admin, BorrowedRecord, Config, Delivery, ErrorCode, Producer, Str};
+use ottla_kafka::admin::{ConfigResource, NewTopic, OffsetSpec};
+use ottla_kafka::{Admin, BorrowedRecord, Config, Delivery, ErrorCode, Producer, Str, TopicPartition};
 use ottla_part::process;
 
-use crate::document::{Document, FileStatistics, Record};
-use crate::internal::Schemas;
+use crate::document::{Document, FileStatistics};
+use crate::encoding::{Encoded, Encoder};
 use crate::options::Options;
 use crate::{Result, pluralize};
 
@@ -39,39 +38,6 @@ pub(crate) fn client_properties(options: &Options) -> Result<Keys> {
     Ok(keys)
 }
 
-/// Checks that every record fits the topic's schemas. Returns the bytes and the line of the largest
-/// encoded record.
-pub(crate) fn check_encoding(document: &Document<'_>, schemas: &dyn Schemas) -> Result<(usize, u64)> {
-    let mut largest = (0, 0);
-    for record in document.records("Encoding")? {
-        let record = record?;
-        let Encoded { key, value } = encode(document, &record, Some(schemas))
-            .map_err(|error| format!("{error}\nNothing was sent."))?;
-        largest = largest.max((key.map_or(0, |key| key.len()) + value.len(), record.line));
-    }
-    Ok(largest)
-}
-
-/// A record's key and value as they are sent.
-struct Encoded<'a> {
-    key: Option<Cow<'a, [u8]>>,
-    value: Cow<'a, [u8]>,
-}
-
-fn encode<'a>(
-    document: &Document<'_>,
-    record: &'a Record,
-    schemas: Option<&dyn Schemas>,
-) -> Result<Encoded<'a>> {
-    let (key, value) = (record.key.as_deref().map(str::as_bytes), record.value.as_bytes());
-    let Some(schemas) = schemas else { return Ok(Encoded { key: key.map(Cow::from), value: value.into() }) };
-    let unfit = |error| document.input.line_error(record.line, error);
-    Ok(Encoded {
-        key: key.map(|key| schemas.key(key)).transpose().map_err(unfit)?,
-        value: schemas.value(value).map_err(unfit)?,
-    })
-}
-
 /// Prepares `topic`, produces the imported file's records to it, and prints their number. If
 /// sending stops part-way, the error gives the line to pass to `--resume`.
 pub(crate) async fn send(
@@ -79,10 +45,17 @@ pub(crate) async fn send(
     contents: &FileStatistics,
     topic: &str,
     config: Config,
-    schemas: Option<&dyn Schemas>,
+    mut encoder: Option<Encoder>,
 ) -> Result<()> {
-    let prepared = process::until_shutdown(prepare_topic(document, contents, topic, &config)).await;
+    let registers = encoder.as_ref().is_some_and(|encoder| encoder.new_schema.is_some());
+    let prepared =
+        process::until_shutdown(prepare_topic(document, contents, topic, &config, registers)).await;
     let bytes_max = prepared.ok_or("interrupted. Nothing was sent.")??;
+    if registers && let Some(encoder) = &mut encoder {
+        let id = encoder.register()?;
+        _ = writeln!(io::stdout(), "Registered {topic}-value with the id {id}.");
+    }
+
     let config = match config.get("max.request.size") {
         None if bytes_max > MESSAGE_BYTES_DEFAULT => {
             let [request, buffer] = [2, 8].map(|factor| (factor * bytes_max).to_string());
@@ -94,7 +67,7 @@ pub(crate) async fn send(
     let producer = Producer::new(&config).map_err(|error| error.to_string())?;
     let mut sender =
         Sender { producer, topic: topic.into(), pending: VecDeque::new(), stored: 0, failure: None };
-    let outcome = sender.send(document, contents.records, schemas).await;
+    let outcome = sender.send(document, contents.records, encoder.as_ref()).await;
     let stored = pluralize(sender.finish().await, "record");
     match (sender.failure, outcome?) {
         (None, None) => {
@@ -102,10 +75,10 @@ pub(crate) async fn send(
             Ok(())
         }
         (None, Some(line)) => Err(format!("interrupted after {stored}. Add --resume {line} to continue.")),
-        (Some((line, error)), _) => Err(document.input.line_error(
+        (Some((line, error)), _) => Err(document.record_error(
             line,
             format_args!(
-                "the record was not stored: {error}. The topic has got {stored}, among them all before this line. \
+                "the record was not stored: {error}. The topic has got {stored}, among them all before this one. \
                  --resume {line} sends the rest, and repeats the later ones."
             ),
         )),
@@ -113,12 +86,14 @@ pub(crate) async fn send(
 }
 
 /// Prepares the topic for importing a file: creates it, or checks that its settings accept all of
-/// the file's records. Returns the batch size in bytes that the largest record needs.
+/// the file's records. Returns the batch size in bytes that the largest record needs. A topic that
+/// `gets_schema` must be empty.
 async fn prepare_topic(
     document: &Document<'_>,
     contents: &FileStatistics,
     topic: &str,
     config: &Config,
+    gets_schema: bool,
 ) -> Result<usize> {
     let cannot =
         |what: &str, error| format!("the topic {topic} cannot be {what}, so nothing was sent: {error}");
@@ -136,7 +111,17 @@ async fn prepare_topic(
                 Ok(()) => return Ok(bytes),
             }
         }
-        described => drop(described.map_err(|error| cannot("described", error))?),
+        Err(error) => return Err(cannot("described", error)),
+        Ok(described) if gets_schema => {
+            let partitions = Vec::from_iter(described.partitions.iter().map(|found| found.partition));
+            if has_records(&admin, topic, &partitions).await.map_err(|error| cannot("described", error))? {
+                return Err(format!(
+                    "the topic {topic} has records and no schema, and its readers would not expect Avro. \
+                     Choose another topic, or leave out --format avro."
+                ));
+            }
+        }
+        Ok(_) => {}
     }
     let settings = match admin.describe_configs(ConfigResource::Topic(topic)).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(bytes),
@@ -149,12 +134,25 @@ async fn prepare_topic(
         ));
     }
     match setting("max.message.bytes").and_then(|limit| limit.parse::<usize>().ok()) {
-        Some(limit) if bytes > limit => Err(document.input.line_error(
+        Some(limit) if bytes > limit => Err(document.record_error(
             line,
             format_args!("the record needs {bytes} bytes. Raise max.message.bytes of the topic {topic}, which is {limit}."),
         )),
         _ => Ok(bytes),
     }
+}
+
+/// Tells whether any of the topic's `partitions` has a record.
+async fn has_records(
+    admin: &Admin,
+    topic: &str,
+    partitions: &[i32],
+) -> std::result::Result<bool, ottla_kafka::Error> {
+    let wanted =
+        |spec| Vec::from_iter(partitions.iter().map(|index| (TopicPartition::new(topic, *index), spec)));
+    let starts = admin.list_offsets(&wanted(OffsetSpec::Earliest)).await?;
+    let ends = admin.list_offsets(&wanted(OffsetSpec::Latest)).await?;
+    Ok(starts.values().zip(ends.values()).any(|(start, end)| start.offset < end.offset))
 }
 
 /// A producer of a file's records that tracks their deliveries and the first failure.
@@ -175,7 +173,7 @@ impl Sender {
         &mut self,
         document: &Document<'_>,
         total: u64,
-        schemas: Option<&dyn Schemas>,
+        encoder: Option<&Encoder>,
     ) -> Result<Option<u64>> {
         let mut report_at = Instant::now() + REPORT_INTERVAL;
         for (record, number) in document.records("Sending")?.zip(1_u64..) {
@@ -188,7 +186,13 @@ impl Sender {
                     report_at = Instant::now() + REPORT_INTERVAL;
                 }
             }
-            let Encoded { key, value } = encode(document, &record, schemas)?;
+            let Encoded { key, value } = match encoder {
+                Some(encoder) => encoder.encode(document, &record)?,
+                None => Encoded {
+                    key: record.key.as_ref().map(|key| key.as_bytes().into()),
+                    value: record.value.as_bytes().into(),
+                },
+            };
             let mut borrowed = BorrowedRecord::new(&self.topic, &value);
             borrowed.key = key.as_deref();
             match process::until_shutdown(self.producer.enqueue(borrowed)).await {

@@ -4,6 +4,8 @@ use std::fmt;
 
 use ottla_part::terminal::table;
 
+use crate::avro::Schema;
+
 const CELL_LETTERS_MAX: usize = 40;
 
 /// The report for the user on how a file was read: its format, its fields and any remarks.
@@ -23,6 +25,16 @@ pub(crate) struct Field {
     pub(crate) empty: u64,
     /// Its first value in JSON.
     pub(crate) example: String,
+}
+
+impl Summary {
+    /// Adds a note with the fields of a new Avro schema, if there is one.
+    pub(crate) fn with_schema(mut self, schema: Option<&Schema>) -> Self {
+        if let Some(schema) = schema {
+            self.notes.push(format!("The Avro schema has {schema}."));
+        }
+        self
+    }
 }
 
 impl fmt::Display for Summary {

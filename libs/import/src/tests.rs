@@ -144,14 +144,101 @@ fn json_lines_are_sent_as_they_are() {
     assert_eq!(keyed(&["--key", "id"]), ["a", "7"]);
     assert_eq!(keyed(&["--key", "id", "--key", "n"])[0], r#"{"id":"a","n":0.10}"#);
     assert_refused("{\"a\":1}\n{\"a\":\n", &[], &["line 2"]);
-    assert_refused("[\n{\"a\":1}\n]\n", &[], &["line 1", "jq"]);
+    assert_refused("{\n\"a\":1\n}\n", &[], &["line 1", "jq"]);
+}
+
+#[test]
+fn a_json_array_gives_a_record_for_each_object() {
+    let records = [r#"{"id":"a \" ],\\","n":0.10}"#, r#"{"id":7,"in":[{"x":null}]}"#];
+    let pretty = "\n[\n  {\n    \"id\": \"a \\\" ],\\\\\",\r\n\t\"n\": 0.10\n  },\n  {\"id\": 7, \"in\": [ {\"x\": null} ]}\n]\n";
+    let compact = format!("[{}]", records.join(","));
+    for file in [pretty, &compact] {
+        assert_eq!(values(file, &[]), records);
+        assert_eq!(values(file, &["--resume", "2"]), records[1..]);
+        assert_refused(file, &["--key", "n"], &["object 2", "no value"]);
+    }
+    assert_refused("[{\"a\":1},\n{\n\"a\":1 2}]", &[], &["line 3", "no valid JSON"]);
+    assert_refused("[{\"a\":1},\n2]", &[], &["line 2", "must be a JSON object"]);
+    assert_refused("[{\"a\":1}\n{\"a\":2}]", &[], &["line 2", "a comma"]);
+    assert_refused("[{\"a\":1}]\n[{\"a\":2}]", &[], &["line 2", "goes on"]);
+    assert_refused("[{\"a\":1}", &[], &["ends before"]);
+    assert_refused("[{\"a\":", &[], &["ends within"]);
+    assert_refused("[ ]", &[], &["no records"]);
+}
+
+/// Returns the values of a file's last column.
+fn last_column(file: impl AsRef<[u8]>) -> Vec<String> {
+    let last = |value: &String| value.rsplit(':').next().unwrap().trim_end_matches('}').to_owned();
+    Vec::from_iter(values(file, &[]).iter().map(last))
+}
+
+#[test]
+fn a_written_decimal_mark_makes_a_fractional_number() {
+    assert_eq!(last_column("id,n\n1,0.00\n2,1000.00\n3,7\n"), ["0.0", "1000.0", "7.0"]);
+    assert_eq!(last_column("id;n\n1;1.000,00\n"), ["1000.0"]);
+    assert_eq!(last_column("id,n\n1,\"1,000,000\"\n"), ["1000000"]);
+}
+
+#[test]
+fn a_number_with_one_reading_is_accepted() {
+    let table: [(&str, &[&str]); 7] = [
+        ("id,n\n1,\"-2,56\"\n2,\"1,395\"\n", &["-2.56", "1.395"]),
+        ("id,n\n1,\"21,5\"\n2,3\n", &["21.5", "3.0"]),
+        ("fee,n\n\"0,50\",\"1,395\"\n", &["1.395"]),
+        ("fee,n\n0.50,\"1,395\"\n", &["1395"]),
+        ("id,n\n1,\"1,395\"\n2,987\n", &["1395", "987"]),
+        ("지역,n\n서울,\"1,395\"\n", &["1395"]),
+        ("요금,n\n\"0,50\",\"1,395\"\n", &["1.395"]),
+    ];
+    for (file, numbers) in table {
+        assert_eq!(last_column(file), numbers, "{file}");
+    }
+    assert_eq!(last_column(encoding_rs::EUC_KR.encode("city,n\n서울,\"1,395\"\n").0), ["1395"]);
+    assert!(read(table[4].0.as_bytes(), &[]).unwrap().1.contains(r#""1,395", taken for 1395"#));
+    for file in ["id,n\n1,\"1,395\"\n2,2\n", "id;n\n1;1,395\n2;987\n", "지역;n\n서울;1,395\n"] {
+        assert_refused(file, &[], &["line 2", "ambiguous"]);
+    }
+}
+
+#[test]
+fn a_dash_among_numbers_is_null() {
+    let file = "city,sign,none,n\na,+,-,-\nb,-,-,12\nc,+,-,–\n";
+    let (records, summary) = read(file.as_bytes(), &[]).unwrap();
+    assert_eq!(records[1].value, r#"{"city":"b","sign":"-","none":"-","n":12}"#);
+    assert_eq!(last_column(file), ["null", "12", "null"]);
+    assert_eq!(summary.matches("Note:").count(), 1, "{summary}");
+    assert!(summary.contains(r#""n" has 2 values "-", taken for null"#), "{summary}");
+    assert_refused("item,weight,n\n,kg,-\na,1,1\n", &[], &["line 2", "part of the header"]);
+    assert_refused("item,weight,n\na,1,1\n합계,1,-\n", &[], &["line 3", "totals"]);
+}
+
+#[test]
+fn an_avro_schema_has_the_types_that_were_found() {
+    let table = [
+        ("1 st,n\n1.5,2\n", "_1_st decimal(18,2), n long"),
+        ("a,b\n1.2500,0.30000000000000004\n", "a decimal(18,4), b decimal(38,17)"),
+        ("a,b,text\n1e-300,,2026-03-01\n", "a double, b string, text string"),
+        ("a,text\n2026-03-01 09:00Z,x\n2026-03-01 09:00,x\n", "a string, text string"),
+        (r#"{"a":"2026-03-01","b":1e3,"text":"2026-03-01"}"#, "a date, b double, text string"),
+        (
+            r#"{"a":"2026-03-01T09:00:00.1234567","b":18446744073709551616}"#,
+            "a local-timestamp-nanos, b decimal(38,0)",
+        ),
+    ];
+    for (file, fields) in table {
+        let text: &[&str] = if file.contains("text") { &["--text", "text"] } else { &[] };
+        let (_, summary) = read(file.as_bytes(), &[&["--format", "avro"], text].concat()).unwrap();
+        assert!(summary.contains(&format!("The Avro schema has {fields}.")), "{summary}");
+    }
+    assert_refused("a b,a-b\n1,2\n", &["--format", "avro"], &["the same name in Avro"]);
 }
 
 #[test]
 fn damaged_files_cause_no_panic() {
     let (mut rng, letters) = (Rng::from_seed(1), b",;\"\n\r .-:/e0T{\xff\0");
-    for _ in 0..500 {
-        let mut file = ORDERS.replace("12-25", "12-25 09:05:07.5+09:00").into_bytes();
+    let files = [ORDERS.replace("12-25", "12-25 09:05:07.5+09:00"), format!("[{}]", RECORDS.join(",\n"))];
+    for file in files.iter().cycle().take(1000) {
+        let mut file = file.clone().into_bytes();
         for _ in 0..=rng.below(6) {
             let at = rng.below(file.len() as u64) as usize;
             file[at] = letters[rng.below(letters.len() as u64) as usize];

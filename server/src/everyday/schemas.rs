@@ -1,17 +1,18 @@
 //! The registry's schemas for the records of `ottla produce` and `ottla tail`.
 
+#[cfg(feature = "import")]
+pub(super) mod import;
+
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[cfg(feature = "import")]
-use ottla_import::internal::Schemas;
 use ottla_kafka::ConsumerRecord;
 use ottla_part::terminal::escape;
 use ottla_schema::codec::Codec;
-use ottla_schema::registry::{Error, ErrorKind, HttpRegistry, Registry, Settings};
+use ottla_schema::registry::{Definition, Error, ErrorKind, HttpRegistry, Registry, Settings};
 use ottla_schema::topic::{self, Reader};
 use ottla_schema::wire::{self, SchemaId};
 
@@ -26,7 +27,8 @@ pub(super) const REGISTRY: Service =
 /// value stays as it is.
 #[derive(Default)]
 pub(super) struct Encoder {
-    has_registry: bool,
+    /// `None` unless a registry has responded.
+    registry: Option<HttpRegistry>,
     key: Option<Subject>,
     value: Option<Subject>,
 }
@@ -34,6 +36,8 @@ pub(super) struct Encoder {
 /// The latest schema of a subject.
 struct Subject {
     name: String,
+    #[cfg_attr(not(feature = "import"), expect(dead_code, reason = "only an import reads it"))]
+    definition: Definition,
     codec: Codec,
     /// The schema's id, as each record begins with it.
     prefix: Vec<u8>,
@@ -80,15 +84,7 @@ impl Encoder {
         let find = |side: &str| {
             let name = format!("{topic}-{side}");
             match registry.version(&name, None) {
-                Ok(latest) => {
-                    let unusable =
-                        |error: &dyn ToString| format!("the schema of {name}: {}", error.to_string());
-                    let parsed = registry.parse(&latest.definition).map_err(|error| unusable(&error))?;
-                    let mut options = Settings::default().options.exact();
-                    options.validate_json = true;
-                    let codec = Codec::new(&parsed, options).map_err(|error| unusable(&error))?;
-                    Ok(Some(Subject::new(name, latest.id, codec)))
-                }
+                Ok(latest) => Subject::new(name, latest.id, latest.definition, &registry).map(Some),
                 Err(Error { code: Some(40401), .. }) => Ok(None),
                 // Another program has the port beside the local broker.
                 Err(Error { code: None, kind, .. })
@@ -104,12 +100,12 @@ impl Encoder {
         };
         let value = find("value")?;
         let key = if has_keys { find("key")? } else { None };
-        Ok(Self { has_registry: has_registry.get(), key, value })
+        Ok(Self { registry: has_registry.get().then_some(registry), key, value })
     }
 
     /// Tells whether a registry has said which schemas the topic has.
     pub(super) fn has_registry(&self) -> bool {
-        self.has_registry
+        self.registry.is_some()
     }
 
     pub(super) fn has_value_schema(&self) -> bool {
@@ -131,39 +127,20 @@ impl Encoder {
     }
 }
 
-/// Looks up the schemas of the topic of `ottla import`.
-#[cfg(feature = "import")]
-pub(crate) fn find_for_import(
-    keys: &ottla_auth::Keys,
-    topic: &str,
-    has_keys: bool,
-) -> Result<Box<dyn Schemas>> {
-    Ok(Box::new(Encoder::new(&Cluster::of(keys), None, topic, has_keys)?))
-}
-
-#[cfg(feature = "import")]
-impl Schemas for Encoder {
-    fn exist(&self) -> bool {
-        self.key.is_some() || self.value.is_some()
-    }
-
-    fn key<'a>(&self, key: &'a [u8]) -> Result<Cow<'a, [u8]>> {
-        self.key(key)
-    }
-
-    fn value<'a>(&self, json: &'a [u8]) -> Result<Cow<'a, [u8]>> {
-        self.value(json)
-    }
-}
-
 impl Subject {
-    fn new(name: String, id: i32, codec: Codec) -> Self {
+    fn new(name: String, id: i32, definition: Definition, registry: &HttpRegistry) -> Result<Self> {
+        let unusable = |error: &dyn ToString| format!("the schema of {name}: {}", error.to_string());
+        let parsed = registry.parse(&definition).map_err(|error| unusable(&error))?;
+        let mut options = Settings::default().options.exact();
+        options.validate_json = true;
+        let codec = Codec::new(&parsed, options).map_err(|error| unusable(&error))?;
+
         let mut prefix = Vec::new();
         wire::prefix(SchemaId::Id(id), &mut prefix);
         if let Some(indexes) = codec.message_indexes() {
             wire::write_indexes(&indexes, &mut prefix);
         }
-        Self { name, codec, prefix }
+        Ok(Self { name, definition, codec, prefix })
     }
 
     fn encode(&self, json: &[u8]) -> Result<Vec<u8>> {

@@ -39,7 +39,7 @@ pub fn capture_deep(given: &Given) -> Outcome {
 }
 
 pub fn values(given: &Given) -> Outcome {
-    run(unittest("env", "values lakes")?, given.limit)
+    run(unittest("env", "values lakes imports")?, given.limit)
 }
 
 pub fn testing(given: &Given) -> Outcome {
