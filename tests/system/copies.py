@@ -12,8 +12,8 @@ from collections.abc import Callable
 
 import pyarrow.parquet
 from confluent_kafka import Consumer, Producer, TopicPartition
-from harness import PATIENCE_S, Node, until
-from pipelines import NAMES, TEXT, Bucket, Pipelines, Worker, broker, seeds, send, struct, texts
+from harness import PATIENCE_S, Node, has, lacks, until
+from pipelines import NAMES, TEXT, Bucket, Pipelines, Worker, broker, read, seeds, send, struct, texts
 
 FORMATS = "io.confluent.connect.s3.format."
 NUMBERS = map(str, itertools.count())
@@ -187,6 +187,45 @@ class Copies(Pipelines):
         group = Consumer({"bootstrap.servers": self.node.broker, "group.id": "q", "log_level": 0})
         self.becomes(0, lambda: group.committed([TopicPartition("old.quiet", 0)], PATIENCE_S)[0].offset)
         group.close()
+
+    def test_a_source_obeys_its_producers_settings_and_keeps_its_offsets_by_key(self) -> None:
+        producer = {
+            "partitioner.class": "org.apache.kafka.clients.producer.RoundRobinPartitioner",
+            "buffer.memory": 1000,
+            "compression.type": "zstd",
+            "compression.zstd.level": 1,
+        }
+        for support in ("disabled", "enabled"):
+            topic, offsets = next(NAMES), next(NAMES)
+            self.node.tool(f"topics --create --topic {topic} --partitions 3")
+            worker = Worker(
+                self.node,
+                *(f"producer.{key}={value}" for key, value in producer.items()),
+                f"group.id={topic}",
+                f"exactly.once.source.support={support}",
+                "offset.storage.partitions=3",
+                "consumer.fetch.max.bytes=0",
+            )
+            worker.command[1] = "connect-distributed"
+            source = {"connector.class": "FileStreamSource", "file": topic, "topic": topic}
+            worker.start().put(topic, {**TEXT, **source, "offsets.storage.topic": offsets})
+            for count in (1, 2, 3):
+                (self.place.path / topic).write_text("line\n" * 300 * count)
+                self.becomes([{"position": 1500 * count}], Worker.offsets, worker, topic)
+            worker.stop()
+            partitions = [record.partition() for record in read(self.node, topic)]
+            self.assertEqual(sorted(partitions), [0] * 300 + [1] * 300 + [2] * 300)
+            self.assertEqual(len({record.partition() for record in read(self.node, offsets)}), 1)
+
+    def test_a_class_path_of_other_programs_is_reported_only_for_a_missing_class(self) -> None:
+        (self.place.path / "other.jar").touch()
+        worker = Worker(self.node)
+        worker.command = ["env", "CLASSPATH=other.jar", "JAVA_HOME=/nowhere", *worker.command]
+        worker.start()
+        lacks(self.place.log(), "other.jar")
+        missing = worker.call("PUT", "/connectors/jar/config", {"connector.class": "com.example.Sink"})
+        has(missing.text, "other.jar in CLASSPATH needs Java")
+        worker.stop()
 
     def test_a_backup_has_keys_headers_and_tombstones(self) -> None:
         logical = "org.apache.kafka.connect.data."

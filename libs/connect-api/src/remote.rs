@@ -40,7 +40,10 @@ impl Catalogue {
             .jar
             .map(|jar| (jar, "plugin.path"))
             .or_else(|| Some((search::on_class_path()?, "CLASSPATH")));
-        let jvm = jar.map(|(jar, list)| java::jvm_command(&jar, list, worker).map(process));
+        let is_of_class_path = jar.as_ref().is_some_and(|(_, list)| *list == "CLASSPATH");
+        let mut jvm = jar.map(|(jar, list)| java::jvm_command(&jar, list, worker).map(process));
+        // A shell's CLASSPATH is usually for other programs, so only a missing class reports this.
+        let lack = jvm.take_if(|jvm| is_of_class_path && jvm.is_err()).and_then(Result::err);
         self.jvm = jvm.clone().and_then(Result::ok);
         for process in
             found.executables.into_iter().map(|path| Ok(process(Program::executable(path)))).chain(jvm)
@@ -49,7 +52,9 @@ impl Catalogue {
                 self.problems.push(error.message);
             }
         }
-        found.warnings.into_iter().chain(self.problems.iter().cloned()).collect()
+        let warnings = found.warnings.into_iter().chain(self.problems.iter().cloned()).collect();
+        self.problems.extend(lack.map(|error| error.message));
+        warnings
     }
 
     /// Sets a logger's level in the JVM that runs Java plugins, without waiting for the change to

@@ -3,11 +3,14 @@
 //! A connector's client uses the worker's keys with the prefix `producer.`, `consumer.` or
 //! `admin.`. The connector overrides them with `producer.override.` and so on.
 
+use std::sync::Arc;
+
 use ottla_auth::Keys;
 use ottla_base::rng::Rng;
 use ottla_client::admin::AdminLoop;
 use ottla_client::consumer::ConsumerOptions;
-use ottla_client::producer::{ProducerOptions, TransactionConfig};
+use ottla_client::partitioner::{Partitioning, partition_for_key};
+use ottla_client::producer::{BorrowedRecord, ProducerOptions, TransactionConfig};
 use ottla_client::{
     Consumer, ConsumerConfig, DeliveryError, Producer, ProducerConfig, Session, SessionConfig, Target,
     properties,
@@ -47,13 +50,22 @@ const COUNTS: &str = "\
     delivery.timeout.ms fetch.max.bytes fetch.max.wait.ms heartbeat.interval.ms linger.ms max.block.ms \
     max.in.flight.requests.per.connection max.partition.fetch.bytes max.poll.interval.ms max.poll.records \
     metadata.max.age.ms request.timeout.ms retry.backoff.ms session.timeout.ms transaction.timeout.ms";
-const MAY_BE_ZERO: [&str; 4] = ["fetch.max.wait.ms", "linger.ms", "max.block.ms", "retry.backoff.ms"];
+const MAY_BE_ZERO: [&str; 7] = [
+    "fetch.max.bytes",
+    "fetch.max.wait.ms",
+    "linger.ms",
+    "max.block.ms",
+    "max.partition.fetch.bytes",
+    "metadata.max.age.ms",
+    "retry.backoff.ms",
+];
+const PARTITIONER_CLASS: &str = "partitioner.class";
 
 /// Settings that name Java classes. Kafka's byte array (de)serializers are accepted, since a task's
-/// clients handle bytes anyway.
+/// clients handle bytes anyway, and so are its partitioners, which are built in.
 const CLASSES: [&str; 6] = [
     "interceptor.classes",
-    "partitioner.class",
+    PARTITIONER_CLASS,
     "key.serializer",
     "value.serializer",
     "key.deserializer",
@@ -99,7 +111,7 @@ impl ClientSettings {
         let of_group = ["group.id", "group.instance.id", "group.protocol", "transactional.id", "client.id"];
         let mut keys = of_group.iter().fold(worker.clone(), |keys, key| keys.without(key));
         keys.set("acks", "all", "the worker");
-        Self(keys)
+        Self(keys).partitioned_by_key()
     }
 
     /// Merges the worker's settings for a client of this role with the connector's overrides.
@@ -134,7 +146,7 @@ impl ClientSettings {
         }
         let is_needless = |class: &str| {
             class.starts_with("org.apache.kafka.common.serialization.ByteArray")
-                || class == "org.apache.kafka.clients.producer.internals.DefaultPartitioner"
+                || Partitioning::of_class(class).is_some()
                 || is_monitoring_interceptor(class)
         };
         for key in CLASSES {
@@ -170,6 +182,11 @@ impl ClientSettings {
         keys
     }
 
+    /// Returns a copy of these settings that partitions by key, as Connect's compacted topics need.
+    pub(crate) fn partitioned_by_key(&self) -> Self {
+        Self(self.0.without(PARTITIONER_CLASS).without("partitioner.ignore.keys"))
+    }
+
     /// Creates a Kafka client session with these settings.
     pub(crate) fn session(&self, client_id: &str) -> Result<Session, String> {
         let mut session = Session::new(self.session_config(client_id)?);
@@ -193,10 +210,29 @@ impl ClientSettings {
     pub(crate) fn producer(
         &self,
         io: &mut Io,
-        (owner, client_id): (Id, &str),
+        client: (Id, &str),
         transactional_id: Option<&str>,
     ) -> Result<Client<Producer>, String> {
+        self.source_producer(io, client, transactional_id, None)
+    }
+
+    /// Creates a producer that partitions the records of `offsets_topic` by key, whichever
+    /// partitioner the settings name. Otherwise an older offset could be read after a newer one.
+    pub(crate) fn source_producer(
+        &self,
+        io: &mut Io,
+        (owner, client_id): (Id, &str),
+        transactional_id: Option<&str>,
+        offsets_topic: Option<Str>,
+    ) -> Result<Client<Producer>, String> {
         let (config, mut options) = self.producer_config(client_id)?;
+        if let Some(topic) = offsets_topic
+            && options.partitioning != Partitioning::ByKey
+        {
+            options.partitioner = Some(Arc::new(move |record: BorrowedRecord<'_>, partitions| {
+                if *record.topic == topic { Some(partition_for_key(record.key?, partitions)) } else { None }
+            }));
+        }
         // A refused record aborts its transaction and fails the task, which loses nothing.
         options.isolates_refused_records = transactional_id.is_none();
         let mut producer = match transactional_id.map(Str::from) {
@@ -208,6 +244,9 @@ impl ClientSettings {
             }
         };
         producer.session().set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
+        if !self.properties(&[]).flag("allow.auto.create.topics", true)? {
+            producer.session().forbid_topic_creation();
+        }
         Ok(io.register_client(owner, &self.0, producer.with_options(options)))
     }
 
@@ -289,6 +328,11 @@ impl ClientSettings {
         options.max_in_flight = Some(properties.number("max.in.flight.requests.per.connection", 5)?);
         options.metadata_max_idle_ms = Some(properties.number("metadata.max.idle.ms", 300_000)?);
         options.sticky_bytes = Some(config.batch_size.min(STICKY_BYTES));
+        options.partitioning = properties.partitioning()?;
+        // Without it, only the task's credit bounds the buffer.
+        if properties.get("buffer.memory").is_some() {
+            options.buffer_memory = Some(properties.number("buffer.memory", 0)?);
+        }
         Ok((config, options))
     }
 

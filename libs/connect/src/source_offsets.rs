@@ -132,6 +132,21 @@ impl SourceOffsets {
     }
 }
 
+/// Returns the topic to which a connector's own producers write its offsets, if they do.
+pub(crate) fn offsets_topic<'a>(settings: &'a Settings, config: &'a Properties) -> Option<&'a str> {
+    match config.get("offsets.storage.topic").map(|name| name.trim()) {
+        Some(name) if !name.is_empty() => Some(name),
+        // A transaction can include only the offsets in its own cluster.
+        _ if settings.exactly_once_group().is_some() => worker_topic(settings),
+        _ => None,
+    }
+}
+
+/// Returns the offsets topic of a distributed worker.
+fn worker_topic(settings: &Settings) -> Option<&str> {
+    settings.cluster.as_ref().map(|cluster| &*cluster.topics[Store::Offsets as usize].name)
+}
+
 impl OwnTopic {
     /// Sets up the reading of a connector's own offsets topic, or returns `None` if the connector
     /// uses only the worker's offset store.
@@ -141,16 +156,11 @@ impl OwnTopic {
         settings: &Settings,
         config: &Properties,
     ) -> Result<Option<Self>> {
-        let producer_keys = settings.client_settings(ClientRole::Producer, config);
+        let producer_keys = settings.client_settings(ClientRole::Producer, config).partitioned_by_key();
         let bootstrap = producer_keys.0.get(BOOTSTRAP_SERVERS);
         let is_elsewhere = bootstrap != settings.keys.get(BOOTSTRAP_SERVERS);
-        let of_worker =
-            settings.cluster.as_ref().map(|cluster| &*cluster.topics[Store::Offsets as usize].name);
-        let named =
-            config.get("offsets.storage.topic").map(|name| name.trim()).filter(|name| !name.is_empty());
-        // A transaction can include only the offsets in its own cluster.
-        let name = named.or(of_worker.filter(|_| settings.exactly_once_group().is_some()));
-        let Some(name) = name.filter(|name| is_elsewhere || Some(*name) != of_worker) else {
+        let is_own = |name: &&str| is_elsewhere || Some(*name) != worker_topic(settings);
+        let Some(name) = offsets_topic(settings, config).filter(is_own) else {
             return Ok(None);
         };
         // Read the topic from the cluster that the producer writes to.

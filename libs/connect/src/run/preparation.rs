@@ -15,7 +15,7 @@ use super::{ExactlyOnceSource, Phase, RunConfig, RunContext, Sink, Source, TaskC
 use crate::clients::{ClientRole, setting_error, transaction_error};
 use crate::io::Client;
 use crate::rest::Operation;
-use crate::source_offsets::SourceOffsets;
+use crate::source_offsets::{SourceOffsets, offsets_topic};
 use crate::stores::{Store, Ticket};
 use crate::topics::{NewTopic, TopicCreation};
 
@@ -156,7 +156,8 @@ impl Preparation {
     ) -> Result<Client<Producer>> {
         let client = (scope.id, &*format!("connector-producer-{}", scope.job));
         let keys = scope.settings.client_settings(ClientRole::Producer, &self.plan.config);
-        keys.producer(scope.io, client, transactional_id).map_err(setting_error)
+        let offsets_topic = offsets_topic(scope.settings, &self.plan.config).map(Into::into);
+        keys.source_producer(scope.io, client, transactional_id, offsets_topic).map_err(setting_error)
     }
 
     /// Starts reading the connector's stored source offsets. Returns the startup state that waits
