@@ -423,3 +423,4 @@ class Mirror(TwoClusters):
         old.tool(f"acls --remove --force {ALLOW} *")
         until("it is revoked", lambda: "ALLOW" not in new.tool("acls --list --topic hr.pay"))
         has(new.tool("acls --list"), "DENY", "name=own")
+        lacks(self.place.log(), "are not copied")

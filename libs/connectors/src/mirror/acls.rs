@@ -58,14 +58,6 @@ pub(super) fn placeholder(topic: &str) -> Acl {
     Acl::deny("User:mm2-placeholder", Operation::Read, ResourceType::Topic, topic)
 }
 
-/// Tells whether MirrorMaker must not copy this ACL as it is to the target cluster. Only ACLs on
-/// literal topic names are copied. Grants of Write are not, since clients should not write to a
-/// mirrored topic.
-pub(super) fn is_excluded(acl: &Acl) -> bool {
-    (acl.resource_type, acl.pattern_type) != (ResourceType::Topic, PatternType::Literal)
-        || (acl.permission, acl.operation) == (Permission::Allow, Operation::Write)
-}
-
 /// Builds the record key under which MirrorMaker remembers that it copied `acl` from the cluster
 /// `source_alias`. The record goes to an internal topic of the target cluster. The ACL's enums
 /// appear as their Kafka protocol codes.

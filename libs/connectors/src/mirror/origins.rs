@@ -73,7 +73,7 @@ impl Origins<'_> {
 
     /// Records where mirrored topics and ACLs came from, by writing `keys` to a compacted topic of
     /// the target cluster. Writes tombstones for them instead if `is_added` is false. A
-    /// non-retriable error only causes a warning.
+    /// non-retriable error is only logged, since Java's MirrorMaker needs no permission there.
     pub(super) fn write(&self, keys: &BTreeSet<String>, is_added: bool) -> Result<()> {
         if keys.is_empty() {
             return Ok(());
@@ -90,9 +90,9 @@ impl Origins<'_> {
         };
         match write() {
             Err(error) if error.kind != ottla_connect_api::ErrorKind::Retriable => {
-                let text =
-                    format!("{TOPIC} cannot be written, so circles and revoked ACLs go unnoticed. {error}");
-                self.target.context.warn(TOPIC, text);
+                tracing::info!(
+                    "{TOPIC} cannot be written, so circles and revoked ACLs go unnoticed. {error}"
+                );
                 Ok(())
             }
             outcome => outcome,

@@ -222,13 +222,14 @@ impl Flow {
         original.iter().map(wanted).into_map()
     }
 
-    /// Warns if a mirrored topic may lose records because the target cluster's defaults give it
-    /// another retention or cleanup policy. `original` and `copy` are the two topics'
+    /// Warns if a mirrored topic may lose records because the target cluster's defaults give it a
+    /// shorter retention or another cleanup. `original` and `copy` are the two topics'
     /// configurations, and `wanted` is what MirrorMaker sets on the copy.
     fn warn_of_different_defaults(&self, topic: &str, original: &Entries, copy: &Entries, wanted: &Settings) {
         let difference = |key: &&str| {
             let (old, new) = (original.get(*key)?.value.as_ref()?, copy.get(*key)?.value.as_ref()?);
-            (old != new && wanted.get(*key) == Some(&None)).then(|| format!("{key}={new} instead of {old}"))
+            (keeps_less(new, old) && wanted.get(*key) == Some(&None))
+                .then(|| format!("{key}={new} instead of {old}"))
         };
         let differences = Vec::from_iter(RETENTION_KEYS.iter().filter_map(difference)).join(", ");
         let text = (!differences.is_empty()).then(|| {
@@ -294,18 +295,12 @@ impl Flow {
         Ok(())
     }
 
-    /// Copies the mirrored topics' ACLs to the target cluster, denials first, and warns about the
-    /// kinds of ACL that are not copied.
+    /// Copies the mirrored topics' ACLs to the target cluster, denials first.
     fn copy_acls(&self, topics: &[&str]) -> Result<()> {
         let Some(originals) = list_acls(&self.source)? else { return Ok(()) };
         let acls = acls::translate(&originals, topics, |topic| {
             self.is_copied(topic).then(|| self.policy.remote_topic(topic))
         });
-        let left = originals.iter().filter(|acl| acls::is_excluded(acl)).count();
-        let text = format!(
-            "{left} ACLs that allow writing, or are for prefixes or other resources, are not copied."
-        );
-        self.source.context.warn("ACLs that are not copied", (left > 0).then_some(text));
         self.sync_revocations(&originals, &acls)?;
         let (denials, grants): (Vec<_>, Vec<_>) =
             acls.into_iter().partition(|acl| acl.permission == Permission::Deny);
@@ -352,6 +347,16 @@ impl Flow {
     }
 }
 
+/// Tells whether the value `copy` of a retention limit or of `cleanup.policy` removes records that
+/// the value `original` keeps.
+fn keeps_less(copy: &str, original: &str) -> bool {
+    match (copy.parse::<i64>(), original.parse::<i64>()) {
+        // A negative limit is none.
+        (Ok(copy), Ok(original)) => copy >= 0 && (original < 0 || copy < original),
+        _ => copy.split(',').any(|policy| !original.contains(policy.trim())),
+    }
+}
+
 /// Lists a cluster's ACLs. Returns `None` if it has no authorizer, or refuses the request.
 fn list_acls(cluster: &Cluster) -> Result<Option<Vec<Acl>>> {
     let acls = cluster.block_on_call(cluster.admin.describe_acls(&AclFilter::default()))?;
@@ -374,4 +379,21 @@ fn warn_on_error(cluster: &Cluster, what: &str, outcome: Result<(), Refusal>) ->
     outcome
         .inspect_err(|error| cluster.context.warn(what, format!("{what}. {}", cluster.error_message(error))))
         .is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_default_that_keeps_less_is_a_risk() {
+        for (copy, original) in
+            [("7", "-1"), ("7", "30"), ("delete", "compact"), ("compact,delete", "delete")]
+        {
+            assert!(keeps_less(copy, original), "{copy} instead of {original}");
+        }
+        for (copy, original) in [("-1", "7"), ("30", "7"), ("7", "7"), ("delete", "compact,delete")] {
+            assert!(!keeps_less(copy, original), "{copy} instead of {original}");
+        }
+    }
 }
